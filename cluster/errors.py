@@ -4,6 +4,7 @@ ClusterError               one line for the user, who can do something about it
 ├── AlreadyRunning
 ├── NotRunning
 ├── Unavailable            it runs and cannot answer: no majority, no API server
+│   ├── ClocksDiffer       another machine's certificate is not valid at this one's time
 │   └── Waiting            it has started, and waits for other machines
 ├── WrongDirectory         it is used for something else, or cannot be used
 ├── StateDamaged           a file of the state directory cannot be used
@@ -35,6 +36,9 @@ class NotRunning(ClusterError): ...
 
 
 class Unavailable(ClusterError): ...
+
+
+class ClocksDiffer(Unavailable): ...
 
 
 class Waiting(Unavailable): ...

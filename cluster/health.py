@@ -159,13 +159,15 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
     def health_of(name: str) -> int:
         """A member without a leader may take long to say so, and is not silent."""
         status: int = 0
-        with suppress(*client.FAILURES):
+        try:
             client.request("GET", f"{members[name]}/livez", context, timeout_s=ETCD_TIMEOUT_S)
             status = HTTPStatus.SERVICE_UNAVAILABLE
             status = client.request("GET", f"{members[name]}/readyz", context, timeout_s=ETCD_TIMEOUT_S)[0]
+        except client.FAILURES as error:
+            skews.extend(f"{name} {each}" for each in filter(None, [other_servers.clock_skew(error)]))
         return status
 
-    silent = []
+    silent, skews = list[str](), list[str]()
     for names in (list(members)[:1], list(members)[1:]):  # nearly always, this machine's member settles it
         for name, status in other_servers.together(health_of, names):
             if status == HTTPStatus.OK:
@@ -173,6 +175,8 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
             silent += [] if status else [name]
     if len(members) - len(silent) > len(members) // 2:  # they are electing a leader
         return ""
+    if skews:
+        return f"The machines' clocks differ: {min(skews)}. Set the wrong clock, and type `balsa up` there."
     return (
         f"The store has no majority: no answer from {_listed(sorted(silent))}. "
         "Start their machines with `balsa up`; if they are lost, see docs/guides/high-availability.md."

@@ -4,19 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
-import orjson
-
-from cluster import client, other_servers
+from cluster import other_servers
 from cluster.client import ClusterClient
 from cluster.cluster_spec import SHARED_MEMBER, is_member_of
+from cluster.errors import ClocksDiffer, ClusterError
 from cluster.other_servers import Report
 from control_plane.api.machines import Server
 
-UP, SILENT = "up", "does not answer"
+UP, SILENT, OTHER_CLOCK = "up", "does not answer", "has another time"
 _VOTERS = ("leader", "follower")
 WORKING = ("", "learner", *_VOTERS)  # values of `Machine.store`
 
@@ -24,7 +22,8 @@ WORKING = ("", "learner", *_VOTERS)  # values of `Machine.store`
 @dataclass(frozen=True, slots=True)
 class Machine:
     """`store` is the role of its member, and empty on an existing etcd. `votes` counts its voting members, running
-    or not. `parts` says how many processes of each component run, and `problems` names those that do not."""
+    or not. `parts` says how many processes of each component run, and `problems` names those that do not.
+    `rivals` names the machines of a second cluster that it has met."""
 
     name: str
     address: str
@@ -33,6 +32,7 @@ class Machine:
     votes: int
     parts: dict[str, int]
     problems: list[str]
+    rivals: list[str] = field(default_factory=list)
 
     @property
     def serves(self) -> bool:
@@ -58,10 +58,15 @@ def survey(cluster: ClusterClient) -> list[Machine]:
         server, for_store = asked
         if for_store:
             return other_servers.member_status(cluster, urls[server.name]) if urls else None
-        return other_servers.reports(cluster, [server])[server]
+        try:
+            return other_servers.report(cluster, server)
+        except ClusterError as error:
+            return error if isinstance(error, ClocksDiffer) else None
 
     found = dict(other_servers.together(look, [(each, store) for each in servers for store in (False, True)]))
-    members = next((_members(cluster, urls[each.name]) for each in servers if found[each, True]), [])
+    members = next(
+        (other_servers.members(cluster, urls[each.name]) for each in servers if found[each, True]), []
+    )
     return [
         _machine(each, found[each, False], _role(found[each, True]) if urls else "", _votes(each, members))
         for each in servers
@@ -82,6 +87,8 @@ def tolerated(machines: Sequence[Machine]) -> int:
 
 def verdict(machines: Sequence[Machine]) -> str:
     """Say in a sentence what `tolerated` means. Pure."""
+    if split := second_cluster(machines):
+        return split
     count, has_etcd = tolerated(machines), not any(each.store for each in machines)
     if count > 0:
         more = "more " if any(not each.serves for each in machines) else ""
@@ -97,7 +104,19 @@ def verdict(machines: Sequence[Machine]) -> str:
     return f"the control plane tolerates no loss of a machine, which takes {needed} of them"
 
 
-def _machine(server: Server, report: Report | None, role: str, votes: int) -> Machine:
+def second_cluster(machines: Sequence[Machine]) -> str:
+    """Say so if a reset has left two clusters that both run, or return "". Pure."""
+    if not (rivals := sorted({name for each in machines for name in each.rivals})):
+        return ""
+    return (
+        f"a second cluster has split from this one, and takes writes on {', '.join(rivals)}; choose one, and "
+        "type its line of `balsa token --control-plane` with --rejoin on the machines of the other"
+    )
+
+
+def _machine(server: Server, report: Report | ClocksDiffer | None, role: str, votes: int) -> Machine:
+    if isinstance(report, ClocksDiffer):
+        return Machine(server.name, server.address, OTHER_CLOCK, role, votes, {}, [str(report)])
     rows = report["processes"] if report else []
     faults = sorted(
         {fault for row in rows for fault in row.get("faults", ()) if fault.startswith("machine-")}
@@ -107,7 +126,8 @@ def _machine(server: Server, report: Report | None, role: str, votes: int) -> Ma
     problems = [
         f"{row['name']} is {row['state']}" for row in rows if row["state"] != "running" and not faults
     ]
-    return Machine(server.name, server.address, state, role, votes, dict(parts), problems)
+    rivals = report.get("rivals", []) if report else []  # earlier releases report none
+    return Machine(server.name, server.address, state, role, votes, dict(parts), problems, rivals)
 
 
 def _role(status: Mapping[str, Any] | None) -> str:
@@ -122,10 +142,3 @@ def _role(status: Mapping[str, Any] | None) -> str:
 
 def _votes(server: Server, members: Sequence[Mapping[str, Any]]) -> int:
     return sum(is_member_of(each.get("name", ""), server) for each in members if not each.get("isLearner"))
-
-
-def _members(cluster: ClusterClient, url: str) -> list[dict[str, Any]]:
-    with suppress(*client.FAILURES, orjson.JSONDecodeError):
-        _, body = client.request("POST", f"{url}/v3/cluster/member/list", cluster.store_context, b"{}")
-        return list(orjson.loads(body).get("members", ()))
-    return []

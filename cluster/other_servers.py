@@ -6,7 +6,9 @@ A machine that is off says nothing, so all are asked at once, and briefly. `mach
 from __future__ import annotations
 
 import queue
+import ssl
 import threading
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
@@ -17,15 +19,16 @@ import orjson
 from cluster import client, control
 from cluster.client import ClusterClient
 from cluster.cluster_spec import MACHINE_AGENT, STORE_CLIENTS
-from cluster.errors import ClusterError, NoSuchProcess, Unavailable
+from cluster.errors import ClocksDiffer, ClusterError, NoSuchProcess, Unavailable
 from control_plane.api.machines import Server
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 TIMEOUT_S = 1.5
+_WRONG_DATES = {9: "is not valid yet", 10: "has expired"}  # by OpenSSL's X509_V_ERR_…
 
-Report = dict[str, Any]  # the supervisor's status, with `uid`, `generation` and `is_changing`
+Report = dict[str, Any]  # the supervisor's status, with `uid`, `generation`, `is_changing` and `rivals`
 
 
 def ask(
@@ -40,12 +43,22 @@ def ask(
         context = client.store_context(cluster.home)
         status, answer = client.request("POST" if data else "GET", url, context, data, timeout_s=timeout_s)
     except client.FAILURES as error:
+        if skew := clock_skew(error):
+            raise ClocksDiffer(f"{server.name} {skew}") from error
         why = getattr(error, "strerror", None) or error
         raise Unavailable(f"{server.name} does not answer at {server.address}: {why}") from error
     if status != HTTPStatus.OK:
         kind = NoSuchProcess if status == HTTPStatus.NOT_FOUND else ClusterError
         raise kind(f"{server.name}: {answer.decode(errors='replace')}")
     return orjson.loads(answer)
+
+
+def clock_skew(error: BaseException) -> str:
+    """Say of a machine what is wrong if a request to it failed on the dates of its certificate, or return ""."""
+    if not isinstance(error, ssl.SSLCertVerificationError) or error.verify_code not in _WRONG_DATES:
+        return ""
+    now = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())
+    return f"has a certificate that {_WRONG_DATES[error.verify_code]} by this machine's clock ({now})"
 
 
 def call(cluster: ClusterClient, machine: str, request: control.Request) -> Any:
@@ -63,13 +76,26 @@ def call(cluster: ClusterClient, machine: str, request: control.Request) -> Any:
 def reports(cluster: ClusterClient, servers: Iterable[Server]) -> dict[Server, Report | None]:
     """Ask machines how they stand. One that does not answer, or is another by now, has None."""
 
-    def report(server: Server) -> Report | None:
+    def or_none(server: Server) -> Report | None:
         with suppress(ClusterError):
-            found: Report = ask(cluster, server, "/status")
-            return found if found["uid"] == server.uid else None
+            return report(cluster, server)
         return None
 
-    return dict(sorted(together(report, servers), key=lambda each: each[0].number))
+    return dict(sorted(together(or_none, servers), key=lambda each: each[0].number))
+
+
+def report(cluster: ClusterClient, server: Server) -> Report | None:
+    """Ask a machine how it stands, and return None if another one answers there. Raises ClusterError."""
+    found: Report = ask(cluster, server, "/status")
+    return found if found["uid"] == server.uid else None
+
+
+def members(cluster: ClusterClient, url: str) -> list[dict[str, Any]]:
+    """List the members of Balsa's store as one of them knows them, even without a leader; none if it is silent."""
+    with suppress(*client.FAILURES, orjson.JSONDecodeError):
+        _, body = client.request("POST", f"{url}/v3/cluster/member/list", cluster.store_context, b"{}")
+        return list(orjson.loads(body).get("members", ()))
+    return []
 
 
 def member_status(cluster: ClusterClient, url: str) -> dict[str, Any] | None:

@@ -9,13 +9,15 @@ from argparse import ArgumentParser, Namespace
 from contextlib import suppress
 
 from cluster import stop
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands import selection
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle.progress import Progress, error_line
 from cluster.past import server as past_server
-from cluster.state import catalog, intents, kubeconfigs, layout, spec_file
+from cluster.role import Role
+from cluster.state import catalog, intents, kubeconfigs, layout, roster, spec_file
 from cluster.supervisor import network
 
 
@@ -29,6 +31,11 @@ def arguments(parser: ArgumentParser) -> None:
         action="store_true",
         help="delete the cluster with all its data; other files in the directory are kept",
     )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="with --delete, on one of several control-plane machines: even if too few others answer",
+    )
     parser.add_argument("--all", action="store_true", help="every cluster that `balsa ls` shows")
     parser.add_argument(
         "--now",
@@ -38,6 +45,8 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
+    if args.force and not args.delete:
+        raise ClusterError("--force goes with --delete; --now kills containers at once")
     if args.all:
         return _all(args)
     home = Home.resolve() if args.delete else Home.find()
@@ -65,19 +74,55 @@ def _all(args: Namespace) -> int:
 
 
 def _down(home: Home, args: Namespace) -> None:
+    if args.delete and (spec := _shared_spec(home, args.force)) is not None:
+        from cluster.machines import servers
+
+        servers.delete(
+            home,
+            spec,
+            Progress(sys.stdout, time.monotonic()),
+            is_forced=args.force,
+            stop=lambda: _stop(home, args.now),
+            delete_state=lambda others: _delete(home, others),
+        )
+        return
+    _stop(home, args.now)
+    if args.delete:
+        _delete(home, [])
+
+
+def _stop(home: Home, now: bool) -> None:
     with Progress(sys.stdout, time.monotonic()).during("stopping"):
-        was_running = stop.stop(home, args.now)
+        was_running = stop.stop(home, now)
     past_server.end(home.past)
     if layout.is_removable(home):
         network.clean_leftovers(home)
     print(f"stopped the cluster in {home.root}" if was_running else f"no cluster is running in {home.root}")
-    if args.delete:
-        _delete(home)
+
+
+def _shared_spec(home: Home, is_forced: bool) -> ClusterSpec | None:
+    """Return the specification of a machine that may share its control plane. Raises ClusterError if damaged files
+    hide whether the others need it."""
+    if intents.is_deleting(home) or not home.roster.exists():
+        return None
+    from cluster.machines import servers
+
+    try:
+        return servers.own_spec(home)
+    except ClusterError as error:
+        with suppress(ClusterError):
+            is_forced = is_forced or len(roster.load(home).servers) == 1
+        if is_forced:
+            return None
+        raise ClusterError(
+            f"{error}. Other control-plane machines may need this one; add --force to delete it unasked"
+        ) from error
 
 
 def _check_deletable(home: Home) -> None:
     """Raise NotRunning, before anything is stopped, if there is no cluster to delete."""
-    if not intents.is_deleting(home) and (_is_needed_elsewhere(home) or intents.Join.read(home)):
+    has_joined = home.role() is Role.WORKER or intents.Join.read(home) is not None
+    if has_joined and not (intents.is_deleting(home) or home.roster.exists()):
         raise ClusterError("this machine has joined a cluster elsewhere; `balsa leave` ends that")
     if layout.is_removable(home):
         return
@@ -89,25 +134,22 @@ def _check_deletable(home: Home) -> None:
     raise NotRunning(f"there is no cluster in {home.root}; nothing was deleted{hint}")
 
 
-def _is_needed_elsewhere(home: Home) -> bool:
-    """Report whether the machine has joined a cluster that it is not the last control-plane machine of."""
-    with suppress(ClusterError):
-        if (spec := spec_file.load(home)) is not None:
-            return spec.is_joined and bool(spec.other_servers())
-    return home.membership.exists()
-
-
-def _delete(home: Home) -> None:
+def _delete(home: Home, others: list[str]) -> None:
+    """`others` names the control-plane machines that have the rest of the cluster."""
     if home.roster.exists():
         from cluster.machines import autostart
 
         autostart.disable(home)
     _forget_contexts(home)
-    of_etcd = _left_in_etcd(home)
-    left = layout.remove(home)
-    print(f"deleted the cluster in {home.root}{of_etcd}")
+    rest = f"\nit still exists on {', '.join(others)}" if others else _left_in_etcd(home)
+    left = [each for each in layout.remove(home) if each != home.set_aside.name]
+    print(f"deleted the cluster in {home.root}{rest}")
     if left:
         print(f"these files do not belong to the cluster and were kept: {', '.join(left)}")
+    if home.set_aside.exists():
+        print(
+            f"{home.set_aside} has data and keys of earlier memberships; remove it when you need none of them"
+        )
 
 
 def _left_in_etcd(home: Home) -> str:

@@ -21,6 +21,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import launch, upgrade
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 from cluster.state import kubeconfigs, spec_file
 from cluster.supervisor import fork
 
@@ -119,16 +120,16 @@ def run(args: Namespace) -> int:
 def _own_name(home: Home, args: Namespace) -> str:
     from cluster.state import joined
 
-    spec = spec_file.load(home) if args.rejoin else None
-    if spec is None or spec.machine is None:
+    spec = spec_file.load(home) if args.rejoin or args.control_plane else None
+    if spec is None or not spec.role.is_server:
         return str(args.node_name or (joined.load(home).name if args.rejoin else _host_name()))
     if not args.control_plane:
         raise ClusterError(
             "this is a control-plane machine; it takes the line of `balsa token --control-plane`"
         )
-    if args.node_name not in (None, spec.machine.name):
-        raise ClusterError(f"this machine's volumes belong to {spec.machine.name}, so it keeps that name")
-    return spec.machine.name
+    if args.node_name not in (None, name := spec.own_server().name):
+        raise ClusterError(f"this machine's volumes belong to {name}, so it keeps that name")
+    return name
 
 
 def leave_arguments(parser: ArgumentParser) -> None:
@@ -141,10 +142,15 @@ def leave_arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--delete-volumes", action="store_true", help="delete this node's local volumes with all data"
     )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="on a control-plane machine: even if too few others answer; data and keys stay in set-aside/",
+    )
 
 
 def leave(args: Namespace) -> int:
-    from cluster.machines import autostart, member
+    from cluster.machines import autostart, member, servers
     from cluster.state import intents, joined
     from node.agent.volumes.local_path import DIRECTORY
 
@@ -155,9 +161,8 @@ def leave(args: Namespace) -> int:
         member.forget(home)
         print(f"this machine has left the cluster, and {home.root} is tidied up")
         return 0
-    spec = spec_file.load(home) if home.roster.exists() else None
-    is_server = spec is not None and spec.machine is not None
-    if not (is_server or home.membership.exists()) and intents.Join.read(home) is None:
+    spec = servers.own_spec(home)
+    if spec is None and home.role() is not Role.WORKER and intents.Join.read(home) is None:
         raise ClusterError(f"this machine has joined no cluster in {home.root}")
     volumes = sorted(
         each.name for each in (*home.nodes.glob(f"*/{DIRECTORY}/*"), *home.root.glob("cloud/disks/*"))
@@ -167,8 +172,8 @@ def leave(args: Namespace) -> int:
             f"this node holds the data of local volumes ({', '.join(volumes)}); nothing was changed. "
             "--delete-volumes deletes them, and `balsa join … --rejoin` takes them to another cluster"
         )
-    if spec is not None and is_server:
-        return _leave_as_server(home, spec)
+    if spec is not None:
+        return _leave_as_server(home, spec, args.force)
     with Progress(sys.stdout, time.monotonic()).during("leaving"):
         stop.stop(home)
         with suppress(ClusterError):  # damaged files do not keep anybody in
@@ -184,14 +189,22 @@ def leave(args: Namespace) -> int:
     return 0
 
 
-def _leave_as_server(home: Home, spec: ClusterSpec) -> int:
+def _leave_as_server(home: Home, spec: ClusterSpec, is_forced: bool) -> int:
     from cluster.machines import autostart, member, servers
 
-    with Progress(sys.stdout, time.monotonic()).during("leaving"):
-        has_left = servers.leave(home, spec)
-    autostart.disable(home)
-    kubeconfigs.forget(home, spec, os.environ)
-    member.forget(home)
+    def delete_state() -> None:
+        progress.clear()
+        autostart.disable(home)
+        kubeconfigs.forget(home, spec, os.environ)
+        member.forget(home)
+
+    (progress := Progress(sys.stdout, time.monotonic())).waiting("leaving")
+    try:
+        has_left = servers.leave(
+            home, spec, is_forced=is_forced, progress=progress, delete_state=delete_state
+        )
+    finally:
+        progress.clear()
     print(f"this machine has left the cluster, and {home.root} is tidied up")
     if not has_left:
         print(f"the cluster could not be told; there, type: balsa leave {spec.own_server().name}")

@@ -39,6 +39,8 @@ _POLL_S = 0.3
 def prepare(home: Home, spec: ClusterSpec) -> None:
     """Check a machine that is stopped. Raises ClusterError if the cluster goes on without it, or a port is
     taken."""
+    if roster.is_resetting(home, spec):
+        raise ClusterError("this machine's reset has not finished; `balsa up --cluster-reset` finishes it")
     if spec.is_removed or is_superseded(ClusterClient(home, spec)):
         raise ClusterError(REMOVED_SERVER)
     check_ports(spec)
@@ -62,9 +64,7 @@ def is_superseded(client: ClusterClient) -> bool:
         return own
 
     for _, theirs in other_servers.together(roster_of, client.spec.other_servers()):
-        if (theirs.epoch, theirs.version) > (own.epoch, own.version) and not theirs.has(
-            client.spec.own_server()
-        ):
+        if theirs.supersedes(own, client.spec.own_server()):
             roster.write(client.home, theirs)
             return True
     return False

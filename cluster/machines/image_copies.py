@@ -49,6 +49,10 @@ class _Seen(msgspec.Struct, frozen=True, array_like=True):
     named_at_s: float  # of this machine's record of the name
 
 
+class _CopyRequest(msgspec.Struct):
+    machine: str
+
+
 class ImageCopies:
     def __init__(self, home: Home, session: aiohttp.ClientSession, spec: Callable[[], ClusterSpec]) -> None:
         self._home, self._session, self._spec = home, session, spec
@@ -82,7 +86,10 @@ class ImageCopies:
 
     async def copy_now(self, request: web.Request) -> web.Response:
         """Copy what is new on the machine that asks."""
-        machine = (await request.json()).get("machine")
+        try:
+            machine = msgspec.json.decode(await request.read(), type=_CopyRequest).machine
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+            raise web.HTTPBadRequest(text=f"this names no machine to copy from: {error}") from error
         self._failed.clear()
         try:
             problems = [

@@ -103,9 +103,7 @@ def rejoin(
     start: _Start | None = None,
 ) -> None:
     """Point a joined machine to `wanted`, and return when its node is Ready. Raises ClusterError."""
-    before = joined.load(home)
-    if wanted.name != before.name:
-        raise ClusterError(f"this machine's volumes belong to the node {before.name}, so it keeps that name")
+    before = check_name(home, wanted.name)
     allowed, wanted = _capabilities(), replace(wanted, node_flags=wanted.node_flags or before.own_flags)
     _check_flags(home, replace_fields(before, own_flags=tuple(wanted.node_flags)))
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
@@ -130,6 +128,19 @@ def rejoin(
     intents.Join.clear(home)
     if why := (start or member.start)(home, progress):
         raise ClusterError(why)
+
+
+def note_join(home: Home, bootstrap: KubeConfig, name: str) -> None:
+    """Write the intent of a join before that has begun, so that `balsa leave` undoes what comes first. Raises
+    ClusterError."""
+    _note_intent(home, _pending_config(home, bootstrap, name), name)
+
+
+def check_name(home: Home, name: str) -> Membership:
+    """Return what a joined machine knows of itself. Raises ClusterError if it has another name."""
+    if name != (own := joined.load(home)).name:
+        raise ClusterError(f"this machine's volumes belong to the node {own.name}, so it keeps that name")
+    return own
 
 
 def _pending_config(home: Home, bootstrap: KubeConfig, name: str) -> KubeConfig:

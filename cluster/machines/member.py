@@ -59,6 +59,8 @@ def start(home: Home, progress: Progress) -> str:
             why = crash_loop.hopeless(home)
             if not why and deadline.has_passed():
                 why = f"{name} is not Ready: {crash_loop.last_words(home, joined.NODE)}"
+        except _Refused as error:  # a control-plane machine registers again by itself
+            why = "" if home.role().is_server and not deadline.has_passed() else str(error)
         except ClusterError as error:
             why = str(error)
         if why:

@@ -2,7 +2,7 @@
 
 Its member becomes the only one of a new store. The revision is raised and the history dropped, so that every client
 lists again. The roster gets a higher epoch, by which machines that come back learn that they are out. The previous
-data stay in `store/`, and the command can be repeated after a kill.
+data stay in `store/`. A machine whose reset was killed after it wrote the roster starts only by this command.
 """
 
 from __future__ import annotations
@@ -10,18 +10,20 @@ from __future__ import annotations
 import dataclasses
 import os
 import shutil
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
-import msgspec
-
+from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from cluster import machine_status, stop
 from cluster.client import ApiClient, ClusterClient, Refused
 from cluster.cluster_spec import SHARED_MEMBER, STORE_PEERS, ClusterSpec, member_name
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress
-from cluster.state import pki, roster, spec_file
+from cluster.machines import plan, steps
+from cluster.machines.plan import Act, Step
+from cluster.state import intents, pki, roster, spec_file
 from store.api import etcd_restore, recovery, snapshot_command
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
@@ -40,15 +42,9 @@ _OF_CONTROL_PLANE = (
 def reset(home: Home, progress: Progress) -> None:
     """Leave the machine stopped, as the only one of the control plane. Raises ClusterError."""
     spec = _checked(home)
-    with progress.during("stopping"):
-        stop.stop(home)
-    lock = home.take_lock()
-    try:
-        _reset(home, spec)
-    except (OSError, StorageError) as error:
-        raise ClusterError(f"cannot reset the store: {error}; see docs/guides/store-recovery.md") from error
-    finally:
-        os.close(lock)
+    actions = {Act.BUILD_STORE: _build, Act.INSTALL_STORE: _install}
+    own = {act: partial(_with_lock, action, home, spec) for act, action in actions.items()}
+    steps.Command(ClusterClient(home, spec), progress).run(plan.reset, own)
     progress.done("store reset")
     if lost := ", ".join(each.name for each in spec.other_servers()):
         progress.say(f"this machine goes on without {lost}; what only they had written is lost")
@@ -68,41 +64,48 @@ def free_leases(home: Home) -> None:
 
 def _checked(home: Home) -> ClusterSpec:
     spec = spec_file.load(home)
-    if spec is None or spec.machine is None or spec.etcd_servers:
+    if spec is None or not spec.role.is_server or spec.etcd_servers:
         raise ClusterError(
             "--cluster-reset is for Balsa's own store on several machines; nothing was changed"
         )
-    pki.ensure(home, spec)
-    if spec.is_removed:
-        raise ClusterError("--cluster-reset: the cluster goes on without this machine; nothing was changed")
-    with_leader = [
-        each.name for each in machine_status.survey(ClusterClient(home, spec)) if each.store == "leader"
-    ]
-    if with_leader:
-        raise ClusterError(
-            f"--cluster-reset: the store has a leader on {with_leader[0]}, and nothing was changed; "
-            "`balsa leave MACHINE` removes a lost machine"
-        )
+    try:
+        pki.ensure(home, spec)
+    except (OSError, CertsError) as error:
+        raise ClusterError(f"--cluster-reset cannot ask the other machines: {error}") from error
     return spec
 
 
-def _reset(home: Home, spec: ClusterSpec) -> None:
-    own, before = spec.own_server(), roster.load(home)
-    present = home.stores / SHARED_MEMBER
-    previous, new = present.with_suffix(_PREVIOUS), present.with_suffix(".new")
-    machine, _, _ = recovery.load(present if present.exists() else previous)
+def _with_lock(
+    action: Callable[[Home, ClusterSpec, Step], None], home: Home, spec: ClusterSpec, step: Step
+) -> None:
+    """Keep a start away while the store's files change."""
+    lock = home.take_lock()
+    try:
+        action(home, spec, step)
+    except (OSError, StorageError) as error:
+        raise ClusterError(f"cannot reset the store: {error}; see docs/guides/store-recovery.md") from error
+    finally:
+        os.close(lock)
+
+
+def _build(home: Home, spec: ClusterSpec, step: Step) -> None:
+    assert step.roster is not None
+    own, epoch, present = spec.own_server(), step.roster.epoch, home.stores / SHARED_MEMBER
+    machine, _, _ = recovery.load(present if present.exists() else present.with_suffix(_PREVIOUS))
     etcd_restore.bump_revision(machine, REVISION_BUMP)
-    shutil.rmtree(new, ignore_errors=True)
+    shutil.rmtree(new := roster.reset_store(home, epoch), ignore_errors=True)
     peers = {member_name(own): [spec.url_of(own, STORE_PEERS)]}
-    snapshot_command.write_member(
-        new,
-        machine,
-        Membership.initial(peers, dataclasses.replace(spec, epoch=before.epoch + 1).store_token()),
-    )
-    roster.write(home, msgspec.structs.replace(before, epoch=before.epoch + 1, servers=(own,)))
+    token = dataclasses.replace(spec, epoch=epoch).store_token()
+    snapshot_command.write_member(new, machine, Membership.initial(peers, token))
+    intents.sync_directory(home.stores)
+
+
+def _install(home: Home, spec: ClusterSpec, _: Step) -> None:
+    """What an earlier reset has kept is replaced: the present store was made from it."""
     for directory in (home.stores / name for name in spec.store_names()):
         if directory.exists():
             shutil.rmtree(directory.with_suffix(_PREVIOUS), ignore_errors=True)
             directory.rename(directory.with_suffix(_PREVIOUS))
     spec_file.write(home, dataclasses.replace(spec.with_counts({"stores": 1}), joining=[]))
-    new.rename(present)
+    roster.reset_store(home, roster.load(home).epoch).rename(home.stores / SHARED_MEMBER)
+    intents.sync_directory(home.stores)

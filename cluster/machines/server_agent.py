@@ -12,25 +12,26 @@ import dataclasses
 import sys
 import time
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 from certs.errors import CertsError
-from cluster import control, other_servers
+from cluster import control
 from cluster.client import ClusterClient
 from cluster.cluster_spec import STORE_PEERS, ClusterSpec, member_name
 from cluster.errors import REMOVED_SERVER, ClusterError
 from cluster.home import Home
-from cluster.lifecycle import shared, store_size
+from cluster.lifecycle import store_size
 from cluster.lifecycle.progress import Progress
 from cluster.machines import authors, server_api, settings_change, voters
-from cluster.machines import servers as commands
 from cluster.machines.image_copies import ImageCopies
-from cluster.state import pki, roster, shared_settings, spec_file, store_record
+from cluster.machines.registration import Registration
+from cluster.machines.rivals import Rivals
+from cluster.state import intents, pki, roster, shared_settings, spec_file, store_record, trial
+from cluster.state.roster import Roster
+from cluster.state.shared_settings import Shared
 from cluster.state.store_record import Record
 from cluster.store_access import StoreAccess
 from cluster.supervisor import network
-from control_plane.api import machines, meta
 from control_plane.api.machines import Server
 from node.machine.servers import Servers
 from node.network.fabric import Mode
@@ -58,7 +59,7 @@ class ServerAgent:
         self._own: Server | None = None
         self._changed = asyncio.Event()
         self._followed: object = None  # what the supervisor was last told of
-        self._without_node: set[str] = set()  # the UIDs of such machines at the last look
+        self._rivals = Rivals(self._home, self._spec.own_server())
 
     async def run(self) -> None:
         async with (
@@ -68,12 +69,13 @@ class ServerAgent:
         ):
             images = ImageCopies(self._home, session, lambda: self._spec)
             trials = settings_change.Trials(self._home)
-            group.create_task(server_api.serve(self._home, self._spec, images, trials))
+            group.create_task(server_api.serve(self._home, self._spec, images, trials, self._rivals))
             group.create_task(trials.run(store))
             group.create_task(images.run())
             group.create_task(authors.follow(self._home, session, lambda: self._spec))
             group.create_task(self._watch(store))
             group.create_task(self._keep_in_step(store))
+            group.create_task(Registration(self._home, lambda: self._spec).run(store))
             group.create_task(self._keep_asking_others())
 
     async def _watch(self, store: StoreClient) -> None:
@@ -103,6 +105,9 @@ class ServerAgent:
     async def _step(self, store: StoreClient) -> bool:
         """Take what steps are due, and report whether none is left. Raises `_FAILURES`."""
         self._spec = self._load()
+        if self._spec.is_removed:  # whatever a store of an earlier epoch still says
+            await self._stop()
+            return True
         store.set_endpoints(self._spec.store_endpoints())
         self._own = self._own or await in_thread(self._own_entry)  # another address restarts this process
         record = await self._with_own_entry(store, self._own)
@@ -130,15 +135,25 @@ class ServerAgent:
     async def _with_own_entry(self, store: StoreClient, own: Server) -> Record:
         def changed(record: Record | None) -> Record:
             local = roster.load(self._home)
+            if not local.has(own):
+                raise ClusterError(REMOVED_SERVER)
+            if record is not None and record.roster.has_split_from(local):
+                raise ClusterError("a member of a second cluster answers in place of this one's")
             if record is None or record.roster.epoch < local.epoch:  # the store was reset, or restored
-                return Record.of(self._home, local.with_server(own), shared_settings.of(self._spec))
+                return Record.of(self._home, local.with_server(own), self._agreed_settings(local))
             return Record(record.roster.with_server(own), record.sealed) if record.roster.has(own) else record
 
         return await store_record.change(store, changed)
 
+    def _agreed_settings(self, local: Roster) -> Shared:
+        """Return this machine's shared settings without those on trial, which it may undo later."""
+        found = intents.Trial.read(self._home)
+        is_on_trial = found is not None and found.generation == local.generation
+        return trial.previous(found) if found and is_on_trial else shared_settings.of(self._spec)
+
     def _adopt(self, record: Record) -> None:
         """The roster is written last, so that an interrupted adoption is repeated."""
-        if (before := roster.load(self._home)) == record.roster:
+        if (before := roster.load(self._home)) == record.roster or before.epoch > record.roster.epoch:
             self.servers.set(before.servers)
             return
         spec = dataclasses.replace(self._load(), servers=record.roster.servers)
@@ -172,25 +187,10 @@ class ServerAgent:
         """This needs no majority, which the machines that a recovery has left out may have among themselves."""
         while True:
             with suppress(*_FAILURES):
-                client = ClusterClient(self._home, self._spec)
-                if await in_thread(partial(shared.is_superseded, client)):
+                await self._rivals.exchange(ClusterClient(self._home, self._spec))
+                if self._load().is_removed:
                     await self._stop()
-                await in_thread(partial(self._remove_deleted, client))
             await asyncio.sleep(INTERVAL_S)
-
-    def _remove_deleted(self, client: ClusterClient) -> None:
-        """Remove the machines that do not answer and whose Node was deleted, at two looks in a row."""
-        others = [each for each in client.spec.other_servers() if each.number]
-        nodes, _ = client.api(f"/api/v1/nodes?labelSelector={machines.JOINED}") if others else (None, "")
-        names = {meta.name_of(each) for each in nodes["items"]} if nodes else {each.name for each in others}
-        before, self._without_node = (
-            self._without_node,
-            {each.uid for each in others if each.name not in names},
-        )
-        for each in others:
-            if each.uid in before & self._without_node and not other_servers.is_alive(client, each):
-                commands.remove_lost(client, each, None)
-                log.info("removed a lost machine, whose Node was deleted", machine=each.name)
 
     async def _stop(self) -> None:
         log.error("stopping this machine", reason=REMOVED_SERVER)

@@ -2,6 +2,7 @@
 
 GET  /status              the supervisor's status; see `other_servers.Report`
 GET  /roster              the machines as this one knows them
+POST /roster              those of a machine whose reset has left this one out; see `rivals`
 POST /supervisor          a request about faults or signals
 POST /settings            an offer of shared settings, or its withdrawal; see `settings_change`
 GET  /images              the names of loaded and pushed images; /images/NAME is one as an archive
@@ -28,6 +29,7 @@ from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.machines import authors
 from cluster.machines.image_copies import ImageCopies
+from cluster.machines.rivals import Rivals
 from cluster.machines.settings_change import Trials
 from cluster.state import roster, trial
 from cluster.supervisor import rolling
@@ -48,13 +50,21 @@ def session(home: Home) -> aiohttp.ClientSession:
     )
 
 
-async def serve(home: Home, spec: ClusterSpec, images: ImageCopies, trials: Trials | None = None) -> None:
+async def serve(
+    home: Home,
+    spec: ClusterSpec,
+    images: ImageCopies,
+    trials: Trials | None = None,
+    rivals: Rivals | None = None,
+) -> None:
     """Serve until cancelled. Raises FatalError."""
+    rivals = rivals or Rivals(home, spec.own_server())
     application = web.Application(middlewares=[_explained], client_max_size=control.REQUEST_SIZE_LIMIT_BYTES)
     application.add_routes(
         [
-            web.get("/status", partial(_status, home, spec.own_server().uid)),
+            web.get("/status", partial(_status, home, spec.own_server().uid, rivals)),
             web.get("/roster", partial(_roster, home)),
+            web.post("/roster", partial(_hear, rivals)),
             web.post("/supervisor", partial(_supervisor, home)),
             web.post(trial.ROUTE, (trials or Trials(home)).handle),
             web.get("/images", images.names),
@@ -88,18 +98,27 @@ async def _explained(
         return web.Response(status=404 if isinstance(error, NoSuchProcess) else 409, text=str(error))
 
 
-async def _status(home: Home, uid: str, _: web.Request) -> web.Response:
+async def _status(home: Home, uid: str, rivals: Rivals, _: web.Request) -> web.Response:
     def report() -> dict[str, Any]:
         generation = roster.load(home).generation  # first: what is pending then follows from it
         is_changing = bool(control.call(home, {"op": "pending"})["processes"]) or rolling.is_under_way(home)
         status = control.call(home, {"op": "status"})
         return {**status, "uid": uid, "generation": generation, "is_changing": is_changing}
 
-    return web.json_response(await in_thread(report))
+    return web.json_response({**await in_thread(report), "rivals": rivals.names()})
 
 
 async def _roster(home: Home, _: web.Request) -> web.Response:
     return web.json_response(body=msgspec.json.encode(roster.load(home)))
+
+
+async def _hear(rivals: Rivals, request: web.Request) -> web.Response:
+    try:
+        theirs = msgspec.json.decode(await request.read(), type=roster.Roster)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+        raise web.HTTPBadRequest(text=f"this is no list of machines: {error}") from error
+    rivals.hear(theirs)
+    return web.json_response({})
 
 
 async def _supervisor(home: Home, request: web.Request) -> web.Response:

@@ -1,35 +1,36 @@
 """Control-plane machines come and go: `balsa token --control-plane`, `join --control-plane` and `leave`.
 
-Such a machine is a joined node that has a `cluster.json` too, and a line in the store's record. A machine's member
-leaves the store before its line leaves the record, and each step can be repeated, so a killed command is typed
-again.
+Such a machine is a joined node that has a `cluster.json` too, and a line in the store's record. `plan` decides what
+a command does, and `steps` has what the commands share.
 """
 
 from __future__ import annotations
 
 import dataclasses
-import re
+import io
 import secrets
-import shutil
 import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from cluster import other_servers, settings, stop
-from cluster.client import ApiClient, ClusterClient, Refused
+from cluster import other_servers, settings
+from cluster.client import ApiClient, ClusterClient
 from cluster.cluster_spec import ClusterSpec, Identity, NetworkMode
 from cluster.components import machine_agent
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import shared, up
+from cluster.lifecycle import shared, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
-from cluster.machines import autostart, discovery, join, keys, member, voters
+from cluster.machines import autostart, discovery, join, keys, member, plan, steps, voters
 from cluster.machines.keys import Handover
-from cluster.state import git, intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
+from cluster.machines.plan import Act, Step
+from cluster.role import Role
+from cluster.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
 from cluster.state.roster import Roster
 from cluster.state.store_record import Record
 from cluster.supervisor import rolling
@@ -47,14 +48,10 @@ _COUNTS = {  # the other machines stand in for a second process
 }
 
 
-class _Running(ClusterError):
-    """A machine that was taken for lost answers."""
-
-
 def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
     """Let other machines share the control plane of a first one, and return its specification. Raises
     ClusterError."""
-    if spec.machine is None:
+    if spec.role is Role.STANDALONE:
         name = socket.gethostname().lower().partition(".")[0] or "first"
         spec = dataclasses.replace(spec, machine=Identity(name, 0, secrets.token_hex(8)))
         shared.check_ports(spec)
@@ -64,6 +61,16 @@ def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
     if list(rolling.replace_pending(ClusterClient(home, spec), progress.waiting)):
         progress.done("open to other machines")
     return spec
+
+
+def own_spec(home: Home) -> ClusterSpec | None:
+    """Return the specification of a control-plane machine, and None of any other. Raises ClusterError, also for
+    one that has only lost that file."""
+    if not home.roster.exists():
+        return None
+    if (spec := spec_file.load(home)) is None and any(home.stores.glob("store-*")):
+        raise spec_file.lost(home)
+    return spec if spec is not None and spec.role.is_server else None
 
 
 # ---- joining
@@ -78,117 +85,141 @@ def join_as_server(
     is_again: bool,
 ) -> None:
     """Return when this machine serves. With `is_again`, it keeps its volumes. Raises ClusterError."""
-    is_unfinished = intents.Join.read(home) is not None and home.membership.exists()
-    is_new = not (is_again or is_unfinished)
-    if is_new:
+    unfinished.finish_deletion(home, progress)
+    before, is_unfinished = own_spec(home), intents.Join.read(home) is not None
+    role = before.role if before else home.role()
+    if role.has_joined and (before or is_again or is_unfinished):
+        join.check_name(home, wanted.name)
+    elif before is None:
         join.check_machine(home)
-    before = None if is_new else spec_file.load(home)
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
-    handover = keys.fetch(bootstrap, key)
-    if before is not None and not before.is_joined and before.token != handover.shared.fields["token"]:
-        raise ClusterError(
-            f"there is another cluster in {home.root}; join in another directory, or with --name"
-        )
-    stop.stop(home)
+    joining = _Joining(home, before, wanted, bootstrap, keys.fetch(bootstrap, key), progress, last_step)
     try:
-        spec = _prepare(home, before, wanted, handover)
-        _replace_lost(ClusterClient(home, spec), bootstrap, progress)
-
-        def enter() -> None:
-            _enter(home, spec, progress)
-            last_step()
-
-        if not spec.is_joined:
-            enter()
-        else:
-            (join.join if is_new else join.rejoin)(home, wanted, progress, enter, start=lambda *_: "")
-        _start(home, progress)
+        joining.run(is_again)
     except (ClusterError, KeyboardInterrupt):
-        if is_new:
-            _give_up(home)
-        elif home.is_worker():
+        if role is Role.NONE:
+            _give_up(home, progress)
+        elif role is Role.WORKER and not home.roster.exists():
             _delete_keys(home)
+            if not is_unfinished:
+                intents.Join.clear(home)
         raise
 
 
-def _prepare(home: Home, before: ClusterSpec | None, wanted: join.Request, handover: Handover) -> ClusterSpec:
-    """Write the keys and certificates, and return the specification, which is not written yet."""
-    try:
-        address, is_first = probe.source_towards(wanted.first), before is not None and not before.is_joined
-        name = before.own_server().name if before is not None and before.machine else wanted.name
+@dataclasses.dataclass
+class _Joining:
+    """The steps of a join. `spec` is what the machine was, if anything, and from the keys on what it will be."""
+
+    home: Home
+    spec: ClusterSpec | None
+    wanted: join.Request
+    bootstrap: KubeConfig
+    handover: Handover
+    progress: Progress
+    last_step: Callable[[], object]
+
+    def run(self, is_again: bool) -> None:
+        if self._prepare(is_again)[-1].act is Act.START:
+            return
+        config = dataclasses.replace(KubeConfig.load(self.home.admin), server=self.bootstrap.server)
+        command = steps.Command(self._client(), self.progress, ApiClient(config))
+        has_node = self.home.role().has_joined or self._client().spec.role is Role.FIRST_SERVER
+        own = {Act.IDENTIFY: partial(self._identify, command), Act.ADOPT: self._adopt, Act.START: self._start}
+        command.run(partial(plan.join, has_node=has_node), own, self.handover.roster)
+
+    def _prepare(self, is_again: bool) -> list[Step]:
+        is_of_own_cluster = self.spec is not None and self.spec.token == self.handover.shared.fields["token"]
+        invitation = plan.Invitation(self.handover.roster, self.wanted.first, is_of_own_cluster)
+        planner = partial(plan.prepare_join, invitation=invitation, is_again=is_again)
+        own = {
+            Act.NOTE_JOIN: self._note,
+            Act.TAKE_KEYS: self._take_keys,
+            Act.ADOPT: self._adopt,
+            Act.START: self._start,
+        }
+        if self.spec is not None:
+            return _command(self.home, self.spec, self.progress).run(planner, own)
+        command = steps.Command(ClusterClient(self.home, ClusterSpec()), self.progress)
+        for step in (planned := steps.accepted(planner(None))):
+            command.take(step, own)
+        return planned
+
+    def _client(self) -> ClusterClient:
+        assert self.spec is not None
+        return ClusterClient(self.home, self.spec)
+
+    def _note(self, _: Step) -> None:
+        join.note_join(self.home, self.bootstrap, self.wanted.name)
+
+    def _take_keys(self, _: Step) -> None:
+        self.spec = _prepare(self.home, self.spec, self.wanted, self.handover)
+
+    def _identify(self, command: steps.Command, _: Step) -> None:
+        """The UID is on the disk before it is in the record, so that the next command finds that line."""
+        spec = self._client().spec
+        write = partial(_write, self.home, spec, command.facts.roster)
+        if spec.role is Role.FIRST_SERVER:
+            write()
+        elif self.home.role().has_joined:
+            join.rejoin(self.home, self.wanted, self.progress, write, start=lambda *_: "")
+        else:
+            _delete_abandoned_node(command.api(), self.wanted.name)
+            join.join(self.home, self.wanted, self.progress, write, start=lambda *_: "")
+
+    def _adopt(self, _: Step) -> None:
+        """The roster is written last: until it has this machine, that does not start."""
+        home, spec = self.home, self._client().spec
+        own, record = spec.own_server(), store_record.run(home, spec, store_record.read)
+        if record is None or not record.roster.has(own):
+            raise ClusterError("the cluster has removed this machine meanwhile; type this command again")
+        number = next(each.number for each in record.roster.servers if each.uid == own.uid)
         spec = dataclasses.replace(
-            before or ClusterSpec(counts=_COUNTS, network=NetworkMode.NETNS),
-            listen=f"{address}:{wanted.port}",
-            machine=Identity(name, 0 if is_first else 1, secrets.token_hex(8)),  # `_enter` finds its number
-            servers=handover.roster.servers,
-            joining=[],
+            shared_settings.adopted(home, spec, record.shared(home)),
+            machine=Identity(own.name, number, own.uid),
+            servers=record.roster.servers,
         )
-        spec = spec_file.completed(spec.with_counts({"stores": 1}))
-        if not is_first and joined.NODE not in spec.ports:
-            spec.ports[joined.NODE] = ports.free_ports(1, spec.ports.values())[0]
-        if before is not None:
-            ports.await_vxlan_port(address, wanted.port)
-        ports.check_outside(address, wanted.port)
-        home.create()
-        git.hide(home)
-        home.lock.touch(0o600)
-        handover.write_keys(home)
-        spec = shared_settings.adopted(home, spec, handover.shared)
-        if why := settings.conflict(spec):
-            raise ClusterError(why)
-        shared.check_ports(spec)
         pki.ensure(home, spec)
-        record = store_record.run(home, spec, store_record.read)
-    except (OSError, CertsError) as error:
-        raise ClusterError(f"cannot prepare {home.root}: {error}") from error
-    return dataclasses.replace(spec, servers=record.roster.servers) if record else spec
+        spec_file.write(home, spec)
+        roster.write(home, record.roster)
+        self.progress.done("keys received")
+
+    def _start(self, _: Step) -> None:
+        self.last_step()
+        _start(self.home, self.progress)
 
 
-def _replace_lost(client: ClusterClient, bootstrap: KubeConfig, progress: Progress) -> None:
-    """Remove a lost machine that has this one's name or address."""
-    own = client.spec.own_server()
-    api = ApiClient(dataclasses.replace(KubeConfig.load(client.home.admin), server=bootstrap.server))
-    for each in client.spec.servers:
-        if each.name == own.name or each.address == own.address:
-            # A machine that comes back keeps its nodes.
-            is_own = each.name == own.name and (
-                client.home.membership.exists() if each.number else not own.number
-            )
-            try:
-                remove_lost(client, each, None if is_own else api)
-            except _Running as error:
-                raise ClusterError(f"{error}, and --node-name gives this machine another name") from None
-            progress.done(f"{each.name} replaced")
-    if own.number and not client.home.membership.exists():  # a recovery has left the Node behind
-        node = api.find(f"/api/v1/nodes/{own.name}")
-        if node and machines.JOINED in meta.labels(node) and not meta.condition_is_true(node, "Ready"):
-            api.send("DELETE", f"/api/v1/nodes/{own.name}")
+def _prepare(home: Home, before: ClusterSpec | None, wanted: join.Request, handover: Handover) -> ClusterSpec:
+    """Write the keys and certificates, and return the specification, which is not written yet. Raises
+    ClusterError, CertsError, OSError."""
+    is_first = before is not None and before.role is Role.FIRST_SERVER
+    address, name = probe.source_towards(wanted.first), before.own_server().name if before else wanted.name
+    spec = dataclasses.replace(
+        before or ClusterSpec(counts=_COUNTS, network=NetworkMode.NETNS),
+        listen=f"{address}:{wanted.port}",
+        machine=Identity(name, 0 if is_first else 1, secrets.token_hex(8)),  # the record gives it its number
+        servers=handover.roster.servers,
+        joining=[],
+    )
+    spec = spec_file.completed(spec.with_counts({"stores": 1}))
+    if not is_first and joined.NODE not in spec.ports:
+        spec.ports[joined.NODE] = ports.free_ports(1, spec.ports.values())[0]
+    if before is not None or home.role().has_joined:
+        ports.await_vxlan_port(address, wanted.port)
+    ports.check_outside(address, wanted.port)
+    handover.write_keys(home)
+    spec = shared_settings.adopted(home, spec, handover.shared)
+    if why := settings.conflict(spec):
+        raise ClusterError(why)
+    shared.check_ports(spec)
+    pki.ensure(home, spec)
+    return spec
 
 
-def _enter(home: Home, spec: ClusterSpec, progress: Progress) -> None:
-    """Put this machine into the record, and write what it is to run."""
-    own = spec.own_server()
-
-    def with_own(before: Roster) -> Roster:
-        others = before.without(own).servers
-        if taken := next(
-            (each for each in others if each.name == own.name or each.address == own.address), None
-        ):
-            raise ClusterError(
-                f"the control-plane machine {taken.name} at {taken.address} has joined meanwhile"
-            )
-        if len(others) >= machines.MOST_SERVERS:
-            raise ClusterError(f"the control plane has {len(others)} machines, and takes no more")
-        free = sorted(set(range(1, machines.MOST_SERVERS + 1)) - {each.number for each in others})
-        return before.with_server(dataclasses.replace(own, number=free[0] if own.number else 0))
-
-    record = store_record.run(home, spec, lambda client: store_record.change_roster(client, with_own))
-    number = next(each.number for each in record.roster.servers if each.uid == own.uid)
-    for directory in home.stores.glob("store-*"):  # of its earlier membership
-        shutil.rmtree(directory)
-    spec = dataclasses.replace(spec, machine=Identity(own.name, number, own.uid))
-    _write(home, shared_settings.adopted(home, spec, record.shared(home)), record.roster)
-    progress.done("keys received")
+def _delete_abandoned_node(api: ApiClient, name: str) -> None:
+    """A reset leaves the Nodes of the lost machines behind."""
+    node = api.find(f"/api/v1/nodes/{name}")
+    if node and machines.JOINED in meta.labels(node) and not meta.condition_is_true(node, "Ready"):
+        api.send("DELETE", f"/api/v1/nodes/{name}")
 
 
 def _write(home: Home, spec: ClusterSpec, servers: Roster) -> ClusterSpec:
@@ -204,7 +235,7 @@ def _write(home: Home, spec: ClusterSpec, servers: Roster) -> ClusterSpec:
 
 def _start(home: Home, progress: Progress) -> None:
     up.up(home, ChangeRequest({}), progress=progress)
-    if home.membership.exists() and (why := member.start(home, progress)):
+    if home.role().has_joined and (why := member.start(home, progress)):
         raise ClusterError(why)
     deadline = Deadline(VOTE_TIMEOUT_S)
     while not _is_settled(home) and not deadline.has_passed():
@@ -228,13 +259,22 @@ def _is_settled(home: Home) -> bool:
     return not (has_spare or voters.to_promote(spec.servers, members))
 
 
-def _give_up(home: Home) -> None:
-    with suppress(ClusterError):
-        if (spec := spec_file.load(home)) is not None:
-            leave(home, spec)
-    autostart.disable(home)
-    with suppress(ClusterError):
+def _give_up(home: Home, progress: Progress) -> None:
+    """Undo the join of a blank machine, unless the store needs it by now."""
+
+    def forget() -> None:
+        autostart.disable(home)
         member.forget(home)
+
+    try:
+        if (spec := own_spec(home)) is not None:
+            leave(home, spec, progress=progress, delete_state=forget)
+        elif intents.Join.read(home) is not None:
+            with suppress(ClusterError):
+                member.resign_unfinished(home)
+            forget()
+    except ClusterError as error:
+        progress.warn(f"the join is not undone: {error}")
 
 
 def _delete_keys(home: Home) -> None:
@@ -252,71 +292,50 @@ def _delete_keys(home: Home) -> None:
 # ---- leaving
 
 
-def leave(home: Home, spec: ClusterSpec) -> bool:
+def leave(
+    home: Home,
+    spec: ClusterSpec,
+    *,
+    is_forced: bool = False,
+    progress: Progress | None = None,
+    delete_state: Callable[[], object] = lambda: None,
+) -> bool:
     """Take this machine out of the cluster and stop it. Return whether the cluster knows. Raises ClusterError if
     it cannot do without this machine."""
-    client, own = ClusterClient(home, spec), spec.own_server()
-    if not spec.other_servers():
-        raise ClusterError(
-            "this is the only control-plane machine; `balsa down --delete` deletes the cluster"
-        )
-    with suppress(OSError, CertsError):
-        pki.ensure(home, spec)  # it may have been off for long
-    alive = _alive(client, spec.other_servers())
-    if spec.is_removed or not alive or shared.is_superseded(client):
-        stop.stop(home)
-        return spec.is_removed or bool(alive)
-    _remove_member(client, own, alive)
-    stop.stop(home)
-    store_record.run(
-        home, spec, lambda store: store_record.change_roster(store, lambda each: each.without(own))
-    )
-    other = next(each for each in spec.other_servers() if each.name in alive)
-    _delete_nodes(ApiClient(dataclasses.replace(KubeConfig.load(home.admin), server=spec.url_of(other))), own)
-    return True
+    command = _command(home, spec, progress)
+    command.run(partial(plan.leave, is_forced=is_forced), {Act.DELETE_STATE: lambda _: delete_state()})
+    return command.facts.is_out or not command.facts.is_alone
+
+
+def delete(
+    home: Home,
+    spec: ClusterSpec,
+    progress: Progress,
+    *,
+    is_forced: bool,
+    stop: Callable[[], object],
+    delete_state: Callable[[list[str]], object],
+) -> None:
+    """Delete this machine's part of the cluster. `delete_state` gets the names of the machines that have the rest.
+    Raises ClusterError if they cannot do without it."""
+    command = _command(home, spec, progress)
+    own: steps.Actions = {
+        Act.STOP: lambda _: stop(),
+        Act.DELETE_STATE: lambda _: delete_state([each.name for each in command.facts.others]),
+    }
+    command.run(partial(plan.delete, is_forced=is_forced), own)
 
 
 def remove_lost(client: ClusterClient, lost: Server, api: ApiClient | None) -> None:
     """Remove a machine that does not answer, and with `api` its nodes. Raises ClusterError."""
-    if other_servers.is_alive(client, lost):
-        raise _Running(
-            f"the control-plane machine {lost.name} at {lost.address} is running; `balsa leave` there removes it"
-        )
-    _remove_member(client, lost, _alive(client, [each for each in client.spec.servers if each != lost]))
-    if api is not None:
-        _delete_nodes(api, lost)
-    home, spec = client.home, client.spec
-    store_record.run(
-        home, spec, lambda store: store_record.change_roster(store, lambda each: each.without(lost))
-    )
+    steps.Command(client, _unseen(), api).run(partial(plan.remove, lost=lost, keeps_nodes=api is None), {})
 
 
-def _alive(client: ClusterClient, servers: list[Server]) -> set[str]:
-    found = other_servers.together(lambda each: other_servers.is_alive(client, each), servers)
-    return {server.name for server, is_alive in found if is_alive}
+def _command(home: Home, spec: ClusterSpec, progress: Progress | None) -> steps.Command:
+    with suppress(OSError, CertsError):
+        pki.ensure(home, spec)  # it may have been off for long
+    return steps.Command(ClusterClient(home, spec), progress or _unseen())
 
 
-def _remove_member(client: ClusterClient, leaving: Server, alive: set[str]) -> None:
-    async def remove(store: StoreClient) -> None:
-        record = await store_record.read(store)
-        servers = record.roster.servers if record else ()
-        if all(
-            each.uid != leaving.uid for each in servers
-        ):  # its member's name may be another machine's by now
-            return
-        if why := voters.refusal(leaving, servers, await store.members(), alive):
-            raise ClusterError(f"{why}; nothing was changed")
-        await voters.remove(store, leaving, servers)
-
-    if not client.spec.etcd_servers:
-        store_record.run(client.home, client.spec, remove)
-
-
-def _delete_nodes(api: ApiClient, server: Server) -> None:
-    """The controller manager then deletes their pods."""
-    for node in api.send("GET", "/api/v1/nodes")["items"]:
-        name = meta.name_of(node)
-        is_joined = (name, meta.annotations(node).get(machines.ADDRESS)) == (server.name, server.address)
-        if is_joined if server.number else re.fullmatch(machines.FIRST_MACHINE_NAMES, name):
-            with suppress(Refused):
-                api.send("DELETE", f"/api/v1/nodes/{name}")
+def _unseen() -> Progress:
+    return Progress(io.StringIO(), time.monotonic())

@@ -46,12 +46,23 @@ def to_promote(servers: Sequence[Server], members: Sequence[MemberInfo]) -> list
 def refusal(
     leaving: Server, servers: Sequence[Server], members: Sequence[MemberInfo], alive: Collection[str]
 ) -> str:
-    """Say why the store cannot do without a machine, or return "". `alive` names the machines that answer."""
+    """Say why the store cannot do without a machine, or return "". `alive` names those whose members serve."""
     staying = [each for each in servers if each.uid != leaving.uid]
-    voters = voting(staying, members) or staying[:1]
+    voters = voting(staying, members) or sorted(staying, key=lambda each: each.name not in alive)[:1]
     if len(silent := [each.name for each in voters if each.name not in alive]) * 2 >= len(voters):
         return f"the store would have no majority without {leaving.name}, since {', '.join(silent)} does not answer"
     return ""
+
+
+def next_change(
+    leaving: Server, staying: Sequence[Server], members: Sequence[MemberInfo]
+) -> tuple[list[MemberInfo], list[MemberInfo]]:
+    """Return the members to promote and to remove next, so that a machine can leave. If no other machine votes, the
+    first of `staying` gets the vote."""
+    own = [each for each in members if belongs(each, leaving)]
+    if not own or voting(staying, members):
+        return [], sorted(own, key=lambda each: each.name)[-1:]
+    return [each for each in members if belongs(each, staying[0])], []
 
 
 async def promote(client: StoreClient, servers: Sequence[Server]) -> bool:
@@ -71,20 +82,20 @@ async def remove(client: StoreClient, leaving: Server, servers: Sequence[Server]
     """Take a machine's members out of the store, after another one has got a vote. Raises ClusterError."""
     staying, deadline = [each for each in servers if each.uid != leaving.uid], Deadline(TIMEOUT_S)
     while True:
+        why = "no other machine has a member that could vote"
         try:
             members = await client.members()
-            if not (own := [each for each in members if belongs(each, leaving)]):
+            if not any(belongs(each, leaving) for each in members):
                 return
-            if voting(staying, members):
-                await client.member_remove(max(own, key=lambda each: each.name).id)
-            else:
-                for each in (each for each in members if belongs(each, staying[0])):
-                    await client.member_promote(each.id)
+            promoted, removed = next_change(leaving, staying, members)
+            for each in promoted:
+                await client.member_promote(each.id)
+            for each in removed:
+                await client.member_remove(each.id)
         except StoreError as error:  # also from a member that has just been removed
-            if deadline.has_passed():
-                raise ClusterError(
-                    f"the store does not let the member of {leaving.name} go: {error}"
-                ) from error
+            why = str(error)
+        if deadline.has_passed():
+            raise ClusterError(f"the store does not let the member of {leaving.name} go: {why}")
         await asyncio.sleep(_POLL_S)
 
 

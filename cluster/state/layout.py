@@ -183,6 +183,8 @@ def _is_of_a_first_start(entry: Path) -> bool:
 def _is_made(entry: Path) -> bool:
     """Recognise a file or folder that is all Balsa's. A cluster.json of Balsa is known by its content instead."""
     name = _final(entry.name)
+    if entry == Home(entry.parent).set_aside:  # `remove` leaves it, and it is in no new cluster's way
+        return (entry / git.FILE).is_file()
     if name == git.FILE:
         return git.is_ours(Home(entry.parent))
     if name not in MADE or not MADE[name]:

@@ -3,16 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
 from certs.files import write_atomic
+from cluster.cluster_spec import SHARED_MEMBER, ClusterSpec
 from cluster.errors import StateDamaged, StateNewer
 from cluster.home import Home
 from control_plane.api.machines import Server
 
 FORMAT = 1
+MOST_RESETS = 8  # that a roster remembers
+
+
+class Reset(msgspec.Struct, frozen=True, kw_only=True):
+    """The machine with the UID `by` has begun `epoch` alone, from a roster of this `version`."""
+
+    epoch: int
+    version: int
+    by: str
+    left_out: tuple[Server, ...]
 
 
 class Roster(msgspec.Struct, frozen=True, kw_only=True):
@@ -24,9 +36,50 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
     version: int = 1
     generation: int = 1
     servers: tuple[Server, ...]
+    resets: tuple[Reset, ...] = ()
 
     def has(self, server: Server) -> bool:
         return any(each.uid == server.uid for each in self.servers)
+
+    def rank(self) -> tuple[int, int, int]:
+        """Order the rosters of one cluster from earlier to later."""
+        return self.epoch, self.version, self.generation
+
+    def has_split_from(self, other: Roster) -> bool:
+        """Report whether the two are of clusters that go on side by side, so that neither holds for the other."""
+        earlier, later = sorted((self, other), key=Roster.rank)
+        resets = {each.epoch: each for each in later.resets}
+        if any(resets.get(each.epoch, each) != each for each in earlier.resets):
+            return True
+        # A machine that was removed cannot end the cluster that has removed it.
+        parting = resets.get(earlier.epoch + 1)
+        return (
+            parting is not None
+            and earlier.version >= parting.version
+            and all(each.uid != parting.by for each in earlier.servers)
+        )
+
+    def supersedes(self, other: Roster, server: Server) -> bool:
+        """Report whether this roster tells a machine with the other one that the cluster goes on without it."""
+        return self.rank()[:2] > other.rank()[:2] and not self.has(server) and not self.has_split_from(other)
+
+    def after_reset(self, survivor: Server) -> Roster:
+        reset = Reset(
+            epoch=self.epoch + 1,
+            version=self.version,
+            by=survivor.uid,
+            left_out=self.without(survivor).servers,
+        )
+        return replace(
+            self, epoch=reset.epoch, servers=(survivor,), resets=(*self.resets, reset)[-MOST_RESETS:]
+        )
+
+    def left_out(self) -> list[Server]:
+        """List the machines that resets went on without, and that may still take writes."""
+        by_address = {each.address: each for reset in self.resets for each in reset.left_out}
+        return [
+            each for each in by_address.values() if all(each.address != own.address for own in self.servers)
+        ]
 
     def without(self, server: Server) -> Roster:
         return self._with_only(each for each in self.servers if each.uid != server.uid)
@@ -59,3 +112,13 @@ def load(home: Home) -> Roster:
 
 def write(home: Home, roster: Roster) -> None:
     write_atomic(home.roster, msgspec.json.format(msgspec.json.encode(roster)))
+
+
+def reset_store(home: Home, epoch: int) -> Path:
+    """Return where a reset builds the store of an epoch, before that takes the place of the previous one."""
+    return home.stores / f"{SHARED_MEMBER}.epoch-{epoch}"
+
+
+def is_resetting(home: Home, spec: ClusterSpec) -> bool:
+    """Report whether a reset has written its roster and not put its store in place."""
+    return not spec.is_removed and reset_store(home, spec.epoch).exists()

@@ -11,11 +11,15 @@ from cluster.why.cause import Cause
 
 def explain(machines: Sequence[Machine]) -> list[Cause]:
     facts = (machine_status.verdict(machines),) if machines else ()
-    return [
+    unwell = [
         Cause(f"machine {each.name}", _says(each), facts, do=(_remedy(each),))
         for each in machines
         if not each.is_well
     ]
+    if not machine_status.second_cluster(machines):
+        return unwell
+    remedy = "on the cluster that is to stay: balsa token --control-plane"
+    return [Cause("the cluster", "has split in two", facts, do=(remedy,)), *unwell]
 
 
 def _says(machine: Machine) -> str:
@@ -25,6 +29,8 @@ def _says(machine: Machine) -> str:
 
 
 def _remedy(machine: Machine) -> str:
+    if machine.state == machine_status.OTHER_CLOCK:
+        return f"on this machine and on {machine.address}: timedatectl set-ntp true; balsa up"
     if machine.state not in (machine_status.UP, machine_status.SILENT):
         return "balsa chaos heal"
     return (

@@ -97,7 +97,7 @@ class Enrolment:
         )
         try:
             node = node or await self.client.create(NODES, self._node(request, name, there))
-            secret = _secret(node, annotations.get(machines.TOKEN_HASH, ""))
+            secret = credential(node, annotations.get(machines.TOKEN_HASH, ""))
             await self.client.patch(
                 SECRETS, meta.name_of(secret), secret, machines.NAMESPACE, "apply", force=True
             )
@@ -128,9 +128,7 @@ class Enrolment:
             machines.SETTINGS: self.settings.text(),
             ADMITTED_BY: meta.uid_of(request),
         }
-        labels = {machines.JOINED: "true", "kubernetes.io/hostname": name}
-        metadata = {"name": name, "labels": labels, "annotations": annotations}
-        return {"metadata": metadata, "spec": {"podCIDR": pods, "podCIDRs": [pods]}}
+        return joined_node(name, pods, annotations)
 
     async def _decide(self, request: Object, decision: str, message: str) -> Object:
         if meta.condition(request, "Approved"):
@@ -166,7 +164,15 @@ def _check_unique(name: str, address: str, there: list[Object]) -> None:
             raise Denied(f"the node {other} has the address {address} already; {removal}")
 
 
-def _secret(node: Object, token_hash: str) -> Object:
+def joined_node(name: str, pod_cidr: str, annotations: dict[str, str]) -> Object:
+    """Build the Node of a joined machine, before its agent has described it."""
+    labels = {machines.JOINED: "true", "kubernetes.io/hostname": name}
+    metadata = {"name": name, "labels": labels, "annotations": annotations}
+    return {"metadata": metadata, "spec": {"podCIDR": pod_cidr, "podCIDRs": [pod_cidr]}}
+
+
+def credential(node: Object, token_hash: str) -> Object:
+    """Build the Secret by which a machine's token counts for as long as its Node is there."""
     name, uid = meta.name_of(node), meta.uid_of(node)
     owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": uid}
     return {

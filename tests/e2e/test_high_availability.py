@@ -24,6 +24,7 @@ from tests.waiting import until
 
 SURVIVES = "survives the loss of any 1 machine"
 FIRST = ("--nodes=1", "--schedulers=1", "--controller-managers=1")
+ROLE = "node-role.kubernetes.io/control-plane"
 KEY = base64.b64encode(bytes(32)).decode()
 ENCRYPTION = {
     "apiVersion": "apiserver.config.k8s.io/v1",
@@ -132,6 +133,11 @@ def test_one_machine_grows_to_three_and_no_request_fails(lan: Lan) -> None:
         assert SURVIVES in third.join(invitation)
     assert machines(first) == dict.fromkeys(("m10", "m11", "m12"), "voter")
     assert sorted(each.name for each in (first.home / "store").iterdir()) == ["store-1"]
+    assert third.kubectl("get", "nodes", f"-l{ROLE}", "-oname").split() == [
+        "node/m11",
+        "node/m12",
+        "node/node-1",
+    ]
     assert third.get("secret", "password")["data"] == {"word": base64.b64encode(b"sesame").decode()}
     context = next(
         each for each in second.kubectl("config", "get-contexts", "-o", "name").split() if "@m12" in each
@@ -219,6 +225,7 @@ def test_chaos_switches_a_machine_off_and_checks_the_stores_history(lan: Lan) ->
 def test_a_blank_machine_replaces_a_lost_one_which_then_stays_out(lan: Lan) -> None:
     first, second, third, _, blank = lan.hosts
     lan.switch_off(second)
+    assert "would have no majority without m10" in first.balsa("down", "--delete", check=False)
     with no_request_fails(lan, first, third):
         assert SURVIVES in blank.join(third.invitation("--control-plane"), "--node-name=m11")
     lan.plug(second, True)
@@ -249,6 +256,7 @@ def test_one_survivor_brings_the_cluster_back_and_the_others_rejoin(lan: Lan) ->
     for each in (first, third):
         lan.switch_off(each)
     assert "The store has no majority" in survivor.balsa("status", check=False)
+    assert "may have the last copy" in survivor.balsa("leave", check=False)
     survivor.balsa("up", "--cluster-reset")
     assert "m10/controller" not in (leases := survivor.kubectl("get", "leases", "-nkube-system"))
     assert "m12/controller" not in leases
@@ -260,6 +268,7 @@ def test_one_survivor_brings_the_cluster_back_and_the_others_rejoin(lan: Lan) ->
         lan.plug(each, True)
         assert "has removed this control-plane machine" in each.balsa("up", check=False)
         each.join(invitation, "--rejoin")
+        assert any(each.home.glob("set-aside/*/store/store-1/member"))
     wait_until_whole(first)
 
 

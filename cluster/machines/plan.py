@@ -1,0 +1,356 @@
+"""What a command does to the control-plane machines: from what is known to steps, or a refusal. Pure.
+
+`facts.gather` finds out what is known, `servers` and `recovery` carry out the steps, and tests/sim/membership runs
+these functions against lost machines and killed commands. Three rules hold for all plans:
+
+- No plan takes the majority from the store, and a guard that cannot ask refuses.
+- Data and keys are deleted only right after the cluster has agreed to go on without them, or by `down --delete`.
+  Otherwise they are set aside.
+- A command may be killed before any step. The same command then finds facts from which it finishes.
+
+Shared settings have their plan in `cluster.lifecycle.settings_trial`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, IntEnum, auto
+
+from cluster.machines import voters
+from cluster.state.roster import Roster
+from control_plane.api.machines import FIRST_MACHINE_NAMES, MOST_SERVERS, Server
+from store.client import MemberInfo
+
+
+class Standing(IntEnum):
+    """How much of a machine answers."""
+
+    SILENT = auto()
+    OTHER_CLOCK = auto()  # it answers with a certificate that is not valid at this machine's time
+    AGENT = auto()  # but not its member of the store
+    LEADERLESS = auto()
+    SERVING = auto()  # its member knows a leader; on an existing etcd, its agent answers
+    LEADING = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    own: Server
+    copy: Roster  # on this machine's disk
+    record: Roster | None = None  # in the store, if a majority answers
+    members: Sequence[MemberInfo] = ()  # of Balsa's own store, if one of them answers
+    standings: Mapping[str, Standing] = field(default_factory=dict)  # by UID
+    rosters: Sequence[Roster] = ()  # the copies of the machines that answer
+    is_on_etcd: bool = False
+    has_data: bool = False  # of a member, on this machine's disk
+    is_resetting: bool = False  # a reset has written its roster, and not yet put its store in place
+
+    @property
+    def roster(self) -> Roster:
+        """The latest list of this cluster's machines."""
+        known = [self.copy, *self.rosters, *filter(None, [self.record])]
+        return max((each for each in known if not each.has_split_from(self.copy)), key=Roster.rank)
+
+    @property
+    def is_out(self) -> bool:
+        """Whether the cluster goes on without this machine."""
+        return not self.roster.has(self.own)
+
+    @property
+    def others(self) -> tuple[Server, ...]:
+        return self.roster.without(self.own).servers
+
+    @property
+    def can_ask(self) -> bool:
+        """Whether a majority of this cluster's own store has answered."""
+        record = self.record
+        return (
+            record is not None and record.epoch == self.roster.epoch and not record.has_split_from(self.copy)
+        )
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether nobody confirms that the data and the keys are elsewhere too."""
+        return not self.can_ask or (self.is_on_etcd and not self.hears_others)
+
+    @property
+    def hears_others(self) -> bool:
+        return any(self.standing(each) is not Standing.SILENT for each in self.others)
+
+    def standing(self, server: Server) -> Standing:
+        return self.standings.get(server.uid, Standing.SILENT)
+
+
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """What a line of `balsa token --control-plane` leads to."""
+
+    roster: Roster
+    address: str
+    is_of_own_cluster: bool  # or of what a reset has made of it
+
+
+class Act(Enum):
+    # In the cluster, about the step's `server`
+    REMOVE_MEMBER = auto()
+    DELETE_NODES = auto()
+    UNLIST = auto()
+    ENLIST = auto()
+    # On this machine
+    STOP = auto()
+    START = auto()
+    RESIGN = auto()  # ask the cluster to delete the Node that this machine's own credential is for
+    WRITE_ROSTER = auto()
+    SET_ASIDE = auto()  # the store's data, and a copy of the keys
+    DELETE_STATE = auto()
+    NOTE_JOIN = auto()  # so that `leave` finds what follows
+    TAKE_KEYS = auto()
+    IDENTIFY = auto()  # get a node, and write a new UID
+    ADOPT = auto()  # write what the record says of this machine
+    BUILD_STORE = auto()  # with one member, beside the present one, for the step's `roster`
+    INSTALL_STORE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    act: Act
+    server: Server | None = None
+    roster: Roster | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    why: str
+
+
+Plan = list[Step] | Refusal
+
+_CANNOT_ASK = "no majority of the store answers"
+
+
+# ---- leaving
+
+
+def leave(facts: Facts, *, is_forced: bool = False) -> Plan:
+    """Plan `balsa leave`."""
+    if not facts.is_out and not facts.others:
+        return Refusal("this is the only control-plane machine; `balsa down --delete` deletes the cluster")
+    if facts.is_out or (is_forced and facts.is_alone):
+        retiring = _retire(facts.roster.without(facts.own), facts.has_data or not facts.hears_others)
+        return [*retiring, Step(Act.RESIGN), Step(Act.DELETE_STATE)]
+    if facts.is_alone:
+        return _last_copy("`balsa leave --force` leaves all the same, and sets its data aside")
+    return _then(_take_out(facts, facts.own), Step(Act.DELETE_STATE))
+
+
+def delete(facts: Facts, *, is_forced: bool = False) -> Plan:
+    """Plan `balsa down --delete`, which names the loss of this machine's data and of no other's."""
+    if facts.is_out:
+        return [Step(Act.STOP), Step(Act.RESIGN), Step(Act.DELETE_STATE)]
+    if not facts.others or (is_forced and facts.is_alone):
+        return [Step(Act.STOP), Step(Act.DELETE_STATE)]
+    if facts.is_alone:
+        return _last_copy("`balsa down --delete --force` deletes it all the same")
+    return _then(_take_out(facts, facts.own), Step(Act.DELETE_STATE))
+
+
+def remove(facts: Facts, lost: Server, *, keeps_nodes: bool = False) -> Plan:
+    """Plan the removal of another machine, which must not answer."""
+    if not facts.can_ask:
+        return Refusal(f"{_CANNOT_ASK}; nothing was changed")
+    if not facts.roster.has(lost):  # its name may be another machine's by now
+        return []
+    if facts.standing(lost) > Standing.OTHER_CLOCK:
+        return Refusal(
+            f"the control-plane machine {lost.name} at {lost.address} is running; `balsa leave` there removes it"
+        )
+    return _take_out(facts, lost, keeps_nodes)
+
+
+def unlisted(roster: Roster, server: Server) -> Roster | Refusal:
+    """Take a machine off the list, which never becomes empty: somebody has to keep the keys."""
+    after = roster.without(server)
+    return after if after.servers else Refusal(f"{server.name} is the only control-plane machine by now")
+
+
+def heirs(facts: Facts, leaving: Server) -> list[Server]:
+    """List the machines that stay, beginning with the one that gets a vote if none of them has one."""
+    return sorted(
+        facts.roster.without(leaving).servers, key=lambda each: facts.standing(each) < Standing.SERVING
+    )
+
+
+def _take_out(facts: Facts, leaving: Server, keeps_nodes: bool = False) -> Plan:
+    """The list is changed last: while a machine is on it, the names of its member and its nodes are its own."""
+    serving = {each.name for each in facts.roster.servers if facts.standing(each) >= Standing.SERVING}
+    if not facts.is_on_etcd and (
+        why := voters.refusal(leaving, facts.roster.servers, facts.members, serving)
+    ):
+        return Refusal(f"{why}; nothing was changed")
+    return [
+        *([] if facts.is_on_etcd else [Step(Act.REMOVE_MEMBER, leaving)]),
+        *([Step(Act.STOP)] if leaving == facts.own else []),
+        *([] if keeps_nodes else [Step(Act.DELETE_NODES, leaving)]),
+        Step(Act.UNLIST, leaving),
+    ]
+
+
+def _retire(roster: Roster, may_be_last_copy: bool) -> list[Step]:
+    """The roster lacks this machine, which therefore never starts without the data that are set aside."""
+    steps = [Step(Act.STOP), Step(Act.WRITE_ROSTER, roster=roster)]
+    return [*steps, Step(Act.SET_ASIDE)] if may_be_last_copy else steps
+
+
+def _last_copy(remedy: str) -> Refusal:
+    return Refusal(
+        "too few control-plane machines answer, so this one may have the last copy of the cluster; nothing was "
+        f"changed. Start them with `balsa up`. If they are gone for good, or are to be deleted too, {remedy}"
+    )
+
+
+def _then(plan: Plan, *steps: Step) -> Plan:
+    return plan if isinstance(plan, Refusal) else [*plan, *steps]
+
+
+# ---- joining
+
+
+def prepare_join(facts: Facts | None, invitation: Invitation, *, is_again: bool) -> Plan:
+    """Plan `balsa join --control-plane` up to the keys, without which the new cluster cannot be asked. `facts` are
+    those of the cluster that this is a control-plane machine of, if any. A plan that ends with START is whole."""
+    if facts is None:
+        return [Step(Act.NOTE_JOIN), Step(Act.STOP), Step(Act.TAKE_KEYS)]
+    is_at_home = invitation.is_of_own_cluster and not invitation.roster.has_split_from(facts.copy)
+    if is_at_home:
+        facts = replace(facts, rosters=(*facts.rosters, invitation.roster))
+    if not is_again and is_at_home and facts.can_ask and not facts.is_out:  # an interrupted join
+        return [*([] if facts.copy.has(facts.own) else [Step(Act.ADOPT)]), Step(Act.START)]
+    if not is_again and (facts.has_data or not facts.is_out):
+        return Refusal(
+            "this is a control-plane machine already; `balsa up` starts it. If its cluster has moved, was reset "
+            "or has removed it, add --rejoin, which keeps its volumes"
+        )
+    if not (facts.own.number or invitation.is_of_own_cluster):
+        return Refusal("there is another cluster in this directory; join in another one, or with --name")
+    if invitation.address == facts.own.address:
+        return Refusal(
+            "this line leads to this very machine; type `balsa token --control-plane` on another one"
+        )
+    if is_at_home and not (facts.is_out or facts.can_ask):
+        return Refusal(f"{_CANNOT_ASK}; nothing was changed")
+    is_needed = bool(facts.others) and not (facts.is_out or facts.is_alone)
+    leaving = _take_out(facts, facts.own, keeps_nodes=True) if is_needed else []
+    retiring = _retire(
+        invitation.roster.without(facts.own), facts.has_data or not invitation.is_of_own_cluster
+    )
+    return _then(leaving, *retiring, Step(Act.TAKE_KEYS))
+
+
+def join(facts: Facts, *, has_node: bool) -> Plan:
+    """Plan the rest of a join. It replaces a lost machine that has this one's name or address. `facts.own` is what
+    this machine will be, and with `has_node` it comes back to the nodes of that name."""
+    if not facts.can_ask:
+        return Refusal(_CANNOT_ASK)
+    steps, staying = list[Step](), facts.roster
+    for lost in _clashing(facts.roster, facts.own):
+        is_own = has_node and (lost.name, bool(lost.number)) == (facts.own.name, bool(facts.own.number))
+        if isinstance(removal := remove(facts, lost, keeps_nodes=is_own), Refusal):
+            return Refusal(f"{removal.why}, and --node-name gives this machine another name")
+        steps, staying = [*steps, *removal], staying.without(lost)
+    if isinstance(refusal := enlisted(staying, facts.own), Refusal):
+        return refusal
+    return [*steps, Step(Act.IDENTIFY), Step(Act.ENLIST, facts.own), Step(Act.ADOPT), Step(Act.START)]
+
+
+def enlisted(roster: Roster, new: Server) -> Roster | Refusal:
+    """Put a machine on the list, under the lowest free number. The first machine keeps 0."""
+    others = roster.without(new).servers
+    for taken in _clashing(roster, new):
+        return Refusal(f"the control-plane machine {taken.name} at {taken.address} has joined meanwhile")
+    if len(others) >= MOST_SERVERS:
+        return Refusal(f"the control plane has {len(others)} machines, and takes no more")
+    free = set(range(1, MOST_SERVERS + 1)) - {each.number for each in others}
+    return roster.with_server(replace(new, number=min(free) if new.number else 0))
+
+
+def _clashing(roster: Roster, new: Server) -> list[Server]:
+    others = roster.without(new).servers
+    return [each for each in others if each.name == new.name or each.address == new.address]
+
+
+# ---- going on alone
+
+
+def reset(facts: Facts) -> Plan:
+    """Plan `balsa up --cluster-reset`. Writing the roster is its commit."""
+    if facts.is_resetting:
+        return [Step(Act.STOP), Step(Act.INSTALL_STORE)]
+    if why := _against_reset(facts):
+        return Refusal(f"--cluster-reset: {why}")
+    roster = facts.roster.after_reset(facts.own)
+    return [
+        Step(Act.STOP),
+        Step(Act.BUILD_STORE, roster=roster),
+        Step(Act.WRITE_ROSTER, roster=roster),
+        Step(Act.INSTALL_STORE),
+    ]
+
+
+def _against_reset(facts: Facts) -> str:
+    def others(*standings: Standing) -> list[Server]:
+        return [each for each in facts.others if facts.standing(each) in standings]
+
+    if facts.is_out and facts.hears_others:
+        return "the cluster goes on without this machine; nothing was changed"
+    if facts.can_ask or others(Standing.LEADING):
+        leaders = [each.name for each in facts.roster.servers if facts.standing(each) is Standing.LEADING]
+        return (
+            f"the store has a leader{''.join(f' on {each}' for each in leaders[:1])}, and nothing was changed; "
+            "`balsa leave MACHINE` removes a lost machine"
+        )
+    if skewed := others(Standing.OTHER_CLOCK):
+        return (
+            f"{_names(skewed)} runs with another time than this machine; set the clocks. Nothing was changed"
+        )
+    running, voting = (
+        others(Standing.LEADERLESS, Standing.SERVING),
+        voters.voting(facts.roster.servers, facts.members),
+    )
+    if running and sum(each.uid == facts.own.uid or each in running for each in voting) * 2 > len(voting) > 0:
+        return (
+            f"this machine has a majority with {_names(running)}, and nothing was changed; `balsa up` starts it. "
+            "To go on without them all the same, type `balsa down` there first"
+        )
+    return "" if facts.has_data else "this machine has no data of the store; nothing was changed"
+
+
+def _names(servers: Sequence[Server]) -> str:
+    return ", ".join(each.name for each in servers)
+
+
+# ---- a machine whose Node is deleted
+
+
+def is_node_of(name: str, server: Server) -> bool:
+    return name == server.name if server.number else bool(re.fullmatch(FIRST_MACHINE_NAMES, name))
+
+
+class Suspicion(Enum):
+    """What the looks of an agent have shown of another machine."""
+
+    NONE = auto()  # it has not been seen with a Node, or it has answered without one
+    REGISTERED = auto()
+    GONE_ONCE = auto()
+    GONE = auto()  # it is to be removed
+
+
+def suspicion(before: Suspicion, *, has_node: bool, answers: bool) -> Suspicion:
+    """Follow a machine from look to look. It is removed only if it was silent when its Node was deleted, and has
+    been since: one that ran then may be restarting now."""
+    if has_node:
+        return Suspicion.REGISTERED
+    if answers or before is Suspicion.NONE:
+        return Suspicion.NONE
+    return Suspicion.GONE_ONCE if before is Suspicion.REGISTERED else Suspicion.GONE

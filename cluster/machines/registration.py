@@ -1,0 +1,136 @@
+"""Keeps the Nodes of the control-plane machines in step with the machines.
+
+This machine's Nodes get the label of their role. A joined machine whose Node is deleted registers again, since the
+others reach its API server through that Node's address. Another machine is removed if its Nodes are deleted while
+it is silent; `plan.suspicion` has that rule.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_network
+
+from certs.errors import CertsError
+from certs.kubeconfig import KubeConfig
+from cluster import control, other_servers
+from cluster.client import ApiClient, ClusterClient
+from cluster.cluster_spec import ETCD_PREFIX, ClusterSpec
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.machines import plan, servers
+from cluster.machines.plan import Suspicion
+from cluster.state import joined, store_record
+from control_plane.api import machines, meta
+from control_plane.api.meta import Object
+from node.machine import enrolment
+from store.client import StoreClient, StoreError
+from store.component import logs
+from store.component.blocking import in_thread
+
+INTERVAL_S = 5.0
+_ROLE_LABEL = "node-role.kubernetes.io/control-plane"
+_NODES, _SECRETS = "/api/v1/nodes", f"/api/v1/namespaces/{machines.NAMESPACE}/secrets"
+_PREFIX, _END = f"{ETCD_PREFIX}/minions/".encode(), f"{ETCD_PREFIX}/minions0".encode()  # of the Nodes' keys
+_FAILURES = (StoreError, ClusterError, CertsError, OSError)
+
+log = logs.get("machines")
+
+
+class Registration:
+    def __init__(self, home: Home, spec: Callable[[], ClusterSpec]) -> None:
+        self._home, self._spec = home, spec
+        self._deleted = asyncio.Event()
+        self._suspicions: dict[str, Suspicion] = {}  # by UID
+        self._checked: Mapping[str, int] | None = None  # the revisions of this machine's Nodes at that time
+
+    async def run(self, store: StoreClient) -> None:
+        """Look from time to time, and as soon as a Node is deleted, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._watch(store))
+            problem = ""
+            while True:
+                self._deleted.clear()
+                try:
+                    await self.look(store)
+                    problem = ""
+                except _FAILURES as error:
+                    if str(error) != problem:
+                        log.warning("the machines' nodes are not checked", reason=error)
+                    problem = str(error)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(INTERVAL_S):
+                        await self._deleted.wait()
+
+    async def look(self, store: StoreClient) -> None:
+        """Take the steps that are due. Raises `_FAILURES`."""
+        client = ClusterClient(self._home, self._spec())
+        found = (await store.range(_PREFIX, _END, keys_only=True)).kvs
+        revisions = {each.key.removeprefix(_PREFIX).decode(): each.mod_revision for each in found}
+        own = {name: revisions.get(name, 0) for name in client.spec.node_names()}
+        await in_thread(partial(self._follow_others, client, list(revisions)))
+        record = await store_record.read(store) if own != self._checked else None
+        if record is not None and record.roster.has(client.spec.own_server()):
+            await in_thread(partial(_register, client))
+            self._checked = own if all(own.values()) else None
+
+    async def _watch(self, store: StoreClient) -> None:
+        while True:
+            with suppress(StoreError):
+                async for _ in store.watch(_PREFIX, _END, progress_notify=False, filters=["NOPUT"]):
+                    self._deleted.set()
+            await asyncio.sleep(INTERVAL_S)
+
+    def _follow_others(self, client: ClusterClient, nodes: list[str]) -> None:
+        before, self._suspicions, others = self._suspicions, {}, client.spec.other_servers()
+        for each in others:
+            earlier = before.get(each.uid, Suspicion.NONE)
+            has_node = any(plan.is_node_of(name, each) for name in nodes)
+            answers = not has_node and earlier is not Suspicion.NONE and other_servers.is_alive(client, each)
+            self._suspicions[each.uid] = plan.suspicion(earlier, has_node=has_node, answers=answers)
+        for each in (each for each in others if self._suspicions[each.uid] is Suspicion.GONE):
+            servers.remove_lost(client, each, None)
+            log.info("removed a lost machine, whose Node was deleted", machine=each.name)
+
+
+def _register(client: ClusterClient) -> None:
+    """Label this machine's Nodes. Those of the first machine are registered by their own agents."""
+    api = ApiClient(KubeConfig.load(client.home.admin))
+    for name in client.spec.node_names():
+        node = api.find(f"{_NODES}/{name}")
+        if client.spec.role.has_joined:
+            node = _with_credential(api, client, node or _create_node(api, client))
+        if node is not None and _ROLE_LABEL not in meta.labels(node):
+            node["metadata"]["labels"] = {**meta.labels(node), _ROLE_LABEL: ""}
+            api.send("PUT", f"{_NODES}/{name}", node)
+
+
+def _create_node(api: ApiClient, client: ClusterClient) -> Object:
+    """Raise ClusterError if the machine's range of pods was given away while it had no Node."""
+    own = joined.load(client.home)
+    for each in api.send("GET", _NODES)["items"]:
+        if (taken := each["spec"].get("podCIDR")) and ip_network(taken).overlaps(ip_network(own.pod_cidr)):
+            raise ClusterError(
+                f"this machine's Node was deleted, and {meta.name_of(each)} has its range of pods now; the line of "
+                "`balsa token --control-plane` with --rejoin gets another one"
+            )
+    annotations = {machines.ADDRESS: client.spec.outside()[0], machines.SETTINGS: own.settings.text()}
+    return api.send("POST", _NODES, enrolment.joined_node(own.name, own.pod_cidr, annotations))
+
+
+def _with_credential(api: ApiClient, client: ClusterClient, node: Object) -> Object:
+    """Make this machine's token count for its Node, and have the node's agent register if it did not."""
+    if meta.annotations(node).get(machines.ADDRESS) != client.spec.outside()[0]:
+        return node  # it has moved, and its token still counts; or a worker has taken the name
+    token = KubeConfig.load(joined.Files(client.home).kubeconfig).token
+    wanted = enrolment.credential(node, machines.hash_of(token))
+    path = f"{_SECRETS}/{meta.name_of(wanted)}"
+    if (found := api.find(path)) is None or found.get("data") != wanted["data"]:
+        if found is not None:  # the garbage collector may be about to delete it, by its UID
+            api.send("DELETE", path)
+        api.send("POST", _SECRETS, wanted)
+        log.info("registered this machine's Node again", node=meta.name_of(node))
+        control.call(client.home, {"op": "signal", "process": joined.NODE, "signal": "SIGTERM"})
+    return node

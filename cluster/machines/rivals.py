@@ -1,0 +1,73 @@
+"""Control-plane machines show each other their rosters, which needs no majority.
+
+So a machine learns that the cluster has gone on without it, and two clusters that resets have made of one learn of
+each other. Neither of those stops, since each may have writes that the other lacks: `balsa status` names them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+import msgspec
+
+from cluster import other_servers
+from cluster.client import ClusterClient
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.state import roster
+from cluster.state.roster import Roster
+from control_plane.api.machines import Server
+from store.component import logs
+from store.component.blocking import in_thread
+
+_MEMORY_S = 20.0  # of a second cluster that has fallen silent
+
+log = logs.get("machines")
+
+
+class Rivals:
+    def __init__(self, home: Home, own: Server, now: Callable[[], float] = time.monotonic) -> None:
+        self._home, self._own, self._now = home, own, now
+        self._heard_at: dict[Server, float] = {}
+
+    async def exchange(self, client: ClusterClient) -> None:
+        """Hear the other machines, and show this roster to those that a reset has left out. Raises ClusterError,
+        OSError."""
+        mine = roster.load(self._home)
+
+        def roster_of(server: Server) -> Roster | None:
+            theirs = None
+            with suppress(ClusterError, msgspec.ValidationError):
+                theirs = msgspec.convert(other_servers.ask(client, server, "/roster"), Roster)
+                if not mine.has(server):  # it may not know whom to ask
+                    other_servers.ask(client, server, "/roster", msgspec.to_builtins(mine))
+            return theirs
+
+        asked = [*mine.without(self._own).servers, *mine.left_out()]
+        for _, theirs in await in_thread(lambda: list(other_servers.together(roster_of, asked))):
+            if theirs is not None:
+                self.hear(theirs)
+
+    def hear(self, theirs: Roster) -> None:
+        """Note another machine's roster. Raises ClusterError, OSError."""
+        mine = roster.load(self._home)
+        if theirs.supersedes(mine, self._own):
+            roster.write(self._home, theirs)
+        elif theirs.has_split_from(mine):
+            if not self.names():
+                log.error(
+                    "a second cluster takes writes", machines=",".join(it.name for it in theirs.servers)
+                )
+            self._heard_at |= dict.fromkeys(theirs.servers, self._now())
+
+    def names(self) -> list[str]:
+        """Name the machines of a second cluster, without those that have joined this one since."""
+        own = {each.address for each in roster.load(self._home).servers}
+        self._heard_at = {
+            server: at_s
+            for server, at_s in self._heard_at.items()
+            if self._now() - at_s < _MEMORY_S and server.address not in own
+        }
+        return sorted({each.name for each in self._heard_at})

@@ -1,0 +1,49 @@
+"""set-aside/: the store's data and the keys of an earlier membership, which may be the last copy of something.
+
+No command deletes this folder.
+"""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+from certs.files import write_atomic
+from cluster.home import Home
+from cluster.state import git, intents
+
+
+def keep(home: Home, name: str) -> Path:
+    """Move a stopped machine's data into a folder of this name, with a copy of its keys and settings, and return
+    that. It can be repeated, and then overwrites nothing. Raises OSError."""
+    folder = home.set_aside / name
+    for each in (home.set_aside, folder, folder / home.stores.name):
+        each.mkdir(mode=0o700, exist_ok=True)
+    write_atomic(home.set_aside / git.FILE, b"*\n")  # it outlives that of the state directory
+    for source in (home.spec, home.components, home.pki):
+        if source.exists() and not (folder / source.name).exists():
+            _copy(source, folder / source.name)
+    for member in home.stores.glob("store-*"):
+        # The store's directory may be a file system of its own.
+        shutil.move(member, _free(folder / home.stores.name / member.name))
+    intents.sync_directory(folder / home.stores.name)
+    intents.sync_directory(folder)
+    return folder
+
+
+def _copy(source: Path, target: Path) -> None:
+    """Make the copy appear whole or not at all."""
+    if not source.is_dir():
+        write_atomic(target, source.read_bytes())
+        return
+    draft = target.with_suffix(".new")
+    draft.mkdir(mode=0o700, exist_ok=True)
+    for each in filter(Path.is_file, source.iterdir()):
+        write_atomic(draft / each.name, each.read_bytes())
+    draft.rename(target)
+
+
+def _free(path: Path) -> Path:
+    while path.exists():
+        path = path.with_name(f"{path.name}+")
+    return path

@@ -1,0 +1,339 @@
+"""Several control-plane machines in the test's process: real commands and files, one store in memory, and one fake
+API server. No process runs; what they would answer follows from `Machine.runs` and the files."""
+
+from __future__ import annotations
+
+import io
+import shlex
+import ssl
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from urllib.parse import urlsplit
+
+import msgspec
+import orjson
+import pytest
+
+from certs import tls
+from certs.kubeconfig import KubeConfig
+from cluster import cli, client, health, stop
+from cluster.cluster_spec import MACHINE_AGENT, SHARED_MEMBER, STORE_CLIENTS, ClusterSpec, member_name
+from cluster.commands import hints
+from cluster.home import Home
+from cluster.lifecycle import shared, up
+from cluster.lifecycle.progress import Progress
+from cluster.machines import discovery, join, keys, member, recovery, servers, steps, voters
+from cluster.machines.plan import Act, Step
+from cluster.state import git, kubeconfigs, pki, ports, roster, shared_settings, spec_file, store_record
+from cluster.state.roster import Roster
+from cluster.supervisor import network, restart_lock, rolling, scope
+from control_plane.api import machines
+from control_plane.client.gvr import NODES
+from node.machine import enrolment
+from node.machine.membership import Membership
+from node.network.overlay import probe
+from store.api import snapshot_command
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.client import MemberInfo, StoreClient, StoreError
+from store.raft import membership
+from tests.cluster.simulated import shortcuts
+from tests.control_plane.fakeapi.server import FakeApi
+from tests.store.in_memory import MemoryStore
+
+PORT = 6443
+MEMBERSHIP = Membership.read(Path(__file__).with_name("machine-format-1.json"))
+_LINE = f"--token abcdef.0123456789abcdef --discovery-token-ca-cert-hash sha256:{'0' * 64} --no-autostart"
+
+
+class Killed(BaseException):
+    """No command catches this, so it leaves what SIGKILL would."""
+
+
+@dataclass(eq=False)
+class Machine:
+    site: Site
+    name: str
+    address: str
+    home: Home
+    runs: bool = False
+    has_member: bool = True  # false: its member of the store has crashed
+    error: Exception | None = None  # what the others get in place of an answer
+
+    @property
+    def spec(self) -> ClusterSpec:
+        return spec_file.load(self.home)
+
+    def balsa(self, line: str, killed_at: Act | None = None) -> str:
+        """Return what a command prints, with its exit status unless that is 0."""
+        self.site.typing, self.site.killed_at = self, killed_at
+        self.site.patch.setenv("BALSA_HOME", str(self.home.root))
+        with redirect_stdout(out := io.StringIO()), redirect_stderr(out):
+            try:
+                status = cli.main(shlex.split(line))
+            except Killed:
+                status = "killed"
+        assert killed_at is None or status == "killed", out.getvalue()
+        return out.getvalue() + (f"exit {status}\n" if status else "")
+
+    def join(self, inviting: Machine, flags: str = "", killed_at: Act | None = None) -> str:
+        line = f"join {inviting.address} {_LINE} --control-plane --certificate-key {'0' * 64}"
+        return self.balsa(f"{line} --node-name {self.name} {flags}", killed_at)
+
+    def join_as_worker(self, inviting: Machine) -> None:
+        self.balsa(f"join {inviting.address} {_LINE} --node-name {self.name}")
+
+    def reset(self, killed_at: Act | None = None) -> None:
+        self.site.killed_at = killed_at
+        recovery.reset(self.home, Progress(io.StringIO(), 0))
+
+    def files(self) -> dict[str, bytes]:
+        found = filter(Path.is_file, self.home.root.rglob("*"))
+        return {str(each.relative_to(self.home.root)): each.read_bytes() for each in found}
+
+    def kept(self) -> list[str]:
+        """List the members' directories and the CA's key in set-aside/."""
+        found = (*self.home.set_aside.glob("*/store/*"), *self.home.set_aside.glob("*/pki/ca.key"))
+        return sorted(each.name for each in found)
+
+
+class Site:
+    """`at_lock` is called when a command has got the lock, and `members` are those of the store."""
+
+    def __init__(self, directory: Path, patch: pytest.MonkeyPatch) -> None:
+        self.patch, self.store, self.api = patch, MemoryStore(patch), FakeApi()
+        self.machines = [
+            Machine(self, f"m{each}", f"192.0.2.{each}", Home(directory / f"m{each}")) for each in range(1, 6)
+        ]
+        self.typing, self.killed_at = self.machines[0], None
+        self.members: list[MemberInfo] = []
+        self.at_lock: Callable[[], object] = lambda: None
+        self.is_on_etcd = False
+        shortcuts.apply(patch)
+        # Certificates and kubeconfigs are most of what a join costs, and only the administrator's are read.
+        patch.setattr(pki, "leaves", lambda spec, leaves=pki.leaves: leaves(spec)[:1])
+        patch.setattr(kubeconfigs, "refresh", lambda *_: None)
+        patch.chdir(directory)
+        patch.setenv("HOME", str(directory))
+        patch.setenv("BALSA_CLUSTERS", str(directory / "clusters"))
+        patch.setattr(hints, "program", lambda: "balsa")
+        patch.setattr(scope, "SYSTEMD_BOOTED", directory / "systemd")
+        patch.setattr(servers.socket, "gethostname", lambda: "m1")
+        self._replace_processes(patch)
+        self._replace_network(patch)
+        self._replace_members(patch)
+
+    def grow(self, count: int, **chosen: Any) -> list[Machine]:
+        """Start the first machine, and have others join it."""
+        first, self.is_on_etcd = self.machines[0], "etcd_servers" in chosen
+        first.home.create()
+        first.home.lock.touch()
+        git.hide(first.home)
+        spec_file.write(
+            first.home, spec := spec_file.create(listen=f"{first.address}:{PORT}", stores=1, **chosen)
+        )
+        pki.ensure(first.home, spec)
+        first.runs = True
+        self.members = [MemberInfo(1, SHARED_MEMBER, [], [])]
+        servers.open_up(first.home, spec, Progress(io.StringIO(), 0))
+        self.api.create(NODES, {"metadata": {"name": "node-1"}, "spec": {"podCIDR": "10.244.1.0/24"}})
+        self._start(first.home)
+        for each in self.machines[1:count]:
+            assert "is the control-plane machine" in (output := each.join(first)), output
+        return self.machines[:count]
+
+    @property
+    def record(self) -> Roster:
+        return msgspec.json.decode(
+            self.store.values()[store_record.KEY.decode()], type=store_record.Record
+        ).roster
+
+    def state(self) -> tuple[list[str], list[str], list[str]]:
+        """Name the machines in the record, the voters of the store, and the Nodes."""
+        return (
+            [each.name for each in self.record.servers],
+            [each.name for each in self.members if not each.is_learner],
+            sorted(each["metadata"]["name"] for each in self.api.list(NODES)),
+        )
+
+    def follow(self) -> None:
+        """Have the machines that run copy the record, as their agents do."""
+        for each in self.machines:
+            if each.runs and each.home.roster.exists() and roster.load(each.home).epoch == self.record.epoch:
+                roster.write(each.home, self.record)
+                each.runs = self.record.has(each.spec.own_server())
+
+    # What is replaced
+
+    def _of(self, home: Home) -> Machine:
+        return next(each for each in self.machines if each.home.root == home.root)
+
+    def _replace_processes(self, patch: pytest.MonkeyPatch) -> None:
+        def stopped(home: Home, now: bool = False) -> bool:
+            was_running, self._of(home).runs = self._of(home).runs, False
+            return was_running
+
+        def take(command: steps.Command, step: Step, own: steps.Actions) -> None:
+            if step.act is self.killed_at:
+                raise Killed
+            real_take(command, step, own)
+            if step.act in (Act.UNLIST, Act.ENLIST):
+                self.follow()
+
+        @contextmanager
+        def held(*_: object) -> Iterator[None]:
+            self.at_lock()
+            yield
+
+        real_take = steps.Command.take
+        patch.setattr(steps.Command, "take", take)
+        patch.setattr(stop, "stop", stopped)
+        patch.setattr(up, "up", lambda home, *_, **__: self._start(home))
+        patch.setattr(member, "start", lambda *_: "")
+        patch.setattr(member, "resign", self._resign)
+        patch.setattr(restart_lock, "held", held)
+        patch.setattr(rolling, "replace_pending", lambda *_: ["apiserver-1"])
+        patch.setattr(health, "require", lambda _: None)
+
+    def _start(self, home: Home) -> None:
+        machine = self._of(home)
+        shared.prepare(home, spec := machine.spec)
+        machine.runs, own = True, spec.own_server()
+        if not self.is_on_etcd and not (directory := home.stores / SHARED_MEMBER).exists():
+            peers = {member_name(own): [spec.url_of(own)]}
+            state = StoreMachine(LeaseKeeper(lambda: 0.0))
+            snapshot_command.write_member(directory, state, membership.Membership.initial(peers, spec.token))
+        if not any(voters.belongs(each, own) for each in self.members):
+            self.members.append(
+                MemberInfo(max(it.id for it in self.members) + 1, member_name(own), [], [], True)
+            )
+        for each in voters.to_promote(spec.servers, self.members):
+            self._promote(each.id)
+
+    def _resign(self, config: KubeConfig, name: str) -> bool:
+        node = self.api.get(NODES, name)
+        if node and node["metadata"]["annotations"][machines.TOKEN_HASH] == machines.hash_of(config.token):
+            self.api.delete(NODES, name)
+        return True
+
+    def _replace_network(self, patch: pytest.MonkeyPatch) -> None:
+        def inviting(server: str) -> Machine:
+            return next(each for each in self.machines if each.address in server)
+
+        def discover(server: str, token: str, _: str) -> KubeConfig:
+            return KubeConfig(
+                f"https://{server}", (inviting(server).home.pki / "ca.crt").read_bytes(), token=token
+            )
+
+        def fetch(bootstrap: KubeConfig, _: str) -> keys.Handover:
+            machine = inviting(bootstrap.server)
+            files = {name: (machine.home.pki / name).read_bytes() for name in pki.SHARED_FILES}
+            return keys.Handover(
+                keys.FORMAT, files, shared_settings.of(machine.spec), roster.load(machine.home)
+            )
+
+        def admission(wanted: join.Request, _: object, own: KubeConfig, whereabouts: dict[str, str]) -> Any:
+            annotations = {**whereabouts, machines.TOKEN_HASH: machines.hash_of(own.token)}
+            pods = f"10.244.{100 - self.machines.index(self.typing)}.0/24"
+            if self.api.get(NODES, wanted.name) is None:
+                self.api.create(NODES, enrolment.joined_node(wanted.name, pods, annotations))
+            pair = SimpleNamespace(write=lambda *paths: [each.touch(0o600) for each in paths])
+            return msgspec.structs.replace(
+                MEMBERSHIP, name=wanted.name, first=wanted.first, pod_cidr=pods
+            ), pair
+
+        context = cache(lambda: ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        patch.setattr(tls, "client_context", lambda *_: context())
+        patch.setattr(KubeConfig, "ssl_context", lambda _: context())
+        patch.setattr(client, "request", self._request)
+        patch.setattr(discovery, "discover", discover)
+        patch.setattr(keys, "fetch", fetch)
+        patch.setattr(probe, "source_towards", lambda _: self.typing.address)
+        patch.setattr(join, "_admission", admission)
+        patch.setattr(join, "_capabilities", lambda: SimpleNamespace(mode=None))
+        patch.setattr(
+            join, "_probe", lambda _: SimpleNamespace(address=self.typing.address, close=lambda: None)
+        )
+        for owner, name in (
+            *((join, each) for each in ("_probe_path", "_check_flags")),
+            *((ports, each) for each in ("check_outside", "await_vxlan_port")),
+            (shared, "check_ports"),
+            (network, "clean_leftovers"),
+        ):
+            patch.setattr(owner, name, lambda *_: None)
+
+    def _request(
+        self,
+        method: str,
+        url: str,
+        _: object,
+        body: bytes | None = None,
+        headers: Any = None,
+        *rest: Any,
+        **__: Any,
+    ) -> tuple[int, bytes]:
+        parts = urlsplit(url)
+        machine, distance = self._listening(parts.hostname, parts.port)
+        if not machine.runs or (distance == STORE_CLIENTS and not machine.has_member):
+            raise TimeoutError("timed out")
+        if machine.error is not None and machine is not self.typing:
+            raise machine.error
+        if distance == STORE_CLIENTS:
+            status = 503 if parts.path == "/readyz" and not self._serving() else 200
+            return status, orjson.dumps(self._of_member(machine, parts.path))
+        if distance == MACHINE_AGENT:
+            processes = [{"name": "apiserver-1", "component": "apiserver", "state": "running"}]
+            status = {"uid": machine.spec.machine.uid, "processes": processes}
+            return 200, machine.home.roster.read_bytes() if parts.path == "/roster" else orjson.dumps(status)
+        answer = self.api.handle(method, url.partition(parts.netloc)[2], headers or {}, body)
+        return answer.status, answer.body
+
+    def _listening(self, host: str, port: int) -> tuple[Machine, int]:
+        if host != "127.0.0.1":
+            return next(each for each in self.machines if each.address == host), port - PORT
+        for each in (each for each in self.machines if each.runs and each.home.spec.exists()):
+            for name, distance in (("apiserver", 0), (f"{SHARED_MEMBER}/client", STORE_CLIENTS)):
+                if each.spec.ports.get(name) == port:
+                    return each, distance
+        raise ConnectionRefusedError
+
+    def _serving(self) -> list[Machine]:
+        """List the machines whose members know a leader, which is the first of them."""
+        running = [each for each in self.machines if each.runs and each.has_member and each.error is None]
+        names = {each: SHARED_MEMBER if each.name == "m1" else f"{each.name}-store" for each in running}
+        voting = [each.name for each in self.members if not each.is_learner]
+        return running if sum(name in voting for name in names.values()) * 2 > len(voting) else []
+
+    def _of_member(self, machine: Machine, path: str) -> dict[str, Any]:
+        if path.endswith("/member/list"):
+            return {"members": [{"name": each.name, "isLearner": each.is_learner} for each in self.members]}
+        leader = next((each.name[1:] for each in self._serving()), "0")
+        return {"leader": leader, "header": {"member_id": machine.name[1:]}}
+
+    def _replace_members(self, patch: pytest.MonkeyPatch) -> None:
+        async def members(_: StoreClient) -> list[MemberInfo]:
+            return list(self.members)
+
+        async def promote(_: StoreClient, id: int) -> None:
+            self._promote(id)
+
+        async def remove(_: StoreClient, id: int) -> None:
+            if [each.id for each in self.members if not each.is_learner] == [id]:
+                raise StoreError("the last voter stays")
+            self.members = [each for each in self.members if each.id != id]
+
+        patch.setattr(StoreClient, "members", members)
+        patch.setattr(StoreClient, "member_promote", promote)
+        patch.setattr(StoreClient, "member_remove", remove)
+        patch.setattr(voters, "_POLL_S", 0)
+
+    def _promote(self, id: int) -> None:
+        self.members = [
+            msgspec.structs.replace(each, is_learner=False) if each.id == id else each
+            for each in self.members
+        ]
