@@ -16,6 +16,7 @@ from cluster.components import COMPONENTS
 from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.setting_kinds import stays_inside
+from cluster.role import Role
 from cluster.state import spec_file
 
 WAITS_IN_VAIN = 2
@@ -139,3 +140,10 @@ def _setting(own: str = "") -> Function:
 
 setting, component_flag = _setting(), _setting("components flag=")
 address_range, parsed_setting, processes_setting = map(_setting, ("prefixes", "convert", "count"))
+
+
+is_joined = property(lambda self: self.role is Role.JOINED_SERVER)
+
+
+def is_worker(self: Home) -> bool:
+    return self.role() is Role.WORKER

@@ -131,7 +131,9 @@ NAMES = {
         "ClusterSpec.node_names": "balsa_compat.cluster",
         "ClusterSpec.hollow_names": "balsa_compat.cluster",
         "ClusterSpec.write": "balsa_compat.cluster",
+        "ClusterSpec.is_joined": "balsa_compat.cluster",
     },
+    "cluster.home": {"Home.is_worker": "balsa_compat.cluster"},
     "cluster.commands": {"FOLLOW_INTERVAL_S": "cluster.log_view.process_logs"},
     "cluster.commands.doctor": {"examine": "cluster.commands.doctor.checks"},
     "cluster.commands.doctor.checks": {

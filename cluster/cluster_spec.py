@@ -102,11 +102,6 @@ class ClusterSpec:
         return Role.JOINED_SERVER if self.machine.number else Role.FIRST_SERVER
 
     @property
-    def is_joined(self) -> bool:
-        """Whether this is a control-plane machine besides the first."""
-        return self.machine is not None and self.machine.number > 0
-
-    @property
     def is_removed(self) -> bool:
         """Whether the cluster's machines are known, and this one is not among them."""
         uids = {each.uid for each in self.servers}

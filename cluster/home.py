@@ -101,15 +101,11 @@ class Home:
 
     def role(self) -> Role:
         """Return what this machine is, by the files that it has. None of them is read, so they may be damaged."""
-        if self.membership.exists():
-            return Role.JOINED_SERVER if self.spec.exists() else Role.WORKER
         if self.roster.exists():
-            return Role.FIRST_SERVER
+            return Role.JOINED_SERVER if self.membership.exists() else Role.FIRST_SERVER
+        if self.membership.exists():
+            return Role.WORKER
         return Role.STANDALONE if self.spec.exists() else Role.NONE
-
-    def is_worker(self) -> bool:
-        """Report whether this machine has joined a cluster as a node alone."""
-        return self.membership.exists() and not self.spec.exists()
 
     @property
     def name(self) -> str:

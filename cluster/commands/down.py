@@ -103,7 +103,7 @@ def _stop(home: Home, now: bool) -> None:
 def _shared_spec(home: Home, is_forced: bool) -> ClusterSpec | None:
     """Return the specification of a machine that may share its control plane. Raises ClusterError if damaged files
     hide whether the others need it."""
-    if intents.is_deleting(home) or not home.roster.exists():
+    if intents.is_deleting(home) or not home.role().is_server:
         return None
     from cluster.machines import servers
 
@@ -122,7 +122,7 @@ def _shared_spec(home: Home, is_forced: bool) -> ClusterSpec | None:
 def _check_deletable(home: Home) -> None:
     """Raise NotRunning, before anything is stopped, if there is no cluster to delete."""
     has_joined = home.role() is Role.WORKER or intents.Join.read(home) is not None
-    if has_joined and not (intents.is_deleting(home) or home.roster.exists()):
+    if has_joined and not (intents.is_deleting(home) or home.role().is_server):
         raise ClusterError("this machine has joined a cluster elsewhere; `balsa leave` ends that")
     if layout.is_removable(home):
         return
@@ -136,7 +136,7 @@ def _check_deletable(home: Home) -> None:
 
 def _delete(home: Home, others: list[str]) -> None:
     """`others` names the control-plane machines that have the rest of the cluster."""
-    if home.roster.exists():
+    if home.role().is_server:
         from cluster.machines import autostart
 
         autostart.disable(home)

@@ -99,7 +99,7 @@ def up(
 
 
 def _on_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
-    if not home.roster.exists() or (stored := spec_file.load(home)) is None or not stored.other_servers():
+    if not home.role().is_server or (stored := spec_file.load(home)) is None or not stored.other_servers():
         return contextlib.nullcontext()
     from cluster.lifecycle import shared
 

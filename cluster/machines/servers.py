@@ -66,9 +66,11 @@ def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
 def own_spec(home: Home) -> ClusterSpec | None:
     """Return the specification of a control-plane machine, and None of any other. Raises ClusterError, also for
     one that has only lost that file."""
-    if not home.roster.exists():
+    if not home.role().is_server:
         return None
-    if (spec := spec_file.load(home)) is None and any(home.stores.glob("store-*")):
+    if (spec := spec_file.load(home)) is None and (
+        intents.Join.read(home) is None or any(home.stores.glob("store-*"))
+    ):
         raise spec_file.lost(home)
     return spec if spec is not None and spec.role.is_server else None
 
@@ -99,7 +101,7 @@ def join_as_server(
     except (ClusterError, KeyboardInterrupt):
         if role is Role.NONE:
             _give_up(home, progress)
-        elif role is Role.WORKER and not home.roster.exists():
+        elif role is home.role() is Role.WORKER:
             _delete_keys(home)
             if not is_unfinished:
                 intents.Join.clear(home)

@@ -90,7 +90,7 @@ def check_usable(home: Home) -> None:
         )
     if not home.root.exists() or holds_cluster(home):
         return
-    if _has_data(home) and not home.membership.exists() and is_removable(home):
+    if _has_data(home) and not home.role().has_joined and is_removable(home):
         raise WrongDirectory(
             f"{home.root} contains the remains of a cluster; `balsa down --delete` removes them"
         )

@@ -186,7 +186,7 @@ def existing() -> tuple[Home, ClusterSpec]:
     """Find the cluster that a command is about. Raises NotRunning, StateDamaged, StateNewer."""
     home = Home.find()
     spec = load(home)
-    if spec is None and home.membership.exists():
+    if spec is None and home.role().has_joined:
         raise NotRunning(
             "this machine has joined a cluster elsewhere; type this command on a control-plane machine"
         )
