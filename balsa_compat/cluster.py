@@ -15,8 +15,8 @@ from cluster.cluster_spec import ClusterSpec, NetworkMode, numbered
 from cluster.components import COMPONENTS
 from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
-from cluster.setting_kinds import stays_inside
 from cluster.role import Role
+from cluster.setting_kinds import stays_inside
 from cluster.state import spec_file
 
 WAITS_IN_VAIN = 2
