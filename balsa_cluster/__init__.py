@@ -6,9 +6,9 @@
         cluster.apply("deploy.yaml")
         cluster.wait("deployment/web", "Available", timeout_s=30)
 
-For pytest, the fixtures `balsa_cluster` and `balsa_namespace` are there without an import. What `__all__` names is
-the whole public face; the command and its code, in `_lib`, are a private library that the kit only starts. Nothing
-of that is on the path of the Python that Balsa is installed in.
+For pytest, the fixtures `balsa_cluster` and `balsa_namespace` are there without an import. What
+`__all__` names is the whole public face, with the store's client in `balsa_cluster.store`. The command and its
+code, in `_lib`, are a private library; nothing of that is on the path of the Python that Balsa is installed in.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ _HOMES = {"Cluster": "cluster", "Namespace": "objects"}
 
 def __getattr__(name: str) -> Any:
     """At its first use: the `balsa` command, and projects whose tests need no cluster, do without it."""
+    if name == "store":
+        return import_module(f"{__name__}.store")
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(f"{__name__}.{_HOMES.get(name, 'errors')}"), name)

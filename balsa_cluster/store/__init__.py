@@ -1,0 +1,45 @@
+"""A client of Balsa's store, and of etcd: keys, transactions, watches, leases, locks and elections.
+
+    async with balsa_cluster.store.connect() as store:      # or without `async`
+        async with store.lock("report"):
+            await store.put("a", "1")
+
+What `__all__` names is the whole public face. docs/guides/store-client.md is its guide.
+
+connection  finding the store, and `connect`
+client      keys, transactions and watches
+leases      leases, and the locks and elections that are built on them
+blocking    the same without asyncio
+messages    what goes in and what comes out
+errors      what can go wrong
+_library    Balsa's own client, which does the work, under a name that no user's package has
+"""
+
+from balsa_cluster.store.blocking import BlockingStore
+from balsa_cluster.store.client import Store
+from balsa_cluster.store.connection import Connection, connect
+from balsa_cluster.store.errors import Compacted, Denied, LeaseLost, OutcomeUnknown, StoreError, Unavailable
+from balsa_cluster.store.leases import Lease, Lock
+from balsa_cluster.store.messages import Change, Compare, Delete, Entry, Get, Put, TxnResult
+
+__all__ = [
+    "BlockingStore",
+    "Change",
+    "Compacted",
+    "Compare",
+    "Connection",
+    "Delete",
+    "Denied",
+    "Entry",
+    "Get",
+    "Lease",
+    "LeaseLost",
+    "Lock",
+    "OutcomeUnknown",
+    "Put",
+    "Store",
+    "StoreError",
+    "TxnResult",
+    "Unavailable",
+    "connect",
+]

@@ -1,0 +1,65 @@
+"""Balsa's own store client, imported under a private name.
+
+Its package is called `store`, and so is a package of many programs that use a store. So it must get neither onto
+`sys.path` nor into `sys.modules` under that name. Its modules are loaded as `_balsa_store.…`, and their own import
+statements are redirected there.
+"""
+
+from __future__ import annotations
+
+import builtins
+import importlib
+import sys
+from collections.abc import Mapping, Sequence
+from importlib.abc import MetaPathFinder
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+from balsa_cluster.command import CHECKOUT, INSTALLED
+
+__all__ = ["client", "login", "types"]
+
+_OWN_NAME, _PRIVATE_NAME = "store", "_balsa_store"
+
+
+def _import(
+    name: str,
+    globals: Mapping[str, Any] | None = None,
+    locals: Mapping[str, Any] | None = None,
+    fromlist: Sequence[str] = (),
+    level: int = 0,
+) -> ModuleType:
+    top, dot, rest = name.partition(".")
+    redirected = f"{_PRIVATE_NAME}{dot}{rest}" if top == _OWN_NAME else name
+    return builtins.__import__(redirected, globals, locals, fromlist, level)
+
+
+class _Loader(SourceFileLoader):
+    def exec_module(self, module: ModuleType) -> None:
+        vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import}
+        super().exec_module(module)
+
+
+class _Finder(MetaPathFinder):
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if not name.startswith(f"{_PRIVATE_NAME}.") or (spec := PathFinder.find_spec(name, path)) is None:
+            return None
+        spec.loader = _Loader(name, str(spec.origin))
+        return spec
+
+
+if TYPE_CHECKING:
+    from store import client
+    from store.client import login, types
+else:
+    # The package's own `__init__.py` is left out: it would install the import hook for the names of old releases.
+    sys.modules[_PRIVATE_NAME] = _top = ModuleType(_PRIVATE_NAME)
+    _top.__path__ = [str((INSTALLED if INSTALLED.is_dir() else CHECKOUT) / _OWN_NAME)]
+    sys.meta_path.insert(0, _Finder())
+    client, login, types = (
+        importlib.import_module(f"{_PRIVATE_NAME}.{each}")
+        for each in ("client", "client.login", "client.types")
+    )

@@ -1,0 +1,121 @@
+"""Finding a store, and connecting to it with or without asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shlex
+import ssl
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing
+from typing import Any
+
+from balsa_cluster.balsa import COMMAND, TIMEOUT_S
+from balsa_cluster.store._library import client as library
+from balsa_cluster.store._library import login
+from balsa_cluster.store.blocking import BlockingStore, _Loop
+from balsa_cluster.store.client import Store
+from balsa_cluster.store.errors import StoreError, Unavailable
+
+_File = str | os.PathLike[str] | None
+_PREFIX = "ETCDCTL_"
+
+
+def connect(
+    endpoints: str | Sequence[str] | None = None,
+    *,
+    cacert: _File = None,
+    cert: _File = None,
+    key: _File = None,
+    user: str | None = None,
+    timeout_s: float = 5.0,
+) -> Connection:
+    """Describe a connection, which `with` or `async with` opens. The arguments are etcdctl's flags, so `user` is
+    "NAME:PASSWORD". Without `endpoints`, etcdctl's variables are read, or else the store is that of the cluster
+    which `balsa status` shows. A request fails when no member has answered it within `timeout_s`."""
+    urls = endpoints if endpoints is None or isinstance(endpoints, str) else ",".join(endpoints)
+    given = {"ENDPOINTS": urls, "CACERT": cacert, "CERT": cert, "KEY": key, "USER": user}
+    return Connection({name: os.fspath(each) for name, each in given.items() if each is not None}, timeout_s)
+
+
+class Connection:
+    """What `connect` returns: `async with` gives a `Store`, and `with` a `BlockingStore`."""
+
+    def __init__(self, given: Mapping[str, str], timeout_s: float) -> None:
+        self._given, self._timeout_s = given, timeout_s
+        self._stack, self._async_stack = ExitStack(), AsyncExitStack()
+
+    async def __aenter__(self) -> Store:
+        return await self._async_stack.enter_async_context(self._opened())
+
+    async def __aexit__(self, *_: Any) -> None:
+        await self._async_stack.aclose()
+
+    def __enter__(self) -> BlockingStore:
+        with ExitStack() as stack:
+            loop = stack.enter_context(closing(_Loop()))
+            store = stack.enter_context(loop.within(self._opened()))
+            self._stack = stack.pop_all()
+        return BlockingStore(store, loop)
+
+    def __exit__(self, *_: Any) -> None:
+        self._stack.close()
+
+    @asynccontextmanager
+    async def _opened(self) -> AsyncIterator[Store]:
+        settings = dict(self._given)
+        if "ENDPOINTS" not in settings:
+            found = _of_variables(os.environ)
+            settings = (found if "ENDPOINTS" in found else await asyncio.to_thread(_of_cluster)) | settings
+        async with _client(settings, self._timeout_s) as client:
+            yield Store(client)
+
+
+def _of_variables(variables: Mapping[str, str]) -> dict[str, str]:
+    return {name.removeprefix(_PREFIX): each for name, each in variables.items() if name.startswith(_PREFIX)}
+
+
+def _of_cluster() -> dict[str, str]:
+    """Ask `balsa env` for the store of the cluster that a command would be about. Raises Unavailable."""
+    command = [sys.executable, "-P", str(COMMAND), "env"]
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S
+    )
+    if done.returncode:
+        raise Unavailable(f"no endpoints are given, and {done.stderr.strip().removeprefix('balsa: ')}")
+    return _of_variables(_exported(done.stdout))
+
+
+def _exported(script: str) -> dict[str, str]:
+    """Return the variables that the output of `balsa env` sets."""
+    return dict(word.split("=", 1) for word in shlex.split(script) if "=" in word)
+
+
+def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClient:
+    """Make the private library's client. Raises StoreError for settings that cannot work."""
+    scheme = "https" if settings.keys() & {"CACERT", "CERT"} else "http"
+    given = filter(None, map(str.strip, settings["ENDPOINTS"].split(",")))
+    urls = [each if "://" in each else f"{scheme}://{each}" for each in given]
+    user, _, password = settings.get("USER", "").partition(":")
+    account = login.Login(user, password or settings.get("PASSWORD", "")) if user else None
+    try:
+        context = _tls(settings) if any(each.startswith("https:") for each in urls) else None
+        return library.StoreClient(urls, context, timeout_s, login=account, named_writes=True)
+    except OSError as error:
+        files = ", ".join(settings[each] for each in ("CACERT", "CERT", "KEY") if each in settings)
+        raise StoreError(f"cannot load the certificates ({files}): {error}") from error
+    except ValueError as error:
+        raise StoreError(str(error)) from error
+
+
+def _tls(settings: Mapping[str, str]) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    if "CACERT" in settings:
+        context.load_verify_locations(settings["CACERT"])
+    else:
+        context.load_default_certs()
+    if "CERT" in settings:
+        context.load_cert_chain(settings["CERT"], settings.get("KEY"))
+    return context

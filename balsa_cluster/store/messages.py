@@ -1,0 +1,148 @@
+"""What a client sends and receives. Keys are text; values are bytes, and text is written as UTF-8."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Literal
+
+from balsa_cluster.store._library import types
+
+if TYPE_CHECKING:
+    from balsa_cluster.store.leases import Lease
+
+Relation = Literal["=", "!=", "<", ">"]
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A key with its value. `version` counts the key's writes since it was created; `lease` is an ID, or 0."""
+
+    key: str
+    value: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    lease: int
+
+    @property
+    def text(self) -> str:
+        """The value, decoded as UTF-8."""
+        return self.value.decode()
+
+
+@dataclass(frozen=True, slots=True)
+class Change:
+    """A write that a watch has seen. `entry` is None if the key was deleted."""
+
+    key: str
+    revision: int
+    entry: Entry | None
+
+
+@dataclass(frozen=True, slots=True)
+class TxnResult:
+    """`succeeded` says whether all conditions held. `entries` are those that the branch's `Get`s have found."""
+
+    succeeded: bool
+    revision: int
+    entries: list[Entry]
+
+
+@dataclass(frozen=True, slots=True)
+class Put:
+    key: str
+    value: str | bytes
+    lease: Lease | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Get:
+    key: str
+    prefix: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Delete:
+    key: str
+    prefix: bool = False
+
+
+Operation = Put | Get | Delete
+
+
+@dataclass(frozen=True, slots=True)
+class Compare:
+    """A condition of a transaction; its class methods make one. The numbers of a missing key are 0."""
+
+    key: str
+    target: Literal["VALUE", "VERSION", "CREATE", "MOD"]
+    relation: Relation
+    operand: int | bytes
+
+    def __post_init__(self) -> None:
+        if self.relation not in ("=", "!=", "<", ">"):
+            raise ValueError(f"{self.relation!r} is no relation; use =, !=, < or >")
+
+    @classmethod
+    def value(cls, key: str, relation: Relation, value: str | bytes) -> Compare:
+        """Compare the key's value, byte by byte. This never holds for a missing key."""
+        return cls(key, "VALUE", relation, _encoded(value))
+
+    @classmethod
+    def version(cls, key: str, relation: Relation, version: int) -> Compare:
+        return cls(key, "VERSION", relation, version)
+
+    @classmethod
+    def create_revision(cls, key: str, relation: Relation, revision: int) -> Compare:
+        return cls(key, "CREATE", relation, revision)
+
+    @classmethod
+    def mod_revision(cls, key: str, relation: Relation, revision: int) -> Compare:
+        return cls(key, "MOD", relation, revision)
+
+    @classmethod
+    def missing(cls, key: str) -> Compare:
+        """Require that the key does not exist."""
+        return cls.create_revision(key, "=", 0)
+
+
+# Conversions to and from the private library.
+
+
+def _encoded(text: str | bytes) -> bytes:
+    if isinstance(text, str):
+        return text.encode(errors="surrogateescape")
+    if not isinstance(text, bytes):
+        raise TypeError(f"keys and values are str or bytes, not {type(text).__name__}")
+    return text
+
+
+def _span(key: str, prefix: bool) -> tuple[bytes, bytes]:
+    """Return etcd's `key` and `range_end`. The empty prefix stands for all keys."""
+    first = _encoded(key)
+    return (first or b"\0", types.prefix_end(first)) if prefix else (first, b"")
+
+
+def _request(operation: Operation) -> types.Operation:
+    match operation:
+        case Put(key, value, lease):
+            return types.PutOp(_encoded(key), _encoded(value), lease.id if lease else 0)
+        case Get(key, prefix):
+            return types.RangeOp(*_span(key, prefix))
+        case Delete(key, prefix):
+            return types.DeleteOp(*_span(key, prefix))
+    raise TypeError(f"{operation!r} is no Put, Get or Delete")
+
+
+def _condition(compare: Compare) -> types.Compare:
+    return types.Compare(_encoded(compare.key), compare.target, compare.relation, compare.operand)
+
+
+def _entry(found: types.KeyValue) -> Entry:
+    key = found.key.decode(errors="surrogateescape")
+    return Entry(key, found.value, found.create_revision, found.mod_revision, found.version, found.lease)
+
+
+def _change(event: types.Event) -> Change:
+    entry = _entry(event.kv)
+    return Change(entry.key, entry.mod_revision, entry if event.type == "PUT" else None)

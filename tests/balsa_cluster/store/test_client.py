@@ -1,0 +1,216 @@
+"""The public client against three members in this process, in virtual time."""
+
+import asyncio
+from contextlib import AsyncExitStack, suppress
+
+import pytest
+
+from balsa_cluster.store import (
+    Compacted,
+    Compare,
+    Delete,
+    Get,
+    LeaseLost,
+    Put,
+    StoreError,
+    Unavailable,
+    connect,
+)
+from tests.store.members import running_cluster
+
+pytestmark = pytest.mark.usefixtures("in_process")
+
+
+def files_of(tls):
+    return {"cacert": tls.ca, "cert": tls.directory / "client.crt", "key": tls.directory / "client.key"}
+
+
+@pytest.fixture
+async def cluster(tmp_path, tls, in_process):
+    async with running_cluster(tmp_path, tls, 3) as running:
+        yield running
+
+
+@pytest.fixture
+async def store(cluster, tls):
+    async with connect(cluster.urls, **files_of(tls)) as opened:
+        yield opened
+
+
+async def replace_leader(cluster):
+    await (leader := await cluster.leader()).kill()
+    await cluster.leader()
+    await leader.start()
+
+
+async def test_keys(store):
+    first = await store.put("a/1", "é")
+    await store.put("a/1", b"\xff")
+    await store.put("a/2", "")
+    await store.put("b", "x")
+    assert ((await store.get("a/1")).value, (await store.get("a/1", revision=first)).text) == (b"\xff", "é")
+    assert [(each.key, each.version) for each in await store.list("a/")] == [("a/1", 2), ("a/2", 1)]
+    assert (len(await store.list()), len(await store.list(limit=1))) == (3, 1)
+    assert (await store.delete("a/"), await store.delete("a/", prefix=True)) == (0, 2)
+    assert await store.get("a/1") is None
+
+
+async def test_a_transaction_takes_one_branch(store):
+    create = {"when": [Compare.missing("a")], "then": [Put("a", "1")], "otherwise": [Get("a")]}
+    first, second = await store.txn(**create), await store.txn(**create)
+    assert (first.succeeded, second.succeeded, [each.text for each in second.entries]) == (True, False, ["1"])
+    unchanged = [
+        Compare.value("a", "=", "1"),
+        Compare.version("a", "<", 2),
+        Compare.mod_revision("a", "=", first.revision),
+    ]
+    moved = await store.txn(unchanged, [Delete("a"), Put("b", "1"), Get("", prefix=True)])
+    assert [each.key for each in moved.entries] == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("call", "error", "message"),
+    [
+        (lambda store: store.put("", "x"), StoreError, "key is not provided"),
+        (lambda store: store.put("a", 1), TypeError, "not int"),
+        (lambda store: store.txn(then=["a"]), TypeError, "no Put"),
+        (lambda store: store.txn([Compare.value("a", "==", "")]), ValueError, "no relation"),
+        (lambda store: store.get("a", revision=99), StoreError, "future revision"),
+    ],
+)
+async def test_bad_input_changes_nothing(store, call, error, message):
+    with pytest.raises(error, match=message):
+        await call(store)
+    assert await store.list() == []
+
+
+async def test_each_put_is_applied_once_and_watched_once_while_leaders_die(cluster, store):
+    async def kill_three_times():
+        for _ in range(3):
+            await asyncio.sleep(0.002)
+            await replace_leader(cluster)
+
+    async with store.watch("n", prefix=True) as changes:
+        killing, written = asyncio.create_task(kill_three_times()), 0
+        while not killing.done():
+            await asyncio.gather(*(store.put("n", "x") for _ in range(4)), asyncio.sleep(0.05))
+            written += 4
+        await killing
+        await store.delete("n")
+        seen = [await anext(changes) for _ in range(written + 1)]
+    assert [each.entry and each.entry.version for each in seen] == [*range(1, written + 1), None]
+
+
+async def test_a_watch_begins_after_a_revision_unless_that_is_compacted(cluster, store):
+    revisions = [await store.put("a", str(number)) for number in range(3)]
+    async with store.watch("a", after=revisions[0]) as changes:
+        assert (await anext(changes)).revision == revisions[1]
+    async with cluster.client() as administrator:
+        await administrator.compact(revisions[2])
+    with pytest.raises(Compacted):
+        async with store.watch("a", after=revisions[0]) as changes:
+            await anext(changes)
+
+
+async def test_a_watch_goes_on_after_a_timeout_and_ends_with_its_block(store):
+    async with store.watch("a") as changes:
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(changes), 5)
+        await store.put("a", "1")
+        assert (await anext(changes)).entry.text == "1"
+        waiting = asyncio.ensure_future(anext(changes, "ended"))
+        await asyncio.sleep(0.1)
+    assert await waiting == "ended"
+
+
+async def test_a_lease_outlasts_its_ttl_and_a_leader_and_takes_its_keys_along(cluster, store):
+    async with store.lease(ttl_s=3) as lease:
+        await store.put("a", "1", lease=lease)
+        await replace_leader(cluster)
+        await asyncio.sleep(10)
+        assert ((await store.get("a")).lease, lease.is_lost) == (lease.id, False)
+    assert (await store.get("a"), lease.is_lost) == (None, True)
+
+
+async def test_a_lock_has_one_holder_at_a_time_with_rising_tokens(cluster, store):
+    story = []
+
+    async def work():
+        async with store.lock("report") as lock:
+            story.append(lock.token)
+            await asyncio.sleep(0.3)
+            story.append(lock.token)
+
+    await asyncio.gather(*(work() for _ in range(5)), replace_leader(cluster))
+    assert (story, len(set(story)), await store.list()) == (sorted(story), 5, [])
+
+
+async def test_a_waiter_that_gives_up_does_not_let_the_next_one_in(store):
+    async def take(timeout_s):
+        async with store.lock("report", timeout_s=timeout_s):
+            return "held"
+
+    async with store.lock("report"):
+        impatient = asyncio.create_task(take(1))
+        await asyncio.sleep(0.5)
+        outcomes = await asyncio.gather(impatient, take(3), return_exceptions=True)
+    assert [type(each) for each in outcomes] == [TimeoutError, TimeoutError]
+    assert await take(0) == "held"
+
+
+async def test_a_holder_that_has_lost_the_lock_is_fenced_off_and_told(cluster, store):
+    with pytest.raises(LeaseLost):  # noqa: PT012
+        async with store.lock("report") as lock, cluster.client() as administrator:
+            assert (await store.txn([lock.held], [Put("a", "1")])).succeeded
+            await administrator.lease_revoke(lock.lease.id)
+            assert not (await store.txn([lock.held], [Put("a", "2")])).succeeded
+            await lock.lease.lost()
+    assert (await store.get("a")).text == "1"
+
+
+async def test_a_waiter_whose_key_is_gone_does_not_get_the_lock(store):
+    async with AsyncExitStack() as stack:
+        async with store.lock("report") as lock:
+            waiter = asyncio.create_task(stack.enter_async_context(store.lock("report")))
+            await asyncio.sleep(1)
+            [theirs] = [each for each in await store.list("report/") if each.key != lock.key]
+            await store.delete(theirs.key)
+        with pytest.raises(LeaseLost, match="while it waited"):
+            await waiter
+
+
+async def test_an_election(store):
+    async def lead(name):
+        async with store.campaign("boss", name):
+            await asyncio.sleep(2)
+
+    assert await store.leader("boss") is None
+    leaders, tasks = [], []
+    for name in "ba":
+        tasks.append(asyncio.create_task(lead(name)))
+        await asyncio.sleep(0.5)
+    for _ in range(2):
+        leaders.append((await store.leader("boss")).text)
+        await asyncio.sleep(2)
+    await asyncio.gather(*tasks)
+    assert (leaders, await store.leader("boss")) == (["b", "a"], None)
+
+
+async def test_without_a_quorum_a_lock_is_lost_and_requests_fail(cluster, store):
+    with suppress(LeaseLost):
+        async with store.lock("report", ttl_s=2) as lock:
+            for member in cluster.members[:2]:
+                await member.kill()
+            await asyncio.wait_for(lock.lease.lost(), 2.1)
+    with pytest.raises(Unavailable):
+        await store.get("a")
+    with pytest.raises(Unavailable):
+        await AsyncExitStack().enter_async_context(store.watch("a"))
+
+
+async def test_the_variables_of_etcdctl_name_the_store(cluster, tls, monkeypatch):
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", cluster.urls[0].removeprefix("https://"))
+    for name, path in files_of(tls).items():
+        monkeypatch.setenv(f"ETCDCTL_{name.upper()}", str(path))
+    async with connect() as store:
+        assert await store.put("a", "1") == 2
