@@ -37,16 +37,23 @@ _NO_THREAD = "can't start new thread"  # Python has no errno for it
 
 def behind(error: BaseException | None) -> Shortage | None:
     """Return the shortage that an error or one of its causes reports, if any."""
-    if error is None:
-        return None
+    errors = [] if error is None else [error]
+    for each in errors:  # it grows, without repeats: `raise member from group` makes a cycle
+        if kind := _reported_by(each):
+            return kind
+        causes = each.exceptions if isinstance(each, BaseExceptionGroup) else (each.__cause__,)
+        errors += [cause for cause in causes if cause is not None and cause not in errors]
+    return None
+
+
+def _reported_by(error: BaseException) -> Shortage | None:
     if isinstance(error, MemoryError):
         return Shortage.MEMORY
     if isinstance(error, RuntimeError) and str(error) == _NO_THREAD:
         return Shortage.PIDS
     if isinstance(error, OSError) and error.errno in _BY_ERRNO:
         return _BY_ERRNO[error.errno]
-    causes = error.exceptions if isinstance(error, BaseExceptionGroup) else (error.__cause__,)
-    return next(filter(None, map(behind, causes)), None)
+    return None
 
 
 def of_exit_status(status: int) -> Shortage | None:

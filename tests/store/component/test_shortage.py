@@ -53,6 +53,11 @@ def test_the_shortage_behind_an_error(error, kind):
     assert shortage.behind(error) == kind
 
 
+def test_an_error_that_was_raised_from_its_own_group():
+    (error := KeyError()).__cause__ = ExceptionGroup("", [error])
+    assert shortage.behind(error) is None
+
+
 @pytest.mark.parametrize(("is_supervised", "kind"), [(True, Shortage.DISK), (False, None)])
 def test_a_component_with_the_fault_full_disk(tmp_path, is_supervised, kind):
     (tmp_path / "faults").write_text(json.dumps({"full_disk": True}))
