@@ -15,12 +15,12 @@ from typing import Any
 
 import orjson
 
-from cluster import client, control
+from cluster import client, control, health, other_servers
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import Home
-from cluster.lifecycle import rollout
+from cluster.lifecycle import crash_loop, rollout
 from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
 from cluster.supervisor import store_members
@@ -28,6 +28,7 @@ from store.component.overload import Deadline
 
 TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.1
+_ANSWER_TIMEOUT_S = 3.0
 UNPROMOTED = "it does not have all data yet"
 
 
@@ -107,8 +108,10 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     client = ClusterClient(home, spec)
     _delete(home, f"store-{number + 1}", progress)  # if its removal was interrupted
     peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
-    for member in _members(client, name):
+    for member in (members := _members(client, name)):
         if peer_url in member.get("peerURLs", []):
+            if not member.get("isLearner"):
+                _require_majority(client, name, [each for each in members if each is not member], progress)
             _ask(client, name, "member/remove", {"ID": member["ID"]})
     with contextlib.suppress(OSError):  # then it is kept
         store_members.mark_as_spare(home.stores / name)
@@ -123,6 +126,31 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     _delete(home, name, progress)
     progress.reached(f"{name} left the store", time.monotonic() - began)
     return smaller
+
+
+def _require_majority(
+    client: ClusterClient, name: str, others: list[dict[str, Any]], progress: Progress
+) -> None:
+    """Raise ClusterError unless most of the other voters answer. The store goes by their connections, which one
+    that is paused keeps."""
+
+    def answers(member: dict[str, Any]) -> bool:
+        statuses = (other_servers.member_status(client, url) for url in member.get("clientURLs", ()))
+        return any(each and int(each.get("leader") or 0) for each in statuses)
+
+    voters, deadline = [each for each in others if not each.get("isLearner")], Deadline(_ANSWER_TIMEOUT_S)
+    while True:
+        silent = sorted(
+            it.get("name", "") for it, is_up in other_servers.together(answers, voters) if not is_up
+        )
+        if len(voters) - len(silent) > len(voters) // 2:
+            return
+        if deadline.has_passed():
+            raise ClusterError(
+                f"{name} is not removed: the store would have no majority, with no answer from {', '.join(silent)}"
+            )
+        progress.waiting(", ".join(silent))
+        time.sleep(POLL_INTERVAL_S)
 
 
 def _delete(home: Home, name: str, progress: Progress) -> None:
@@ -146,9 +174,10 @@ def _members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
 
 def _ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
     """Send a request to any member but the one that joins or leaves. Raises ClusterError."""
-    why = "it has no other member"
+    why = "no other member runs"
+    absent = {row["name"] for row in crash_loop.rows(api.home) if health.absence(row)}  # they would time out
     for name, endpoint in api.spec.store_members().items():
-        if name == besides:
+        if name == besides or name in absent:
             continue
         try:
             status, data = client.request(

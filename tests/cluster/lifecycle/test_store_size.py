@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from unittest.mock import Mock
 
 import pytest
@@ -19,6 +20,7 @@ class Store:
 
     def __init__(self, home: Home, count: int) -> None:
         self.home, self.steps, self.states, self.refusal = home, [], [], ""
+        self.paused: list[str] = []
         home.create()
         spec_file.write(home, spec_file.create(stores=count))
         self.members = [self._member(name) for name in spec_file.load(home).store_names()]
@@ -29,10 +31,13 @@ class Store:
         return {
             "name": name,
             "ID": name,
+            "clientURLs": [name],
             "peerURLs": [f"https://127.0.0.1:{spec_file.load(self.home).ports[f'{name}/peer']}"],
         }
 
-    def call(self, _, request: dict) -> None:
+    def call(self, _, request: dict) -> dict | None:
+        if request["op"] == "status":
+            return {"processes": [{"name": each, "state": "paused"} for each in self.paused]}
         name = request["process"]
         if name in spec_file.load(self.home).store_names():
             self.steps.append(f"start {name}")
@@ -40,8 +45,13 @@ class Store:
             self.states = [self.members[:-1], [*self.members[:-1], member | {"isLearner": True}]]
         else:
             self.steps.append(f"stop {name}")
+        return None
 
-    def request(self, method: str, url: str, context, body: bytes) -> tuple[int, bytes]:
+    def request(self, method: str, url: str, context, body: bytes, **_) -> tuple[int, bytes]:
+        if url.endswith("/maintenance/status"):
+            if url.partition("/")[0] in self.paused:
+                raise TimeoutError
+            return 200, b'{"leader": "1"}'
         if self.refusal:
             return 503, json.dumps({"message": self.refusal}).encode()
         if url.endswith("/remove"):
@@ -73,6 +83,7 @@ def make(tmp_path, monkeypatch):
         monkeypatch.setattr(module, name, Mock())
     monkeypatch.setattr(client.ClusterClient, "store_context", None)
     monkeypatch.setattr(store_size, "POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(store_size, "_ANSWER_TIMEOUT_S", 0.001)
     return made
 
 
@@ -117,3 +128,14 @@ def test_data_that_a_recovery_has_left_is_kept(make, count: int) -> None:
     (store.home.stores / "store-2/member/wal/only-copy").mkdir(parents=True)
     store.resize(count)
     assert (store.home.stores / "store-2.former/member/wal/only-copy").exists()
+
+
+@pytest.mark.parametrize(
+    ("before", "paused", "left"), [(3, "store-1", 3), (5, "store-2", 3), (3, "store-3", 1)]
+)
+def test_no_removal_leaves_a_majority_to_a_paused_member(make, before: int, paused: str, left: int) -> None:
+    store = make(before)
+    store.paused = [paused]
+    with pytest.raises(ClusterError, match=f"no answer from {paused}") if left > 1 else nullcontext():
+        store.resize(1)
+    assert (len(store.members), spec_file.load(store.home).counts["stores"]) == (left, left)
