@@ -306,3 +306,34 @@ async def test_a_body_that_is_no_offer_is_refused_and_a_failure_is_a_verdict(tmp
         answer = await client.post("/", data=msgspec.json.encode(trial.Request("c", 1, large, large)))
         assert (await answer.json())["state"] == "failed"
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_command_whose_change_the_record_has_already_commits_nothing(machines: Machines) -> None:
+    first = machines.all[0]
+    same = shared_settings.of(spec_file.load(first.home).with_flags("apiserver", [FLAG]))
+    record = Record.of(first.home, Roster(generation=2, servers=SERVERS), same)
+
+    def commit_theirs() -> None:
+        if FLAG in machines.all[2].running:
+            machines.store.put({store_record.KEY.decode(): msgspec.json.encode(record).decode()})
+
+    machines.before_request = commit_theirs
+    machines.up()
+    assert (machines.settled(), machines.record().roster.generation) == (EVERYWHERE, 2)
+
+
+def test_a_machine_that_falls_silent_after_the_commit_is_named(machines: Machines) -> None:
+    def switch_off() -> None:
+        machines.all[2].is_off = machines.record().roster.generation == 2
+
+    machines.before_request = switch_off
+    with pytest.raises(ClusterError, match="the settings are stored, and m3 did not finish restarting"):
+        machines.up()
+    assert machines.settled() == EVERYWHERE
+
+
+def test_a_machine_without_its_specification_fails_the_change(machines: Machines) -> None:
+    last, settings = machines.all[2], shared_settings.of(spec_file.load(machines.all[0].home))
+    last.home.spec.unlink()
+    verdict = asyncio.run(last.trials.answer(trial.Request("c", 1, settings, settings)))
+    assert (verdict.state, "cluster.json" in verdict.why) == ("failed", True)

@@ -19,7 +19,7 @@ from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.saved import file, load
-from cluster.state import spec_file
+from cluster.state import pod_rights, spec_file
 from node.images.store import Store
 from store.api import recovery
 from tests.node.images.build import layer
@@ -34,14 +34,15 @@ IMAGE = "docker.io/library/shop:dev"
 def home(tmp_path, monkeypatch):
     monkeypatch.setenv("BALSA_HOME", str(tmp_path / "home"))
     monkeypatch.setenv("BALSA_IMAGES", str(tmp_path / "images"))
+    monkeypatch.setattr(pod_rights, "call", lambda work: work())  # with the test's own rights
     return Home(tmp_path / "home")
 
 
-def fill(path, home):
+def fill(path, home, output=None):
     request = load.request(file.read(path), home, ChangeRequest({}))
     home.create()
     spec = spec_file.create(**request.preferred_ranges, **request.chosen)
-    request.fill(spec, Progress(io.StringIO(), time.monotonic()))
+    request.fill(spec, Progress(output or io.StringIO(), time.monotonic()))
     return spec
 
 
@@ -66,6 +67,12 @@ def test_format_1_opens_whole(home, tmp_path):
         assert f'"{home.root / VOLUME}"'.encode() in index.current(b"/registry/persistentvolumes/pvc-1").value
     (files,) = Store(tmp_path / "images", home.images).find(IMAGE).layers
     assert Path(files, "menu").read_text() == "tea\n"
+
+
+def test_a_file_whose_settings_reach_out_says_so(home, tmp_path):
+    path = forged(tmp_path, lambda index, _: index["settings"].update(egress="all"))
+    fill(path, home, output := io.StringIO())
+    assert "this cluster lets pods reach a cloud's metadata service" in output.getvalue()
 
 
 def test_its_names_of_images_are_its_own_until_the_user_loads_another(home, tmp_path):
@@ -111,6 +118,7 @@ HOSTILE = {
     ),
     "a key": (lambda index, _: index["records"].update({"pki/ca.key": ""}), b""),
     "flags": (lambda index, _: index["settings"].update(flags="apiserver=--audit-log-path=x"), b""),
+    "a setting of one machine": (lambda index, _: index["settings"].update(mounts="/:/host"), b""),
     "a part beyond the end": (lambda index, _: index["objects"].update(size_bytes=10**9), b""),
     "a part that overlaps the index": (
         lambda index, part: index["directories"].update(
@@ -180,7 +188,11 @@ def test_an_existing_cluster_is_not_touched(home, capsys):
 
 @pytest.mark.parametrize(
     ("flag", "expected"),
-    [("--hollow-nodes=1", "has 3 hollow nodes; start it with these"), ("--ip-family=ipv4", "keeps both")],
+    [
+        ("--hollow-nodes=1", "has 3 hollow nodes; start it with these"),
+        ("--ip-family=ipv4", "keeps both"),
+        ("--etcd-servers=http://127.0.0.1:1", "starts on Balsa's own store"),
+    ],
 )
 def test_settings_that_contradict_the_objects_are_refused(home, tmp_path, capsys, flag, expected):
     path = forged(

@@ -6,6 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
+from cluster import control
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.saved import freeze
 from tests.waiting import until
 
 FREEZES = """
@@ -41,3 +47,22 @@ def test_pods_go_on_when_the_command_is_killed_and_paused_ones_stay_so():
             assert state(paused) == "T"
         finally:
             os.killpg(supervisor.pid, signal.SIGKILL)
+
+
+def test_all_but_the_control_plane_stand_still_while_volumes_are_copied(tmp_path, monkeypatch):
+    with (
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE) as node,
+        subprocess.Popen(["cat"], stdin=subprocess.PIPE) as store,
+    ):
+        rows = [{"pid": node.pid, "component": "node"}, {"pid": store.pid, "component": "store"}]
+        status, requests = {"supervisor_pid": store.pid, "processes": rows, "code": {}}, []
+        monkeypatch.setattr(control, "call", lambda _, request: requests.append(request["op"]) or status)
+        with freeze.frozen(Home(tmp_path)):
+            assert (state(node.pid), state(store.pid) == "T", "freezing" in requests) == ("T", False, True)
+        until(lambda: state(node.pid) != "T", "it goes on")
+        monkeypatch.setattr(freeze, "TIMEOUT_S", -1.0)
+        with (
+            pytest.raises(ClusterError, match="does not stop; nothing was saved"),
+            freeze.frozen(Home(tmp_path)),
+        ):
+            pytest.fail("volumes are copied while pods write")

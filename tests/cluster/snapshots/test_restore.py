@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cluster import control
-from cluster.errors import NoSuchProcess
+from cluster import control, health
+from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.snapshots import restore
 from cluster.snapshots.restore import States
@@ -18,10 +18,11 @@ from cluster.store_access import StoreAccess
 from tests.store.in_memory import MemoryStore
 
 PROCESSES = [
-    {"name": "apiserver-1", "component": "apiserver", "state": "running"},
+    {"name": "apiserver-1", "component": "apiserver", "state": "running", "pid": 0},
     {"name": "apiserver-2", "component": "apiserver", "state": "paused"},
-    {"name": "apiserver-3", "component": "apiserver", "state": "running"},
-    {"name": "node-1", "component": "node", "state": "running"},
+    {"name": "apiserver-3", "component": "apiserver", "state": "running", "pid": 0},
+    {"name": "node-1", "component": "node", "state": "running", "pid": 0},
+    {"name": "node-2", "component": "node", "state": "paused"},
 ]
 
 
@@ -97,3 +98,38 @@ async def test_a_transaction_has_100_writes_or_a_mebibyte(
         restore.State(before, {key.encode(): value.encode() for key, value in values.items()})
     )
     assert (store.store.revision - before, store.values() == values) == (transactions, True)
+
+
+def pod(node: str, phase: str, is_ready: bool = False) -> dict[str, str]:
+    status = {"phase": phase, "conditions": [{"type": "Ready", "status": str(is_ready)}]}
+    value = {"metadata": {"uid": "u"}, "spec": {"nodeName": node}, "status": status}
+    return {"/registry/pods/ns/web": json.dumps({"apiVersion": "v1", "kind": "Pod", **value})}
+
+
+@pytest.mark.parametrize(
+    ("node", "timeout_s", "message"),
+    [("node-1", -1, "not ready again after .*: ns/web"), ("node-2", 60, "wait for node-2, which is paused")],
+)
+async def test_a_pod_that_does_not_come_back_is_named(store, states, monkeypatch, node, timeout_s, message):
+    monkeypatch.setattr(health, "LOOK_INTERVAL_S", -1)
+    store.put(pod(node, "Running", is_ready=True))
+    state = await states.take()
+    store.put(pod(node, "Failed"))
+    with pytest.raises(ClusterError, match=message):
+        await states.wait_for_pods(state, await states.restore(state), timeout_s)
+
+
+async def test_a_pod_that_a_late_status_has_ended_starts_once_more(store, states, monkeypatch):
+    store.put(ready := pod("node-1", "Running", is_ready=True))
+    state, seen = await states.take(), []
+    store.put(pod("node-1", "Failed"))
+    plan = await states.restore(state)
+    store.put(pod("node-1", "Failed"))
+
+    async def node(_):
+        seen.append(json.loads(*store.values().values())["status"]["phase"])
+        store.put(ready if len(seen) > 1 else {})
+
+    monkeypatch.setattr(restore, "asyncio", SimpleNamespace(sleep=node))
+    await states.wait_for_pods(state, plan, 60)
+    assert seen == ["Pending", "Pending"]

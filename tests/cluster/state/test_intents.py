@@ -18,6 +18,7 @@ from cluster.home import Home
 from cluster.lifecycle import unfinished
 from cluster.lifecycle.progress import Progress
 from cluster.state import catalog, intents, layout, spec_file
+from cluster.state.trial import previous
 from node.images.store import Store
 from tests.cluster.state.test_layout import files, stopped_cluster
 from tests.interruption import Step, sweep
@@ -37,6 +38,7 @@ def test_format_1_is_read(tmp_path: Path) -> None:
     shutil.copytree(FORMAT_1, home.root, dirs_exist_ok=True)
     assert intents.Resize.read(home).stores == 5
     assert intents.Join.read(home).authority == b"PEM"
+    assert previous(intents.Trial.read(home)).files == {"sha256:0": b"key"}
     counts = spec_file.load(home).counts
     assert (counts["schedulers"], counts["cloud_controller_managers"]) == (2, 2)
     with pytest.raises(StateDamaged, match=r"`balsa up --from /home/me/shop\.balsa` begins it again"):

@@ -126,3 +126,10 @@ def test_a_volume_that_names_retained_data_does_not_make_its_directory(tmp_path:
     retained["spec"]["hostPath"]["type"] = "Directory"
     with pytest.raises(VolumeError, match="data is gone"):
         local_path.own_directory(retained, tmp_path)
+
+
+def test_a_provisioned_volume_is_looked_for_in_the_nodes_own_directory(tmp_path: Path) -> None:
+    provisioned = Node(tmp_path / "old").volume
+    assert local_path.moved(provisioned, tmp_path / "new") == tmp_path / "new/v"
+    assert local_path.moved(provisioned, tmp_path / "old") is None
+    assert local_path.moved(volume("/of/a/user"), tmp_path) is None

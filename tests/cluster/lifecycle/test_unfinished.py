@@ -1,0 +1,60 @@
+"""A start removes only what a killed command has half made, and refuses the rest with its remedy."""
+
+from __future__ import annotations
+
+import io
+import os
+from pathlib import Path
+
+import pytest
+
+from cluster.errors import AlreadyRunning, StateDamaged
+from cluster.lifecycle import unfinished
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.lifecycle.progress import Progress
+from cluster.state import intents, spec_file
+from tests.cluster.state.test_layout import stopped_cluster
+
+QUIET = Progress(io.StringIO(), 0.0)
+
+
+@pytest.mark.parametrize(
+    ("intent", "from_saved", "stays"),
+    [("", True, True), ("fill", False, True), ("fill", True, False), ("delete", False, False)],
+)
+def test_what_a_start_removes(tmp_path: Path, intent: str, from_saved: bool, stays: bool) -> None:
+    home = stopped_cluster(tmp_path / "c")
+    if intent == "fill":
+        intents.Fill(source="shop.balsa").write(home)
+    if intent == "delete":
+        (home.root / intents.DELETE).touch()
+    unfinished.clear(home, QUIET, from_saved=from_saved)
+    assert home.spec.exists() is stays
+
+
+def test_what_another_command_is_unpacking_stays(tmp_path: Path) -> None:
+    home = stopped_cluster(tmp_path / "c")
+    intents.Fill(source="shop.balsa").write(home)
+    lock = home.take_lock()
+    try:
+        unfinished.clear(home, QUIET, from_saved=True)
+        with pytest.raises(AlreadyRunning, match="another command is unpacking"):
+            unfinished.check(home)
+    finally:
+        os.close(lock)
+    with pytest.raises(StateDamaged, match="was not unpacked whole"):
+        unfinished.check(home)
+
+
+def test_a_machine_that_has_half_joined_does_not_start(tmp_path: Path) -> None:
+    home = stopped_cluster(tmp_path / "c")
+    intents.Join(name="m2", server="192.0.2.1:6443", authority=b"", token="t").write(home)
+    with pytest.raises(StateDamaged, match="has not finished joining"):
+        unfinished.check(home)
+
+
+def test_no_member_is_added_to_a_cluster_that_has_moved_to_an_etcd(tmp_path: Path) -> None:
+    home, spec = stopped_cluster(tmp_path / "c"), spec_file.create(etcd_servers="http://127.0.0.1:1")
+    intents.Resize(stores=5).write(home)
+    assert unfinished.finish_resize(home, spec, ChangeRequest({}), 0.0, QUIET) == spec
+    assert intents.Resize.read(home) is None
