@@ -54,7 +54,8 @@ def test_the_shortage_behind_an_error(error, kind):
 
 
 def test_an_error_that_was_raised_from_its_own_group():
-    (error := KeyError()).__cause__ = ExceptionGroup("", [error])
+    error = KeyError()
+    error.__cause__ = ExceptionGroup("", [error])
     assert shortage.behind(error) is None
 
 
