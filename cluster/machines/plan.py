@@ -189,9 +189,11 @@ def _take_out(facts: Facts, leaving: Server, keeps_nodes: bool = False) -> Plan:
         why := voters.refusal(leaving, facts.roster.servers, facts.members, serving)
     ):
         return Refusal(f"{why}; nothing was changed")
+    removal = [] if facts.is_on_etcd else [Step(Act.REMOVE_MEMBER, leaving)]
     return [
-        *([] if facts.is_on_etcd else [Step(Act.REMOVE_MEMBER, leaving)]),
-        *([Step(Act.STOP)] if leaving == facts.own else []),
+        *removal,
+        # A member that was still starting may have added itself since.
+        *([Step(Act.STOP), *removal] if leaving == facts.own else []),
         *([] if keeps_nodes else [Step(Act.DELETE_NODES, leaving)]),
         Step(Act.UNLIST, leaving),
     ]
@@ -238,8 +240,11 @@ def prepare_join(facts: Facts | None, invitation: Invitation, *, is_again: bool)
         return Refusal(
             "this line leads to this very machine; type `balsa token --control-plane` on another one"
         )
-    if is_at_home and not (facts.is_out or facts.can_ask):
-        return Refusal(f"{_CANNOT_ASK}; nothing was changed")
+    if invitation.is_of_own_cluster and facts.others and not (facts.is_out or facts.can_ask):
+        return Refusal(
+            f"{_CANNOT_ASK}, which may need this machine; nothing was changed. Start its machines with `balsa up`, "
+            "or if they are lost, type `balsa up --cluster-reset` here"
+        )
     is_needed = bool(facts.others) and not (facts.is_out or facts.is_alone)
     leaving = _take_out(facts, facts.own, keeps_nodes=True) if is_needed else []
     retiring = _retire(

@@ -102,7 +102,7 @@ async def remove(client: StoreClient, leaving: Server, servers: Sequence[Server]
 async def _all_answer(client: StoreClient, learners: Sequence[MemberInfo]) -> bool:
     with suppress(StoreError, ValueError):
         for each in learners:
-            if each.client_urls[0] in client.endpoints:  # or else it is this machine's, on loopback
-                await client.status(each.client_urls[0])
+            for url in set(each.client_urls[:1]) & set(client.endpoints):  # not this machine's, on loopback
+                await client.status(url)
         return True
     return False

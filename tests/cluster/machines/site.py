@@ -85,8 +85,8 @@ class Machine:
         line = f"join {inviting.address} {_LINE} --control-plane --certificate-key {'0' * 64}"
         return self.balsa(f"{line} --node-name {self.name} {flags}", killed_at)
 
-    def join_as_worker(self, inviting: Machine) -> None:
-        self.balsa(f"join {inviting.address} {_LINE} --node-name {self.name}")
+    def join_as_worker(self, inviting: Machine) -> str:
+        return self.balsa(f"join {inviting.address} {_LINE} --node-name {self.name}")
 
     def reset(self, killed_at: Act | None = None) -> None:
         self.site.killed_at = killed_at

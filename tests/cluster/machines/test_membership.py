@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+import io
 import shutil
 import ssl
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
-from cluster import control, health, machine_status
+from cluster import control, health, machine_status, settings
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
 from cluster.lifecycle import shared, up
-from cluster.machines import recovery, servers, voters
+from cluster.lifecycle.progress import Progress
+from cluster.machines import member, plan, recovery, servers, voters
 from cluster.machines.plan import Act
 from cluster.role import Role
-from cluster.state import intents, layout, roster, spec_file
+from cluster.state import intents, layout, roster, spec_file, store_record
+from cluster.state.roster import Roster
+from control_plane.api import machines, meta
 from control_plane.client.gvr import LEASES, NODES
+from node.machine import enrolment
 from store.api import recovery as offline
 from tests.cluster.machines.site import Killed
 
@@ -117,6 +123,30 @@ def test_a_killed_leave_is_typed_again_and_leaves_no_node(site, act):
     assert (site.state(), first.home.role()) == ((["m2"], ["m2-store"], ["m2"]), Role.NONE)
 
 
+def test_a_node_that_cannot_be_deleted_keeps_its_machine_listed(site, monkeypatch):
+    def answer(method, *rest):
+        return SimpleNamespace(status=status, body=b"no") if method == "DELETE" else handle(method, *rest)
+
+    _, second, third = site.grow(3)
+    handle, status = site.api.handle, 500
+    monkeypatch.setattr(site.api, "handle", answer)
+    assert (third.balsa("leave"), site.state()[0]) == ("balsa: no\nexit 1\n", WHOLE[0])
+    status = 403  # as from a webhook, which would never give way
+    assert "has left" in third.balsa("leave")
+    monkeypatch.setattr(site.api, "handle", handle)
+    site.api.update(NODES, enrolment.joined_node("m2", "10.244.99.0/24", {machines.ADDRESS: "192.0.2.77"}))
+    assert "has left" in second.balsa("leave")
+    assert "m2" in site.state()[2], "the Node is a worker's by now"
+
+
+def test_a_damaged_record_is_named_and_keeps_no_single_machine_from_being_deleted(site):
+    first, second = site.grow(2)
+    site.store.put({store_record.KEY.decode(): "{"})
+    assert "of the store is damaged" in second.balsa("leave")
+    roster.write(first.home, Roster(servers=first.spec.servers[:1]))
+    assert "deleted the cluster" in first.balsa("down --delete")
+
+
 def test_a_vote_that_nobody_can_take_ends_the_wait(site, monkeypatch):
     first, _ = site.grow(2)
     monkeypatch.setattr(voters, "TIMEOUT_S", 0)
@@ -185,6 +215,44 @@ def test_a_join_that_fails_leaves_no_keys(site, monkeypatch):
     assert site.state() == WHOLE
 
 
+def test_a_join_names_what_is_in_its_way(site, monkeypatch):
+    [first], second = site.grow(1), site.machines[1]
+    assert servers.open_up(first.home, first.spec, Progress(io.StringIO(), 0)) == first.spec
+    obstacles = [
+        (settings, "conflict", lambda _: "the ranges overlap", "the ranges overlap"),
+        (member, "start", lambda *_: "m2 is not Ready", "m2 is not Ready"),
+        (plan, "enlisted", lambda roster, _: roster, "has removed this machine meanwhile"),
+        (first, "has_member", False, "no majority of the store answers"),
+    ]
+    for owner, name, value, message in obstacles:
+        with monkeypatch.context() as patch:
+            patch.setattr(owner, name, value)
+            assert message in second.join(first)
+        assert (site.state(), second.home.root.exists()) == (ONLY_M1, False)
+
+
+def test_a_join_waits_for_its_agent_and_takes_a_node_that_a_reset_has_left(site, monkeypatch):
+    [first], second = site.grow(1), site.machines[1]
+    abandoned = site.api.create(NODES, enrolment.joined_node("m2", "10.244.99.0/24", {}))
+    monkeypatch.setattr(member, "start", lambda *_: setattr(second, "runs", False))
+    monkeypatch.setattr(servers, "time", SimpleNamespace(sleep=lambda _: setattr(second, "runs", True)))
+    assert "is the control-plane machine m2" in second.join(first)
+    assert (second.runs, meta.uid_of(site.api.get(NODES, "m2")) != meta.uid_of(abandoned)) == (True, True)
+
+
+def test_a_worker_whose_join_was_killed_goes_on_or_is_told_to(site, monkeypatch):
+    [first], worker = site.grow(1), site.machines[1]
+    worker.join_as_worker(first)
+    worker.join(first, "--rejoin", killed_at=Act.IDENTIFY)
+    monkeypatch.setattr(member, "start", lambda *_: "m2 is not Ready")
+    assert "m2 is not Ready" in worker.join_as_worker(first)
+    monkeypatch.setattr(member, "start", lambda *_: "")
+    worker.join(first, "--rejoin", killed_at=Act.IDENTIFY)
+    first.has_member = False
+    assert "no majority" in worker.join(first)
+    assert (intents.Join.read(worker.home).name, (worker.home.pki / "ca.key").exists()) == ("m2", False)
+
+
 def test_a_join_is_not_undone_once_the_store_needs_the_machine(site, monkeypatch):
     def lose_the_second(home):
         second.runs = False
@@ -219,6 +287,16 @@ def test_a_rejoin_sets_the_data_aside_and_keeps_the_nodes(site):
         assert "survives the loss" in machine.join(inviting, "--rejoin")
         assert machine.kept() == DATA_AND_KEYS
     assert ([each.number for each in site.record.servers], site.api.list(NODES)) == ([0, 1, 2], nodes)
+
+
+def test_a_machine_goes_to_a_second_cluster_only_if_its_own_can_be_asked(site):
+    first, second, third = site.grow(3)
+    roster.write(first.home, site.record.after_reset(site.record.servers[0]))
+    pair = site.record.after_reset(site.record.servers[1]).with_server(site.record.servers[2])
+    roster.write(second.home, pair)
+    third.runs = False
+    assert "which may need this machine" in second.join(first, "--rejoin")
+    assert (second.runs, second.kept()) == (True, [])
 
 
 def test_the_first_machine_joins_no_other_cluster(site):

@@ -6,6 +6,7 @@ import asyncio
 import base64
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import aiohttp
 import msgspec
@@ -120,6 +121,25 @@ async def test_a_change_of_the_list_never_undoes_another_one(site, two):
     assert [(each.name, each.number) for each in site.record.servers[2:]] == [("m3", 2), ("m4", 3)]
 
 
+async def test_no_list_is_changed_that_is_missing_newer_or_never_at_rest(site):
+    def restless(before: Roster) -> Roster:
+        put(before)
+        return before.without(SERVERS[0])
+
+    def put(servers: Roster) -> None:
+        site.store.put({store_record.KEY.decode(): msgspec.json.encode(Record(servers, b"")).decode()})
+
+    async with StoreAccess("http://127.0.0.1:1").client() as store:
+        for servers, message in (
+            (None, "has no record"),
+            (Roster(format=roster.FORMAT + 1, servers=SERVERS), "a newer version"),
+            (Roster(servers=SERVERS), "keep changing"),
+        ):
+            servers and put(servers)
+            with pytest.raises(ClusterError, match=message):
+                await store_record.change_roster(store, restless)
+
+
 def test_the_list_takes_no_name_twice_and_is_never_empty_or_too_long():
     full = Roster(
         servers=tuple(Server(f"m{n}", f"192.0.2.{n}", n, str(n)) for n in range(machines.MOST_SERVERS))
@@ -188,11 +208,13 @@ async def test_a_machine_that_a_reset_has_left_out_stops_and_writes_nothing(site
     assert (first.spec.is_removed, site.record.epoch) == (True, 1)
 
 
-def test_an_agent_without_its_files_ends(tmp_path):
-    flags = "--kubeconfig=k --address=a --port=1 --mtu=1 --network-directory=n --image-dir=i"
-    args = agent.parser().parse([f"--state-directory={tmp_path}", *flags.split()])
+async def test_only_a_control_plane_machine_needs_its_files(tmp_path, monkeypatch):
+    flags = ["--kubeconfig=k", "--address=a", "--port=1", "--mtu=1", "--network-directory=n", "--image-dir=i"]
+    monkeypatch.setattr(agent.of_nodes, "serve", serve := AsyncMock())
     with pytest.raises(FatalError, match="is missing"):
-        asyncio.run(agent._main(args, None))
+        await agent._main(agent.parser().parse([f"--state-directory={tmp_path}", *flags]), None)
+    await agent._main(agent.parser().parse(flags), None)
+    assert [each.args[2].own for each in serve.await_args_list] == [""]
 
 
 # ---- Nodes

@@ -11,15 +11,18 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import aiohttp
 import msgspec
 import pytest
+from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from certs import kubeconfig_merge, tls
 from certs.errors import CertsError
-from cluster import control, other_servers, settings
+from certs.kubeconfig import KubeConfig
+from cluster import client, control, other_servers, settings
 from cluster.client import ClusterClient, store_context
 from cluster.cluster_spec import Identity
 from cluster.components import plan
@@ -104,6 +107,29 @@ def test_the_keys_are_for_one_token_and_one_line_and_end_with_the_token(first, m
         keys.opened(secret, "0" * 64)
     stored = b"/registry/secrets/kube-system/balsa-keys-abcdef"
     assert (objects.portable({stored: codec.encode(secret)}), restoring.is_kept(stored)) == ({}, True)
+
+
+def test_keys_come_only_from_a_cluster_that_offers_them_in_this_format(first, monkeypatch):
+    def offer(token):
+        return keys.offer(SimpleNamespace(home=first[0], spec=first[1], api=lambda _: token), "abcdef.x")
+
+    applied = []
+    monkeypatch.setattr(invitation, "apply", lambda _, *made: applied.extend(made))
+    with pytest.raises(ClusterError, match="the new token cannot be read: gone"):
+        offer((None, "gone"))
+    key = offer(({"metadata": {"name": "bootstrap-token-abcdef", "uid": "u"}}, ""))
+    bootstrap = KubeConfig("https://192.0.2.1", (first[0].pki / "ca.crt").read_bytes(), token="abcdef.x")
+    secret = (200, msgspec.json.encode(applied[-1]))
+    monkeypatch.setattr(
+        client, "request", Mock(side_effect=[OSError("no route"), (403, b""), secret, secret])
+    )
+    for message in ("does not answer: no route", "admits no control-plane machine"):
+        with pytest.raises(ClusterError, match=message):
+            keys.fetch(bootstrap, key)
+    assert keys.fetch(bootstrap, key).roster.servers == SERVERS
+    monkeypatch.setattr(keys, "FORMAT", keys.FORMAT + 1)
+    with pytest.raises(ClusterError, match="another version of Balsa"):
+        keys.fetch(bootstrap, key)
 
 
 @pytest.mark.parametrize("name", ["ca.crt", "store-ca.crt", "sa.key"])
@@ -220,3 +246,19 @@ async def test_authors_reach_another_machine_and_go_no_further(first, tmp_path, 
         await asyncio.wait([following])
     assert [each.revision for each in copied] == [7]
     assert list(notes.NoteReader(other.journal, without_copies=True).read(0)) == []
+
+
+async def test_a_quiet_stream_of_authors_shows_that_its_machine_lives(first, monkeypatch):
+    monkeypatch.setattr(authors, "_SIGN_OF_LIFE_S", 0.002)
+    monkeypatch.setattr(authors, "INTERVAL_S", 0.001)
+    async with RawTestServer(partial(authors.send, first[0])) as server, aiohttp.ClientSession() as session:
+        answer = await session.get(server.make_url("/"))
+        assert await answer.content.readline() == b"\n"
+
+    async def short(_):
+        return web.Response(body=b"\n" + msgspec.json.encode(note) + b"\n")
+
+    note, written = notes.Note(7, 0, "alice", "create"), []
+    async with RawTestServer(short) as server, aiohttp.ClientSession() as session:
+        await authors._receive(session, str(server.make_url("/")), SimpleNamespace(write=written.append))
+    assert written == [note]

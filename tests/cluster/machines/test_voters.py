@@ -9,7 +9,7 @@ from cluster.cluster_spec import member_name
 from cluster.machine_status import SILENT, UP, Machine
 from cluster.machines import voters
 from control_plane.api.machines import Server
-from store.client import MemberInfo
+from store.client import MemberInfo, StoreError
 
 SERVERS = [Server(f"m{number}", f"192.0.2.{number + 1}", number, f"uid{number}") for number in range(5)]
 
@@ -85,6 +85,24 @@ class Store:
 async def test_the_only_voter_hands_its_vote_on_before_it_leaves():
     await voters.remove(store := Store("vl"), SERVERS[0], SERVERS[:2])
     assert store.steps == ["promote 1", "remove 0"]
+
+
+@pytest.mark.parametrize(("failing", "promoted"), [("", [1, 2]), ("status", []), ("member_promote", [])])
+async def test_two_learners_get_their_votes_only_if_both_answer(failing, promoted):
+    async def fail(_):
+        raise StoreError("no answer")
+
+    async def answer(_): ...
+
+    store = Store("vll")
+    store.endpoints, store.status = ["u"], answer
+    setattr(store, failing or "unused", fail)
+    assert await voters.promote(store, SERVERS[:3]) == bool(promoted)
+    assert store.steps == [f"promote {each}" for each in promoted]
+
+
+def test_a_member_that_has_not_started_is_known_by_its_address():
+    assert [voters.belongs(members("vn")[1], each) for each in SERVERS[:3]] == [False, True, False]
 
 
 def machine(number: int, kind: str) -> Machine:

@@ -1,0 +1,109 @@
+"""Two machines copy each other's loaded images."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from types import SimpleNamespace
+
+import aiohttp
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+
+from cluster.home import Home
+from cluster.machines import image_copies
+from cluster.machines.image_copies import ImageCopies
+from control_plane.api.machines import Server
+from node.images import archive
+from node.images.client import PullClient
+from node.images.errors import ImagesError
+from node.images.reference import normalise
+from node.images.store import Store
+from tests.node.images.build import Image, layer
+from tests.node.images.test_engines import saved
+from tests.waiting import eventually
+
+NAME = normalise("shop")
+
+
+class Machine:
+    def __init__(self, directory, session, monkeypatch):
+        self.home, self.store = Home(directory), Store(directory / "all", directory / "images")
+        self.other, self.session = self, session
+        spec = SimpleNamespace(other_servers=lambda: [Server("other", "")], url_of=lambda *_: self.other.url)
+        monkeypatch.setenv("BALSA_IMAGES", str(self.store.root))
+        self.copies = ImageCopies(self.home, session, lambda: spec)
+        self.server = TestServer(application := web.Application())
+        application.router.add_get("/images", self.copies.names)
+        application.router.add_post("/images", self.copies.copy_now)
+        application.router.add_get("/images/{name:.+}", self.copies.archive)
+
+    @property
+    def url(self) -> str:
+        return f"http://127.0.0.1:{self.server.port}"
+
+    @property
+    def image(self) -> str | None:
+        return (name := self.store.name_of(NAME)) and name.id
+
+    async def load(self, content: bytes) -> str:
+        self.home.create()
+        (file := self.home.root / "archive").write_bytes(
+            saved(NAME, image := Image([layer(("file", content))]))
+        )
+        await archive.load(self.store, file)
+        return image.id
+
+    async def copy(self) -> list[str]:
+        return await (await self.session.post(f"{self.url}/images", json={"machine": "other"})).json()
+
+
+@pytest.fixture
+async def pair(tmp_path, monkeypatch):
+    async def load(client, name, file):
+        """Unpack in this process, in place of a worker."""
+        [machine] = [each for each in made if each.copies._unpacker is client]
+        await archive.load(machine.store, file, name=name)
+
+    monkeypatch.setattr(PullClient, "load", load)
+    async with AsyncExitStack() as stack:
+        session = await stack.enter_async_context(aiohttp.ClientSession(raise_for_status=True))
+        made = [Machine(tmp_path / each, session, monkeypatch) for each in "ab"]
+        for each, other in zip(made, made[::-1], strict=True):
+            each.other = other
+            await stack.enter_async_context(each.server)
+        yield made
+
+
+async def test_the_later_load_wins_and_what_was_removed_stays_away(pair):
+    one, other = pair
+    first = await one.load(b"first")
+    copying = asyncio.create_task(other.copies.run())
+    await eventually(lambda: (other.home.root / image_copies.FILE).exists())
+    copying.cancel()
+    await asyncio.wait([copying])
+    assert other.image == first
+    second = await other.load(b"second")
+    assert (await other.copy(), await one.copy(), one.image, other.image) == ([], [], second, second)
+    await one.load(b"first")
+    assert (await other.copy(), other.image) == ([], first)
+    other.store.forget(NAME)
+    assert (await other.copy(), other.image) == ([], None)
+    with pytest.raises(aiohttp.ClientResponseError, match="Not Found"):
+        await one.session.get(f"{other.url}/images/{NAME}")
+
+
+async def test_what_cannot_be_copied_is_named(pair, monkeypatch):
+    async def fail(*_):
+        raise ImagesError("the disk is full")
+
+    one, other = pair
+    await one.load(b"first")
+    monkeypatch.setattr(PullClient, "load", fail)
+    assert await other.copy() == [f"{NAME}: the disk is full"]
+    one.store.name("pulled", one.image)
+    assert list(await (await one.session.get(f"{one.url}/images")).json()) == [NAME]
+    await one.server.close()
+    one.server.port = 1
+    assert "Cannot connect" in (await other.copy())[0]
