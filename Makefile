@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim chaos interruptions shortages gallery fuzz mutants pictures format bench clean
+.PHONY: sim sim-membership chaos interruptions shortages gallery fuzz mutants pictures format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -99,11 +99,15 @@ test-machines: .venv/.dev ## go through a user's first hour in a Debian machine 
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace")
 	@$(BIN)/python -m tests.sim.store $(ARGS)
 
+sim-membership: .venv/.dev ## simulate machines that join, leave and fail, for 10,000 seeds (ARGS="--seed N")
+	@$(BIN)/python -m tests.sim.membership $(ARGS)
+
 chaos: .venv/.dev ## kill and disturb a real store under load, and check its answers (ARGS=--minutes=30)
 	@$(BIN)/python -m tests.chaos $(ARGS)
 
 interruptions: .venv/.dev ## kill each command at each of its steps, and check the next one (ARGS="-k move_data")
-	@BALSA_TEST_EVERY_STEP=1 $(BIN)/python -m pytest -s --timeout=0 tests/cluster/state/test_intents.py tests/e2e/test_killed_commands.py $(ARGS)
+	@BALSA_TEST_EVERY_STEP=1 $(BIN)/python -m pytest -s --timeout=0 tests/cluster/state/test_intents.py tests/e2e/test_killed_commands.py \
+		tests/e2e/lost_machines.py $(ARGS)
 
 shortages: .venv/.dev ## take disk space, PIDs, memory and more from real clusters; needs root (ARGS="-k inodes")
 	@BALSA_TEST_EVERY_SHORTAGE=1 $(BIN)/python -m pytest -n $(WORKERS) tests/shortages $(ARGS)

@@ -154,7 +154,7 @@ def _main(where: str, note: str, *words: str) -> int:
 
     killer = _Killer(where, note)
     killer.wrap(control, "call")
-    killer.wrap(StoreClient, "put", "delete_range", "txn", "lease_grant")
+    killer.wrap(StoreClient, "put", "delete_range", "txn", "lease_grant", "member_promote", "member_remove")
     killer.wrap(Client, "create", "update", "patch", "delete")
     os.register_at_fork(after_in_parent=lambda: killer.step("forked"), after_in_child=killer.after_fork)
     sys.addaudithook(killer.audit)

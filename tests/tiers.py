@@ -60,6 +60,8 @@ TOO_SLOW_FOR_QUICK = {
     "control_plane/scheduler/test_gang.py::test_a_group_larger_than_the_number_of_bindings_at_once",
     *(f"control_plane/scheduler/test_generated_clusters.py::test_decisions[{each}]" for each in (1, 2, 3)),
     "node/agent/test_main.py::test_a_signal_while_it_starts_ends_it",
+    "sim/membership/test_simulation.py::test_a_planted_defect_is_found",
+    "sim/membership/test_simulation.py::test_seeds[many]",
     "sim/store/test_simulation.py::test_a_seed_replays_exactly[raft]",
     *(f"sim/store/test_simulation.py::test_seed[{each}]" for each in range(3, 10)),
     "store/raft/test_defects.py::test_b4_power_loss_of_all_at_any_step_of_a_snapshot_loses_nothing",

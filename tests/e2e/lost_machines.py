@@ -1,0 +1,199 @@
+"""Control-plane machines in network namespaces, under wrong commands and killed ones.
+
+These take too long for CI, so the file has no test's name: `make interruptions` runs it.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cluster.machines import registration
+from tests.e2e.test_high_availability import ROLE, SURVIVES, machines, wait_until_whole
+from tests.e2e.test_machines import TIMEOUT_S
+from tests.interruption import Step, sweep
+from tests.lan import SMALL, Host, Lan
+from tests.waiting import until
+
+SPLIT = "a second cluster has split from this one"
+
+
+@pytest.fixture
+def lan(tmp_path: Path) -> Iterator[Lan]:
+    """One machine that runs, with the ConfigMap `early`, and two blank ones, of which the last is rootless."""
+    with Lan(tmp_path) as made:
+        first, _, _ = made.add(), made.add(), made.add(rootless=True)
+        first.balsa("up", *SMALL, f"--listen={first.address}")
+        first.kubectl("create", "configmap", "early")
+        yield made
+
+
+@pytest.fixture
+def three(lan: Lan) -> list[Host]:
+    invitation = lan.hosts[0].invitation("--control-plane")
+    for each in lan.hosts[1:]:
+        each.join(invitation)
+    return lan.hosts
+
+
+def nodes(host: Host) -> list[str]:
+    return [each["metadata"]["name"] for each in host.get("nodes")["items"]]
+
+
+def keys_in(host: Host) -> list[Path]:
+    return list(host.home.glob("pki/*ca.key"))
+
+
+def test_no_machine_is_special_to_leave_and_delete(lan: Lan, three: list[Host]) -> None:
+    first, second, third = three
+    invitation = first.invitation("--control-plane")
+    lan.switch_off(third)
+    for host in (first, second):
+        for words in (["leave"], ["down", "--delete"], ["down", "--delete", "--all"], ["leave", "--force"]):
+            assert "would have no majority" in host.balsa(*words, check=False)
+    assert "would have no majority" in second.join(invitation, "--rejoin", check=False)
+    second.kubectl("create", "configmap", "still")
+    lan.switch_off(first)
+    for words in (["leave"], ["down", "--delete"]):
+        assert "may have the last copy" in second.balsa(*words, check=False)
+    for each in (first, third):
+        lan.switch_on(each)
+    wait_until_whole(second)
+    assert "it still exists on m11, m12" in first.balsa("down", "--delete")
+    assert "it still exists on m12" in second.balsa("down", "--delete")
+    assert (nodes(third), third.get("configmap", "still")["kind"]) == (["m12"], "ConfigMap")
+    third.balsa("down", "--delete")
+    assert [each for each in three if each.home.exists()] == []
+
+
+def test_force_sets_the_last_copy_aside_or_deletes_it_by_name(lan: Lan, three: list[Host]) -> None:
+    first, second, third = three
+    for each in three:
+        each.balsa("down", "--now")
+    for each in (first, third):
+        each.balsa("down", "--delete", "--force")
+        assert not each.home.exists()
+    assert "could not be told" in second.balsa("leave", "--force")
+    [kept] = second.home.glob("set-aside/*/store/store-1")
+    second.balsa("store", "snapshot", "save", "last", f"--data-dir={kept}")
+    assert b"/registry/configmaps/default/early" in (second.directory / "last").read_bytes()
+    second.balsa("up", *SMALL)
+    assert "set-aside has data" in second.balsa("down", "--delete")
+    assert kept.exists()
+
+
+def test_deleting_a_node_removes_only_a_machine_that_is_lost(lan: Lan, three: list[Host]) -> None:
+    first, second, third = three
+    before = first.get("node", "m11")["metadata"]["uid"]
+    first.kubectl("delete", "node", "m11", "--wait=false")
+    until(lambda: first.kubectl("get", "nodes", f"-l{ROLE}", "-oyaml"), wanted=lambda it: before not in it)
+    until(lambda: "m11" in first.kubectl("get", "nodes", f"-l{ROLE}"))
+    first.kubectl("wait", "--for=condition=Ready", "node/m11", f"--timeout={TIMEOUT_S}s")
+    first.kubectl("delete", "node", "node-1")  # it stays away until its machine restarts
+    first.balsa("status")
+    for rebooted in (second, first):
+        lan.switch_off(rebooted)
+        end_s = time.monotonic() + 5 * registration.INTERVAL_S
+        while time.monotonic() < end_s:
+            assert len(machines(third)) == 3
+        lan.switch_on(rebooted)
+        wait_until_whole(rebooted)
+    until(lambda: nodes(third) == ["m11", "m12", "node-1"])
+    lan.switch_off(first)
+    until(lambda: third.kubectl("create", "configmap", "elected", check=False).endswith("created\n"))
+    third.kubectl("delete", "node", "node-1")
+    until(lambda: list(machines(third)) == ["m11", "m12"], timeout_s=TIMEOUT_S)
+
+
+def test_two_clusters_that_meet_say_so_and_the_one_that_gives_way_keeps_its_writes(
+    lan: Lan, three: list[Host]
+) -> None:
+    first, second, third = three
+    lan.switch_off(third)
+    for each in (first, second):
+        lan.plug(each, False)
+    for each in (first, second):
+        until(lambda each=each: "no majority" in each.balsa("status", check=False))
+        each.balsa("up", "--cluster-reset")
+        each.kubectl("create", "configmap", f"only-on-{each.name}")
+    for each in (first, second):
+        lan.plug(each, True)
+    for each, other in ((first, second), (second, first)):
+        until(lambda each=each: SPLIT in each.balsa("status", check=False), timeout_s=TIMEOUT_S)
+        assert f"takes writes on {other.name}" in each.balsa("why", check=False)
+    invitation = first.invitation("--control-plane")
+    assert "are kept in" in second.join(invitation, "--rejoin")
+    [kept] = second.home.glob("set-aside/*/store/store-1")
+    second.balsa("store", "snapshot", "save", "other", f"--data-dir={kept}")
+    assert b"only-on-m11" in (second.directory / "other").read_bytes()
+    lan.plug(third, True)
+    assert SURVIVES in third.join(invitation, "--rejoin")
+
+
+def test_killed_join(lan: Lan) -> None:
+    """The machine is the third, so that its member gets a vote."""
+    first, second, new = lan.hosts
+    joining = [*first.invitation("--control-plane"), f"--node-name={new.name}", "--no-autostart"]
+    second.join(joining[:-2])
+
+    def leave() -> None:
+        output = new.balsa("leave", check=False)
+        assert "has left" in output or "has joined no cluster" in output, output
+        assert (list(machines(first)), nodes(first), keys_in(new)) == (["m10", "m11"], ["m11", "node-1"], [])
+
+    def undone(step: Step) -> None:
+        new.run(*step.command(*joining), check=False)
+        leave()
+
+    def repeated(step: Step) -> None:
+        new.run(*step.command(*joining), check=False)
+        assert SURVIVES in new.balsa(*joining)
+        leave()
+
+    sweep(undone, "rename .*/sa.key$", "rename .*/servers.json$", "txn.*balsa_servers", "forked")
+    sweep(repeated, "rename .*/sa.key$", "remove .*/unfinished-join", "txn.*balsa_servers", "forked")
+
+
+@pytest.mark.parametrize("words", [["leave"], ["down", "--delete"]], ids=" ".join)
+def test_killed_leave(three: list[Host], words: list[str]) -> None:
+    first, _, leaving = three
+    invitation = first.invitation("--control-plane")
+
+    def trial(step: Step) -> None:
+        leaving.run(*step.command(*words), check=False)
+        output = leaving.balsa(*words, check=False)
+        assert any(map(output.count, ("has left", "deleted the cluster", "no cluster in"))), output
+        assert (list(machines(first)), nodes(first), keys_in(leaving)) == (
+            ["m10", "m11"],
+            ["m11", "node-1"],
+            [],
+        )
+        leaving.join(invitation)
+
+    sweep(trial, "member_remove", "'op': 'stop'", "DELETE /api/v1/nodes", "txn.*balsa_servers", "/ca.key$")
+
+
+def test_killed_reset(lan: Lan) -> None:
+    """The survivor is the learner of two. A plain `up` comes first, which must not start an empty store."""
+    lost, survivor, _ = lan.hosts
+    survivor.join(lost.invitation("--control-plane"))
+    lan.switch_off(lost)
+    survivor.balsa("down", "--now")
+    survivor.run("cp", "-a", str(survivor.home), "before")
+
+    def trial(step: Step) -> None:
+        survivor.run(*step.command("up", "--cluster-reset"), check=False)
+        if "the cluster is ready" not in (output := survivor.balsa("up", check=False)):
+            assert "goes on waiting" in output or "--cluster-reset` finishes it" in output, output
+            survivor.balsa("up", "--cluster-reset")
+        assert (survivor.get("configmap", "early")["kind"], machines(survivor)) == (
+            "ConfigMap",
+            {"m11": "voter"},
+        )
+        survivor.balsa("down", "--now")
+        survivor.run("sh", "-c", 'rm -r "$0" && cp -a before "$0"', str(survivor.home))
+
+    sweep(trial, "rename .*/servers.json$", "rename .*before-reset$", "rename .*/store/store-1$", "forked")
