@@ -126,7 +126,11 @@ class _Joining:
         config = dataclasses.replace(KubeConfig.load(self.home.admin), server=self.bootstrap.server)
         command = steps.Command(self._client(), self.progress, ApiClient(config))
         has_node = self.home.role().has_joined or self._client().spec.role is Role.FIRST_SERVER
-        own = {Act.IDENTIFY: partial(self._identify, command), Act.ADOPT: self._adopt, Act.START: self._start}
+        own: steps.Actions = {
+            Act.IDENTIFY: partial(self._identify, command),
+            Act.ADOPT: self._adopt,
+            Act.START: self._start,
+        }
         command.run(partial(plan.join, has_node=has_node), own, self.handover.roster)
 
     def _prepare(self, is_again: bool) -> list[Step]:

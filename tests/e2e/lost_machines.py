@@ -133,28 +133,22 @@ def test_two_clusters_that_meet_say_so_and_the_one_that_gives_way_keeps_its_writ
     assert SURVIVES in third.join(invitation, "--rejoin")
 
 
-def test_killed_join(lan: Lan) -> None:
+@pytest.mark.parametrize("then", ["undone", "repeated"])
+def test_killed_join(lan: Lan, then: str) -> None:
     """The machine is the third, so that its member gets a vote."""
     first, second, new = lan.hosts
     joining = [*first.invitation("--control-plane"), f"--node-name={new.name}", "--no-autostart"]
     second.join(joining[:-2])
 
-    def leave() -> None:
+    def trial(step: Step) -> None:
+        new.run(*step.command(*joining), check=False)
+        if then == "repeated":
+            assert SURVIVES in new.balsa(*joining)
         output = new.balsa("leave", check=False)
         assert "has left" in output or "has joined no cluster" in output, output
         assert (list(machines(first)), nodes(first), keys_in(new)) == (["m10", "m11"], ["m11", "node-1"], [])
 
-    def undone(step: Step) -> None:
-        new.run(*step.command(*joining), check=False)
-        leave()
-
-    def repeated(step: Step) -> None:
-        new.run(*step.command(*joining), check=False)
-        assert SURVIVES in new.balsa(*joining)
-        leave()
-
-    sweep(undone, "rename .*/sa.key$", "rename .*/servers.json$", "txn.*balsa_servers", "forked")
-    sweep(repeated, "rename .*/sa.key$", "remove .*/unfinished-join", "txn.*balsa_servers", "forked")
+    sweep(trial, "rename .*/sa.key$", "remove .*/unfinished-join", "txn.*balsa_servers", "forked")
 
 
 @pytest.mark.parametrize("words", [["leave"], ["down", "--delete"]], ids=" ".join)

@@ -33,7 +33,7 @@ from cluster.why import machines as why
 from control_plane.api import machines
 from control_plane.api.machines import Server
 from control_plane.client.gvr import NODES, SECRETS
-from store.client import StoreClient
+from store.client import StoreClient, StoreError
 from store.component.process import FatalError
 from store.mvcc import messages as kv
 from tests.cluster.machines.test_servers import FIXTURES, SERVERS, machine
@@ -251,6 +251,16 @@ async def test_a_machine_that_runs_gets_its_node_back_with_its_role(site, two, r
         await store_record.change_roster(store, lambda it: it.without(it.servers[1]))
     await look(site, registration, second)
     assert "m2" not in site.state()[2], "a machine that was removed does not register"
+
+
+async def test_a_look_at_the_nodes_that_fails_is_logged_once_and_repeated(
+    site, two, start, caplog, monkeypatch
+):
+    monkeypatch.setattr("cluster.machines.registration.INTERVAL_S", 0.001)
+    monkeypatch.setattr(Registration, "look", looks := AsyncMock(side_effect=StoreError("no leader")))
+    async with store_of(two[0]) as store, running(Registration(two[0].home, lambda: two[0].spec).run(store)):
+        await eventually(lambda: looks.await_count > 2)
+    assert caplog.text.count("are not checked") == 1
 
 
 async def test_deleting_a_node_removes_only_a_machine_that_is_silent_then(site, three, requests):

@@ -251,8 +251,10 @@ async def test_authors_reach_another_machine_and_go_no_further(first, tmp_path, 
 async def test_a_quiet_stream_of_authors_shows_that_its_machine_lives(first, monkeypatch):
     monkeypatch.setattr(authors, "_SIGN_OF_LIFE_S", 0.002)
     monkeypatch.setattr(authors, "INTERVAL_S", 0.001)
-    async with RawTestServer(partial(authors.send, first[0])) as server, aiohttp.ClientSession() as session:
-        answer = await session.get(server.make_url("/"))
+    async with (
+        RawTestServer(partial(authors.send, first[0])) as server,
+        aiohttp.request("GET", server.make_url("/")) as answer,
+    ):
         assert await answer.content.readline() == b"\n"
 
     async def short(_):

@@ -152,6 +152,8 @@ class Simulation:
             typed.command.machine,
             typed.faults == self._faults and len(self._typed) == 1,
         )
+        if (facts := typed.command.facts) and facts.others == () != facts.copy.without(facts.own).servers:
+            is_undisturbed = False  # once it is stopped, it cannot learn again that the others have left
         self._note("killed", machine)
         self._end(machine)
         if self._rng.random() < 0.3:

@@ -142,7 +142,8 @@ class World:
     def has_majority(self, store: Store, side: int | None) -> bool:
         """Report whether most voters run on one side; without a side, whether they could be started."""
         votes = sum(
-            not member.is_learner and (side is None or (machine.is_running and machine.side == side))
+            not member.is_learner
+            and (machine.is_listed if side is None else machine.is_running and machine.side == side)
             for machine, member in self.holders(store)
         )
         return votes * 2 > sum(not each.is_learner for each in store.members)
