@@ -13,6 +13,8 @@ from control_plane.client.leader_election import LeaderElector
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 DURATION_S, DEADLINE_S, RETRY_S = 15, 10, 2
 
 

@@ -77,6 +77,7 @@ async def test_durations_that_do_not_fit(kubeconfig: str) -> None:
         await run(parser().parse(flags), Lifecycle())
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_it_stops_cleanly_without_a_server(tmp_path: Path) -> None:
     """Nobody answers: it keeps trying, and ends when asked to."""
     tries = []

@@ -156,6 +156,12 @@ async def test_node_ports_on_the_host_change_hands(world: World) -> None:
     await answers("127.0.0.1", node_port, {POD_1})
 
 
+@pytest.fixture
+def quick_retries(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.proxy.service_proxy.RETRY_S", 0.05)
+
+
+@pytest.mark.usefixtures("quick_retries")
 async def test_a_taken_port_of_the_host_is_reported_for_as_long_as_it_is_taken(world: World) -> None:
     events, lock = Mock(), world.root / "host.lock"
     await world.start_proxy("node-1", NODE_1, events)
@@ -205,6 +211,7 @@ async def test_a_load_balancer_of_this_machine(world: World) -> None:
     assert await health() == (503, of | {"localEndpoints": 0})
 
 
+@pytest.mark.usefixtures("quick_retries")
 async def test_a_taken_port_is_tried_again(world: World) -> None:
     taken = await asyncio.start_server(lambda _, writer: writer.close(), CLUSTER_IP, PORT, reuse_port=False)
     proxy = await world.start_proxy("node-1", NODE_1)
