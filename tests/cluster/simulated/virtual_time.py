@@ -69,6 +69,8 @@ class VirtualTime:
             return function(*arguments)
 
         patch.setattr(selectors.DefaultSelector, "select", select)
+        # An executor would be shut down by a thread, for which the clock does not wait.
+        patch.setattr(asyncio.BaseEventLoop, "set_default_executor", lambda *_: None)
         patch.setattr(
             asyncio.BaseEventLoop,
             "run_in_executor",
