@@ -33,6 +33,31 @@ ENCRYPTION = {
         {"resources": ["secrets"], "providers": [{"aesgcm": {"keys": [{"name": "a", "secret": KEY}]}}]}
     ],
 }
+AUDIT_POLICY = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [{"level": "None"}]}
+CLAIM = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "data"},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+DATABASE = {
+    "apiVersion": "v1",
+    "kind": "Pod",
+    "metadata": {"name": "db"},
+    "spec": {
+        "nodeSelector": {"kubernetes.io/hostname": "m11"},
+        "terminationGracePeriodSeconds": 0,
+        "containers": [
+            {
+                "name": "db",
+                "image": "python:3",
+                "command": ["sleep", "999"],
+                "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+            }
+        ],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}],
+    },
+}
 
 WEBHOOK = """
 import http.server, json, os, ssl
@@ -174,6 +199,25 @@ def test_a_setting_reaches_all_machines_and_history_knows_all_authors(lan: Lan) 
     )
 
 
+def test_a_setting_that_one_machine_cannot_serve_is_undone_on_all(lan: Lan) -> None:
+    first, second, third = lan.hosts[:3]
+    for each in (first, second):
+        each.sh("ip link add spare type bridge")
+    # The machines share their files, but this path leads there only for those with that interface.
+    log = f"/proc/sys/net/ipv4/conf/spare/../../../../../..{first.directory}/audit.log"
+    (policy := first.directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))
+    flags = (
+        f"--flag=apiserver=--audit-log-path={log}",
+        f"--flag=apiserver=--audit-policy-file={policy}",
+    )
+    output = second.balsa("up", *flags, check=False)
+    assert "m12 does not take the settings: apiserver-1 cannot start" in output
+    assert "undone on all machines" in output
+    for each in (first, second, third):
+        assert "--audit" not in (each.home / "cluster.json").read_text()
+        assert each.kubectl("get", "--raw", "/readyz") == "ok"
+
+
 def test_the_cluster_goes_on_without_its_first_machine(lan: Lan) -> None:
     first, second, third, worker, blank = lan.hosts
     image = Image([layer(*files_of_shell())], {"Cmd": [SHELL, "-c", "echo alive"]})
@@ -224,14 +268,19 @@ def test_chaos_switches_a_machine_off_and_checks_the_stores_history(lan: Lan) ->
 
 def test_a_blank_machine_replaces_a_lost_one_which_then_stays_out(lan: Lan) -> None:
     first, second, third, _, blank = lan.hosts
+    first.kubectl("create", "-f-", stdin=json.dumps(CLAIM) + json.dumps(DATABASE))
+    wait_for_pod(first, "db")
     lan.switch_off(second)
     assert "would have no majority without m10" in first.balsa("down", "--delete", check=False)
     with no_request_fails(lan, first, third):
         assert SURVIVES in blank.join(third.invitation("--control-plane"), "--node-name=m11")
     lan.plug(second, True)
     assert "has removed this control-plane machine" in second.balsa("up", check=False)
-    assert "could not be told" not in second.balsa("leave")
+    assert "could not be told" not in second.balsa("leave", "--delete-volumes")
     wait_until_whole(first)
+    first.kubectl("replace", "--force", "-f-", stdin=json.dumps(DATABASE))
+    until(lambda: "has lost the data of its volume" in first.balsa("why", "pod/db", check=False))
+    first.kubectl("delete", "--wait=false", "pod/db", "pvc/data")
 
 
 def test_after_a_power_failure_all_come_back_one_with_another_address(lan: Lan) -> None:
