@@ -94,6 +94,8 @@ def verdict(machines: Sequence[Machine]) -> str:
         more = "more " if any(not each.serves for each in machines) else ""
         text = f"the control plane survives the loss of any {count} {more}machine{'s' if count > 1 else ''}"
         return text + (", as far as the etcd does" if has_etcd else "")
+    if skewed := [each.name for each in machines if each.state == OTHER_CLOCK]:
+        return f"this machine has another time than {', '.join(skewed)}; set the wrong clock"
     if count < 0:
         return "the control plane has lost too many machines"
     if unwell := [each.name for each in machines if not each.is_well]:

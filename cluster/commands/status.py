@@ -210,7 +210,7 @@ def _print_processes(processes: list[health.Row], leaders: set[str], memory: dic
 def _print_machines(servers: list[Machine]) -> None:
     def parts(machine: Machine) -> str:
         running = (name if count == 1 else f"{name} × {count}" for name, count in machine.parts.items())
-        return "; ".join([", ".join(running), *machine.problems]) or "-"
+        return "; ".join(filter(None, [", ".join(running), *machine.problems])) or "-"
 
     print()
     rows = [(each.name, each.address, each.state, each.store or "-", parts(each)) for each in servers]

@@ -316,9 +316,7 @@ def _against_reset(facts: Facts) -> str:
             "`balsa leave MACHINE` removes a lost machine"
         )
     if skewed := others(Standing.OTHER_CLOCK):
-        return (
-            f"{_names(skewed)} runs with another time than this machine; set the clocks. Nothing was changed"
-        )
+        return f"this machine has another time than {_names(skewed)}; set the clocks. Nothing was changed"
     running, voting = (
         others(Standing.LEADERLESS, Standing.SERVING),
         voters.voting(facts.roster.servers, facts.members),

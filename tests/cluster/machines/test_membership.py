@@ -324,14 +324,14 @@ def test_no_reset_beside_a_leader_a_majority_or_a_wrong_clock(site, monkeypatch)
     third.runs = False
     assert "has a majority with m1" in refusal()
     first.error = not_yet_valid()
-    assert "m1 runs with another time" in refusal()
+    assert "another time than m1" in refusal()
     second.runs = True
     monkeypatch.setattr(
         control, "call", lambda *_: {"processes": [], "store_members": second.spec.store_members()}
     )
     assert "clocks differ: m1/store-1 has a certificate that is not valid yet" in health.trouble(second.home)
     [found, *_] = machine_status.survey(ClusterClient(second.home, second.spec))
-    assert found.state == "has another time"
+    assert machine_status.verdict([found]) == "this machine has another time than m1; set the wrong clock"
     assert "m1 has a certificate that is not valid yet by this machine's clock" in found.problems[0]
 
 
