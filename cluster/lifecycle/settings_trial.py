@@ -97,10 +97,11 @@ def fate(*, is_superseded: bool, is_held: bool, is_typed_here: bool, store_answe
     """Decide what becomes of the settings that a machine has on trial.
 
     `is_superseded`: its generation is no longer the one at which the trial began. `is_held`: the command still
-    runs. What was typed on this machine, and offered to no other, stays while the store does not answer: it may be
-    the repair that a majority needs, and which is typed on one machine after the other.
+    runs. A command on this machine writes the specification itself, perhaps over what the machine has adopted
+    meanwhile, so its trial ends with the record's settings. Until the store answers, what was typed stays: it may
+    be the repair that a majority needs, and which is typed on one machine after the other.
     """
-    if is_superseded:
+    if is_superseded and not is_typed_here:
         return Fate.FORGET
     if is_held or (is_typed_here and not store_answers):
         return Fate.KEEP

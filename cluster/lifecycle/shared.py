@@ -30,7 +30,7 @@ from store.component.overload import Deadline
 
 MAJORITY_TIMEOUT_S = 6.0  # machines that are started together find each other in this time
 FOLLOW_TIMEOUT_S = 180.0  # for each machine's restarts
-UNDER_WAY = "another change of the shared settings is under way"
+UNDER_WAY = "another change of settings is under way"
 CHANGED_MEANWHILE = "another command has changed the shared settings meanwhile"
 _ASK_TIMEOUT_S = 8.0
 _POLL_S = 0.3
@@ -85,29 +85,53 @@ def missing_majority(home: Home, is_alive: Callable[[], bool], progress: Progres
 
 @contextmanager
 def on_trial(home: Home, stored: ClusterSpec, request: ChangeRequest) -> Iterator[None]:
-    """Note that the block may change this machine's shared settings before the others have them. Unless it gets as
-    far as to `share` them, they are undone, even if the command is killed. Raises ClusterError."""
-    found, generation = Trial.read(home), roster.load(home).generation
-    if found is not None and found.generation != generation:
-        found = None
-    if found is not None and not home.is_running():
-        trial.undo(home, trial.previous(found))  # they may keep the machine from starting
-        stored, found = spec_file.load(home) or stored, None
-    before = shared_settings.of(stored)
-    if shared_settings.of(changes.apply(stored, request)) == before:
+    """Note that the block may change this machine's settings, so that no other change is tried here meanwhile.
+    Those that it does not get to `share` are undone, even if the command is killed. Raises ClusterError."""
+    found = _present_trial(home)
+    if not (request.chosen or request.reset):
         yield
         return
     if found is not None and (found.holder is None or is_typed_now(found)):
         raise ClusterError(f"{UNDER_WAY}; nothing was changed")
-    previous = found.previous if found else msgspec.to_builtins(before)
+    stored, generation = spec_file.load(home) or stored, roster.load(home).generation
+    before = shared_settings.of(stored)
+    leaves_shared = found is None and shared_settings.of(changes.apply(stored, request)) == before
+    previous = found.previous if found and found.generation == generation else msgspec.to_builtins(before)
     typed = Trial(command=_command(stored), generation=generation, previous=previous, holder=os.getpid())
     typed.write(home)
     try:
         yield
     finally:
         with suppress(ClusterError, OSError):  # the end of this process says the same
-            if Trial.read(home) == typed:
-                msgspec.structs.replace(typed, holder=0).write(home)
+            _release(home, typed, leaves_shared)
+
+
+def _present_trial(home: Home) -> Trial | None:
+    """Return the trial that this machine has. A stopped one goes back first: the settings may keep it from
+    starting."""
+    if (found := Trial.read(home)) is None:
+        return None
+    is_superseded = found.generation != roster.load(home).generation
+    if is_superseded and found.holder is None:
+        return None
+    if home.is_running():
+        return found
+    if not is_superseded:
+        trial.undo(home, trial.previous(found))
+        return None
+    found.holder = 0  # its PID may be another process's by now
+    found.write(home)
+    return found
+
+
+def _release(home: Home, typed: Trial, leaves_shared: bool) -> None:
+    """Leave a command's trial to the agent, unless there is nothing to undo."""
+    if Trial.read(home) != typed:  # it has become an offer
+        return
+    if leaves_shared and roster.load(home).generation == typed.generation:
+        Trial.clear(home)
+    else:
+        msgspec.structs.replace(typed, holder=0).write(home)
 
 
 def is_typed_now(found: Trial) -> bool:
@@ -118,8 +142,11 @@ def is_typed_now(found: Trial) -> bool:
 def share(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progress) -> None:
     """Make a request's change on all machines that run and in the record, or on none. It is applied to the record's
     settings, since those here may be from before a long time off. Raises ClusterError."""
-    first = Record.of(home, roster.load(home), shared_settings.of(spec))
-    record = store_record.run(home, spec, lambda store: store_record.change(store, lambda it: it or first))
+
+    def existing(record: Record | None) -> Record:
+        return record or Record.of(home, roster.load(home), shared_settings.of(spec))
+
+    record = store_record.run(home, spec, lambda store: store_record.change(store, existing))
     before = record.shared(home)
     after = shared_settings.of(changes.apply(shared_settings.adopted(home, spec, before), request))
     if after == before:

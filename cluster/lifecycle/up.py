@@ -278,7 +278,7 @@ def _start(
         spec = wanted if stored is None else reconfigure.grown(stored, wanted)
         if request.fill is not None:
             intents.Fill(source=request.source).write(home)
-        with _kept_unless_started(home, stored):
+        with _kept_unless_started(home, stored, spec):
             _prepare(home, spec)
         if request.fill is not None:
             request.fill(spec, progress)
@@ -292,7 +292,7 @@ def _start(
         signal.pthread_sigmask(signal.SIG_UNBLOCK, launch.ENDINGS)
         meanwhile()
         _require_majority(home, spec, supervisor.is_alive, progress)
-        with _kept_unless_started(home, stored):
+        with _kept_unless_started(home, stored, spec):
             reached = _wait(home, spec, supervisor.is_alive, began, progress)
     except Waiting:
         raise
@@ -323,12 +323,12 @@ def _warn_of_crashes(home: Home, progress: Progress) -> None:
 
 
 @contextlib.contextmanager
-def _kept_unless_started(home: Home, stored: ClusterSpec | None) -> Iterator[None]:
+def _kept_unless_started(home: Home, stored: ClusterSpec | None, spec: ClusterSpec) -> Iterator[None]:
     """Restore the stored specification if the block fails: the new settings may be the cause."""
     try:
         yield
     except BaseException:
-        if stored is not None:
+        if stored is not None and stored != spec:  # or else it could replace what the agent has adopted
             spec_file.write(home, stored)
         raise
 

@@ -85,7 +85,7 @@ class Trials:
             return Verdict(State.TRYING, "it has not adopted the present settings yet")
         if generation > request.generation:
             return Verdict(State.FAILED, shared.CHANGED_MEANWHILE)
-        if found is not None and found.generation != generation:
+        if found is not None and found.generation != generation and found.holder is None:
             found = None
         if found is not None and found.command != request.command and self._is_held(found):
             return Verdict(State.FAILED, shared.UNDER_WAY)

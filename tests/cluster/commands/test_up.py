@@ -10,7 +10,7 @@ import pytest
 from cluster.commands import up as up_command
 from cluster.commands.doctor.finding import Finding
 from cluster.home import Home
-from cluster.state import images, intents, pki
+from cluster.state import images, intents, pki, spec_file
 from node.proxy import host_ports
 from tests.cluster.simulated.cluster import SMALL, names_in
 from tests.tables import text
@@ -158,6 +158,15 @@ def test_a_component_that_cannot_start_leaves_no_cluster(sim):
     assert round(sim.clock.elapsed_s, 1) == 1.3
     assert sim.processes.names() == []
     assert names_in(sim.home.root) == [".gitignore", "lock", "logs"]
+
+
+def test_a_start_that_fails_keeps_the_settings_that_the_machine_has_adopted_meanwhile(sim):
+    sim.up(TINY)
+    sim.balsa("down")
+    sim.processes.crashing["apiserver"] = "a flag that the other machines have taken back"
+    sim.clock.after(0.6, lambda: spec_file.write(sim.home, sim.spec.with_flags("scheduler", ["--v=4"])))
+    assert "cannot start" in sim.balsa("up")
+    assert sim.spec.flags["scheduler"] == ["--v=4"]
 
 
 def test_one_crashing_process_of_two_is_a_warning(sim):

@@ -262,7 +262,7 @@ def test_two_changes_at_once_do_not_mix(machines: Machines, number: int) -> None
     busy = machines.all[number]
     previous = msgspec.to_builtins(shared_settings.of(spec_file.load(busy.home)))
     (other := Trial(command="other", generation=1, previous=previous, holder=os.getppid())).write(busy.home)
-    with pytest.raises(ClusterError, match="another change of the shared settings is under way"):
+    with pytest.raises(ClusterError, match="another change of settings is under way"):
         machines.up()
     busy.keep_in_step()
     assert ([each.running for each in machines.all], Trial.read(busy.home)) == ([[]] * 3, other)
@@ -337,3 +337,28 @@ def test_a_machine_without_its_specification_fails_the_change(machines: Machines
     last.home.spec.unlink()
     verdict = asyncio.run(last.trials.answer(trial.Request("c", 1, settings, settings)))
     assert (verdict.state, "cluster.json" in verdict.why) == ("failed", True)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_command_does_not_undo_what_its_machine_adopts_meanwhile(
+    machines: Machines, is_restarted: bool
+) -> None:
+    last, request = machines.all[2], ChangeRequest({"schedulers": 1})
+    stored, last.is_off = spec_file.load(last.home), True
+    machines.up()
+    last.is_off = False
+    with shared.on_trial(last.home, stored, request):
+        last.keep_in_step()
+        spec_file.write(last.home, changes.apply(stored, request))
+    last.is_off = is_restarted
+    with shared.on_trial(last.home, stored, ChangeRequest({})):
+        last.is_off = False
+    assert (machines.settled(), spec_file.load(last.home).counts["schedulers"]) == (EVERYWHERE, 1)
+
+
+def test_a_change_of_a_machines_own_settings_leaves_no_trial(machines: Machines) -> None:
+    machines.up(ChangeRequest({"schedulers": 1}))
+    assert ([Trial.read(each.home) for each in machines.all], machines.record().roster.generation) == (
+        [None] * 3,
+        1,
+    )

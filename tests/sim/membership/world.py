@@ -282,7 +282,7 @@ class World:
             store_answers=store is not None,
         )
         if fate is Fate.UNDO:
-            machine.setting = trial.previous
+            machine.setting = store.setting if store and trial.is_typed_here else trial.previous
         if fate is not Fate.KEEP:
             machine.trial = None
 
