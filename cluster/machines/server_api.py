@@ -124,9 +124,11 @@ async def _hear(rivals: Rivals, request: web.Request) -> web.Response:
 async def _supervisor(home: Home, request: web.Request) -> web.Response:
     try:
         message = await request.json()
-    except ValueError:
+    except (ValueError, LookupError, RecursionError):
         message = None
-    if not isinstance(message, dict) or message.get("op") not in FORWARDED:
+    if not isinstance(message, dict):
+        raise web.HTTPBadRequest(text="this is no JSON object")
+    if message.get("op") not in FORWARDED:
         raise ClusterError(f"other machines may only ask for {', '.join(FORWARDED)}")
     forwarded: Any = {
         key: value for key, value in message.items() if key != "holder"

@@ -335,7 +335,7 @@ async def test_the_listener_takes_rosters_and_refuses_what_is_none(tmp_path, req
         )
         for body in (b"{", b"[]", b'{"machine": "\xff"}'):
             found = [(await send("POST", path, body))[0] for path in ("/roster", "/images", "/supervisor")]
-            assert found == [400, 400, 409]
+            assert found == [400, 400, 400]
         await send("POST", "/roster", msgspec.json.encode(theirs))
         assert msgspec.json.decode((await send("GET", "/status"))[1])["rivals"] == ["m2"]
         with pytest.raises(FatalError, match="cannot listen"):
