@@ -8,7 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-SOURCE = tuple(str(Path(__file__).parents[1] / each) for each in ("control_plane", "node", "cluster"))
+SOURCE = tuple(
+    str(Path(__file__).parents[1] / each) for each in ("store/watch", "control_plane", "node", "cluster")
+)
 MOST_GROWTH = 1.05
 
 

@@ -18,7 +18,9 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from store.mvcc.errors import Compacted
+from store.mvcc.index import TO_THE_END
 from store.mvcc.messages import Event, KeptRecord, Record
+from store.watch.ranges import RangeIndex
 from store.watch.stream import Batch, Spec, Watcher, WatchResponse, WatchStream, make_batch
 
 SYNC_CHANGES = 2000  # looked at for one watcher in one go
@@ -51,7 +53,7 @@ class WatchHub:
             Spec, dict[Watcher, None]
         ] = {}  # of synced watchers; ordered, so that a seed replays
         self._by_key: dict[bytes, list[Spec]] = {}  # groups that watch one key
-        self._ranges: dict[Spec, None] = {}  # groups that watch a range, in order of creation
+        self._ranges = RangeIndex()  # groups that watch a range
         self._streams: dict[WatchStream, None] = {}
 
     def __len__(self) -> int:
@@ -87,7 +89,10 @@ class WatchHub:
         fragment: bool = False,
     ) -> Watcher | None:
         """Add a watcher, answer `created`, and give it what it missed. None (and an answer) when the id is
-        taken."""
+        taken, or the range is empty."""
+        if spec.range_end not in (b"", TO_THE_END) and spec.range_end <= spec.key:
+            self.refuse(stream, "mvcc: watcher range is empty")
+            return None
         if id == 0:
             while stream.next_id in stream.watchers:
                 stream.next_id += 1
@@ -142,7 +147,7 @@ class WatchHub:
         matched: dict[Spec, list[Event]] = {}
         for event in events:
             record = event.record
-            for spec in (*self._by_key.get(record.key, ()), *self._ranges):
+            for spec in (*self._by_key.get(record.key, ()), *self._ranges.candidates(record.key)):
                 if spec.wants(record):
                     matched.setdefault(spec, []).append(event)
         return matched
@@ -266,7 +271,7 @@ class WatchHub:
             return
         self._groups[spec] = {watcher: None}
         if spec.range_end:
-            self._ranges[spec] = None
+            self._ranges.add(spec)
         else:
             self._by_key.setdefault(spec.key, []).append(spec)
 
@@ -280,8 +285,9 @@ class WatchHub:
         if group:
             return
         del self._groups[spec]
-        self._ranges.pop(spec, None)
-        if not spec.range_end:
+        if spec.range_end:
+            self._ranges.remove(spec)
+        else:
             specs = self._by_key[spec.key]
             specs.remove(spec)
             if not specs:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
+from store.client import prefix_end
 from store.lease.table import LeaseTable
 from store.mvcc import compression
 from store.mvcc.messages import (
@@ -21,6 +24,7 @@ from store.watch import hub as hub_module
 from store.watch import stream as stream_module
 from store.watch.hub import BROADCAST_ID, WatchHub
 from store.watch.stream import Spec, WatchResponse, WatchStream
+from tests.growth import assert_no_growth, counted_lines
 
 
 class Bench:
@@ -335,3 +339,41 @@ def test_catching_up_decompresses_only_what_the_watcher_wants(bench: Bench, monk
     monkeypatch.setattr(CompressedRecord, "plain", lambda record: seen.append(record.key) or plain(record))
     bench.hub.create(bench.stream, Spec(b"b", b"c"), 1, False)
     assert (told(bench.drain()), seen) == (["created", "+b1@3", "+b2@5"], [b"b1", b"b2"])
+
+
+def test_a_put_costs_no_more_beside_many_prefix_watches() -> None:
+    def lines(watches: int):
+        bench = Bench()
+        for number in range(watches):
+            prefix = b"/app/%05d/" % number
+            bench.hub.create(bench.stream, Spec(prefix, prefix_end(prefix)), 0, False)
+        bench.drain()
+        with counted_lines() as counted:
+            bench.put(b"/app/00007/a", b"/app/other")
+        assert len(bench.drain()) == 1
+        return counted
+
+    assert_no_growth(lines(100), lines(1000))
+
+
+def test_every_range_of_a_small_alphabet_gets_exactly_its_keys(bench: Bench) -> None:
+    keys = [bytes(each) for length in (1, 2, 3) for each in product(b"\0\1\xff", repeat=length)]
+    specs = [Spec(key, end) for key in keys for end in keys if key < end or end == b"\0"]
+    watchers = [bench.hub.create(bench.open(), spec, 0, False) for spec in specs]
+    for each in watchers[::3]:
+        bench.hub.cancel(each.stream, each.id)
+    bench.put(*keys)
+    for number, (spec, watcher) in enumerate(zip(specs, watchers, strict=True)):
+        seen = [
+            event.record.key for each in watcher.stream.take() if each.batch for event in each.batch.events
+        ]
+        inside = [
+            key for key in keys if spec.key <= key and (key < spec.range_end or spec.range_end == b"\0")
+        ]
+        assert seen == (inside if number % 3 else []), spec
+
+
+@pytest.mark.parametrize("end", [b"a", b"b"])
+def test_an_empty_range_is_refused(bench: Bench, end: bytes) -> None:
+    assert bench.hub.create(bench.stream, Spec(b"b", end), 0, False) is None
+    assert [each.cancel_reason for each in bench.drain()] == ["mvcc: watcher range is empty"]
