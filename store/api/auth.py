@@ -72,6 +72,11 @@ class AuthService:
         if self._service.caller is not None:
             self._table.check_admin(self._service.caller)
 
+    def require_user(self) -> None:
+        """Refuse a caller without a name while authentication is on."""
+        if self._service.caller == "" and self._table.enabled:
+            raise e.UserEmpty
+
     # -- on and off --
 
     async def change(self, command: m.AuthCommand) -> m.AuthResult:

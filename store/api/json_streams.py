@@ -9,6 +9,7 @@ import asyncio
 from binascii import b2a_base64
 from collections import deque
 from collections.abc import Iterable
+from contextlib import aclosing
 
 from store.api import json_encode as encode
 from store.api import messages as m
@@ -20,10 +21,12 @@ from store.api.json_auth import caller
 from store.api.json_gateway import StreamHandler, error_line
 from store.api.json_messages import MessageSplitter
 from store.api.json_names import decode
+from store.api.keep_alive import renewals
+from store.api.machine import LeaseResult
 from store.api.service import StoreService
 from store.api.snapshot_file import blobs
 from store.api.watch_session import FRAGMENT_BYTES, MAX_WATCH_STREAMS, WatchSession
-from store.mvcc.errors import LeaseNotFound, RequestError
+from store.mvcc.errors import RequestError
 from store.watch.stream import WatchResponse
 
 MAX_MESSAGE_BYTES = 64 * 1024
@@ -98,19 +101,24 @@ class JsonStreams:
 
     async def keep_alive(self, request: HttpRequest, stream: Stream) -> None:
         incoming = Messages(stream)
-        while (text := await incoming.next()) is not None:
-            message = decode(m.LeaseIdRequest, text)
-            try:
-                result = await self._service.lease_keep_alive(message.id)
-                header = encode.encode_header(self._service.header())
-                answer = encode.encode_keep_alive(header, result)
-            except LeaseNotFound:  # etcd answers without a TTL
-                header = encode.encode_header(self._service.header())
-                answer = b'{"result":{"header":%b,"ID":"%d"}}\n' % (header, message.id)
-            except RequestError as error:
-                await stream.write(error_line(error))
-                return
-            await stream.write(answer)
+
+        def take() -> int | None:
+            return None if (text := incoming.pop()) is None else decode(m.LeaseIdRequest, text).id
+
+        service, wants_leader = self._for_caller(request), _wants_leader(request)
+        answers = renewals(service, take, lambda: incoming.ended, incoming.wake, wants_leader)
+        try:
+            async with aclosing(answers):
+                async for results in answers:
+                    await stream.write(b"".join(map(self._renewal, results)))
+        except RequestError as error:
+            await stream.write(error_line(error))
+
+    def _renewal(self, result: LeaseResult) -> bytes:
+        header = encode.encode_header(self._service.header())
+        if result.ttl_s:
+            return encode.encode_keep_alive(header, result)
+        return b'{"result":{"header":%b,"ID":"%d"}}\n' % (header, result.id)
 
     async def snapshot(self, request: HttpRequest, stream: Stream) -> None:
         self._for_caller(request).auth.require_admin()
@@ -123,13 +131,16 @@ class JsonStreams:
         return b'{"result":{"header":%b,"remaining_bytes":"%d","blob":"%b"}}\n' % (header, remaining, blob)
 
 
+def _wants_leader(request: HttpRequest) -> bool:
+    return request.headers.get(b"grpc-metadata-hasleader") == b"true"
+
+
 class JsonWatch(WatchSession):
     """Goes on when the request's body has ended: over HTTP/1.1 few clients can keep it open."""
 
     def __init__(self, service: StoreService, request: HttpRequest, stream: Stream) -> None:
         self._incoming = Messages(stream)
-        wants_leader = request.headers.get(b"grpc-metadata-hasleader") == b"true"
-        super().__init__(service, self._incoming.wake, wants_leader)
+        super().__init__(service, self._incoming.wake, _wants_leader(request))
         self._stream = stream
 
     async def run(self) -> None:

@@ -173,7 +173,7 @@ def _background(
         housekeeping.tend_collector(service),
         housekeeping.sweep_connections(server),
         housekeeping.notify_progress(service, args.watch_progress_notify_interval),
-        _forever(housekeeping.auto_compact(service, flags.retention(args), now)),
+        _forever(housekeeping.auto_compact(service.as_member(), flags.retention(args), now)),
         *([_forever(rejoin.promote_itself(service.engine))] if args.rejoin and not args.stay_learner else []),
         *(reloader.run() for reloader in reloaders),
     ]

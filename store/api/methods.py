@@ -29,7 +29,13 @@ def full_name(name: str) -> str:
 
 
 async def _status(service: StoreService, request: m.EmptyRequest) -> m.StatusResponse:
+    service.auth.require_user()
     return service.status()
+
+
+async def _members(service: StoreService, request: m.MemberListRequest) -> m.MembersResponse:
+    service.auth.require_user()
+    return await service.cluster.list_members(request.linearizable)
 
 
 METHODS: dict[str, Method] = {
@@ -42,7 +48,7 @@ METHODS: dict[str, Method] = {
     "Lease/LeaseRevoke": (m.LeaseIdRequest, lambda s, r: s.lease_revoke(r.id)),
     "Lease/LeaseTimeToLive": (m.LeaseTimeToLiveRequest, lambda s, r: s.lease_time_to_live(r.id, r.keys)),
     "Lease/LeaseLeases": (m.EmptyRequest, lambda s, r: s.lease_list()),
-    "Cluster/MemberList": (m.MemberListRequest, lambda s, r: s.cluster.list_members(r.linearizable)),
+    "Cluster/MemberList": (m.MemberListRequest, _members),
     "Cluster/MemberAdd": (m.MemberAddRequest, lambda s, r: s.cluster.add(r.peer_urls, r.is_learner)),
     "Cluster/MemberPromote": (m.MemberIdRequest, lambda s, r: s.cluster.promote(r.id)),
     "Cluster/MemberUpdate": (m.MemberUpdateRequest, lambda s, r: s.cluster.update(r.id, r.peer_urls)),
@@ -50,7 +56,7 @@ METHODS: dict[str, Method] = {
     "Maintenance/Status": (m.EmptyRequest, _status),
     "Maintenance/Alarm": (m.AlarmRequest, StoreService.alarm),
     "Maintenance/Defragment": (m.EmptyRequest, lambda s, r: s.defragment()),
-    "Maintenance/Hash": (m.EmptyRequest, lambda s, r: s.hash_kv(0)),
+    "Maintenance/Hash": (m.EmptyRequest, lambda s, r: s.hash_state()),
     "Maintenance/HashKV": (m.HashKvRequest, lambda s, r: s.hash_kv(r.revision)),
     "Maintenance/MoveLeader": (m.MoveLeaderRequest, lambda s, r: s.cluster.move_leader(r.target_id)),
     "Maintenance/Downgrade": (m.DowngradeRequest, downgrade),

@@ -17,6 +17,7 @@ import asyncio
 import copy
 import secrets
 import time
+import zlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any, NoReturn
@@ -215,6 +216,7 @@ class StoreService:
         return response
 
     async def compact(self, request: CompactionRequest, name: c.Name | None = None) -> CompactionResponse:
+        self.auth.require_admin()
         response: CompactionResponse = await self.propose(request, name)
         if request.physical:
             await self.release()
@@ -223,6 +225,7 @@ class StoreService:
     # -- leases --
 
     async def lease_grant(self, id: int, ttl_s: int, name: c.Name | None = None) -> LeaseResult:
+        self.auth.require_user()
         if ttl_s > MAX_TTL_S:
             raise LeaseTtlTooLarge
         if len(self.machine.leases) >= MAX_LEASES:
@@ -233,18 +236,23 @@ class StoreService:
         return result
 
     async def lease_revoke(self, id: int, name: c.Name | None = None) -> LeaseResult:
+        self.auth.require_user()
         result: LeaseResult = await self.propose(c.LeaseRevoke(id), name)
         self.counters.leases_revoked += 1
         return result
 
     async def lease_keep_alive(self, id: int) -> LeaseResult:
         """Goes through the log, so that every member knows of it and a new leader cannot have missed it."""
+        if self.machine.auth.enabled and self.caller is not None:
+            self.auth.require_user()
+            authorize.check_lease(self.machine.auth, self.caller, self.machine.leases.keys_of(id))
         result: LeaseResult = await self.propose(c.LeaseRenew(id))
         self.counters.leases_renewed += 1
         return result
 
     async def lease_time_to_live(self, id: int, keys: bool) -> LeaseTimeToLiveResponse:
         await self.linearize()
+        self.auth.require_user()
         lease = self.machine.leases.find(id)
         if lease is None:
             return LeaseTimeToLiveResponse(id, -1, 0, [])
@@ -255,6 +263,10 @@ class StoreService:
 
     async def lease_list(self) -> LeasesResponse:
         await self.linearize()
+        self.auth.require_user()
+        for lease in self.machine.leases if self.machine.auth.enabled else ():
+            for key in lease.keys:
+                self._authorize(RangeRequest(key))
         return LeasesResponse(self.machine.leases.ids())
 
     # -- maintenance --
@@ -280,12 +292,14 @@ class StoreService:
     async def alarm(self, request: AlarmRequest) -> AlarmResponse:
         if request.action == "GET":
             await self.linearize()
+            self.auth.require_user()
             kinds = [
                 (member, kind)
                 for member, kind in sorted(self.machine.alarms)
                 if request.alarm in ("NONE", kind) and request.member_id in (0, member)
             ]
         else:
+            self.auth.require_admin()
             if request.member_id >= 2**64:
                 raise BadRequest("etcdserver: the member ID is out of range")
             active = request.action == "ACTIVATE"
@@ -300,6 +314,12 @@ class StoreService:
         store = self.machine.store
         compacted = store.compact_revision or NEVER_COMPACTED
         return HashResponse(store.hash_at(revision), compacted, revision or store.revision)
+
+    async def hash_state(self) -> HashResponse:
+        """Return a hash of the history together with its revision. As etcd's, it is not 0 for an empty store."""
+        keys = await self.hash_kv(0)
+        whole = zlib.crc32(keys.hash_revision.to_bytes(8, "big"), keys.hash)
+        return HashResponse(whole, keys.compact_revision, keys.hash_revision)
 
     async def defragment(self) -> None:
         """There is no file with holes: the same as what is done anyway, at once."""
@@ -324,7 +344,7 @@ class StoreService:
     async def _raise_no_space(self) -> NoReturn:
         member_id = self.engine.status().member_id
         if (member_id, "NOSPACE") not in self.machine.alarms:
-            await self.propose(c.SetAlarm(member_id, "NOSPACE", active=True))
+            await self.as_member().propose(c.SetAlarm(member_id, "NOSPACE", active=True))
         raise NoSpace
 
     async def propose(self, command: c.Command, name: c.Name | None = None) -> Any:

@@ -11,15 +11,13 @@ import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
+from store.api import leader_check
 from store.api import messages as m
-from store.api.errors import NoLeader
 from store.api.service import StoreService
-from store.component.ticks import until_tick
 from store.watch.stream import Spec, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are refused
-LEADER_CHECK_S = 0.8
-LEADERLESS_S = 3.0  # a stream that asked for it ends when its member has known no leader for this long
+LEADER_CHECK_S, LEADERLESS_S = leader_check.LEADER_CHECK_S, leader_check.LEADERLESS_S
 FRAGMENT_BYTES = 3 * 512 * 1024  # a watcher that takes fragments gets longer responses in pieces, as in etcd
 WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
 
@@ -32,9 +30,6 @@ class WatchSession(ABC):
         self._hub = service.machine.hub
         self._watch: WatchStream = self._hub.open_stream(wake.set)
         self._wants_leader = wants_leader
-        self._leaderless_since: float | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._is_leaderless = False
 
     # -- the transport's part --
 
@@ -58,21 +53,16 @@ class WatchSession(ABC):
 
     async def serve(self) -> None:
         try:
-            if self._wants_leader:
-                self._service.require_leader()
-                self._check_leader()
-            while not self.ended():
-                if self._is_leaderless:
-                    raise NoLeader
-                self._wake.clear()
-                while (message := self.take()) is not None:
-                    self._on_message(message)
-                await self._drain()
-                if not self.ended():
-                    await self._wake.wait()
+            with leader_check.checking_leader(self._service, self._wake, self._wants_leader) as check_leader:
+                while not self.ended():
+                    check_leader()
+                    self._wake.clear()
+                    while (message := self.take()) is not None:
+                        self._on_message(message)
+                    await self._drain()
+                    if not self.ended():
+                        await self._wake.wait()
         finally:
-            if self._timer is not None:
-                self._timer.cancel()
             self._hub.close_stream(self._watch)
 
     async def _drain(self) -> None:
@@ -93,17 +83,6 @@ class WatchSession(ABC):
             more = self._hub.sync(self._watch) or not self._watch.is_idle
             if more:
                 await asyncio.sleep(0)
-
-    def _check_leader(self) -> None:
-        loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(until_tick(LEADER_CHECK_S, loop.time()), self._check_leader)
-        if self._service.has_leader:
-            self._leaderless_since = None
-        elif self._leaderless_since is None:
-            self._leaderless_since = loop.time()
-        elif loop.time() - self._leaderless_since >= LEADERLESS_S:
-            self._is_leaderless = True
-            self._wake.set()
 
     def _on_message(self, message: m.WatchRequest) -> None:
         if message.create_request is not None:

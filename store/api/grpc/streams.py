@@ -3,35 +3,35 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import aclosing
 
 from store.api import messages as m
 from store.api.auth_messages import LeaderRequest
 from store.api.concurrency import Concurrency
 from store.api.grpc import responses as encode
 from store.api.grpc.auth_rows import leader
-from store.api.grpc.call import Call
+from store.api.grpc.call import Call, CallReset, framed
 from store.api.grpc.unary import health, read_message
-from store.api.machine import LeaseResult
+from store.api.keep_alive import renewals
 from store.api.methods import YIELD_RECORDS
 from store.api.service import VERSION, StoreService
 from store.api.snapshot_file import blobs
 from store.component.protobuf import message_field, number_field
 from store.mvcc import messages as kv
-from store.mvcc.errors import LeaseNotFound
 
 HEALTH_INTERVAL_S = 0.5
 
 
 async def keep_alive(service: StoreService, call: Call) -> None:
-    while (message := await call.next()) is not None:
-        request = read_message(m.LeaseIdRequest, message)
-        if call.wants_leader:
-            service.require_leader()
-        try:
-            result = await service.lease_keep_alive(request.id)
-        except LeaseNotFound:  # etcd answers without a TTL
-            result = LeaseResult(service.machine.store.revision, request.id, 0)
-        await call.send(encode.lease(encode.header_field(service.header()), result))
+    def take() -> int | None:
+        if call.reset:
+            raise CallReset
+        return None if (message := call.take()) is None else read_message(m.LeaseIdRequest, message).id
+
+    async with aclosing(renewals(service, take, lambda: call.ended, call.wake, call.wants_leader)) as answers:
+        async for results in answers:
+            header = encode.header_field(service.header())
+            await call.send_framed(b"".join(framed(encode.lease(header, each)) for each in results))
     call.finish()
 
 

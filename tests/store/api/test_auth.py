@@ -194,3 +194,33 @@ async def test_what_a_user_may_ask_of_the_table_of_users(tls: TlsFiles, tmp_path
         ):
             message = (await gateway.post(f"/v3/auth/{path}", body, token)).get("message", "")
             assert (why in message, bool(message)) == (True, bool(why)), (path, body)
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("lease/grant", "lease/revoke", "lease/keepalive", "lease/timetolive", "lease/leases"),
+        *("kv/compaction", "cluster/member/list", "maintenance/status", "maintenance/alarm"),
+    ],
+)
+async def test_an_anonymous_client_is_refused(tls: TlsFiles, tmp_path: Path, path: str) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        await _prepare(gateway := Gateway(cluster.urls[0], tls))
+        body = {"revision": 1} if path == "kv/compaction" else {}
+        assert "user name is empty" in str(await gateway.post(f"/v3/{path}", body))
+        assert "user" not in str(await gateway.post(f"/v3/{path}", body, await gateway.token("root", "pw")))
+
+
+async def test_the_member_compacts_by_itself_while_authentication_is_on(
+    tls: TlsFiles, tmp_path: Path
+) -> None:
+    async with running_cluster(tmp_path, tls, flags=["--auto-compaction-retention=10s"]) as cluster:
+        await _prepare(gateway := Gateway(cluster.urls[0], tls))
+        token = await gateway.token("root", "pw")
+        for _ in range(2):
+            await gateway.post("/v3/kv/put", {"key": b("k")}, token)
+        await asyncio.sleep(30)
+        assert (
+            "compacted"
+            in (await gateway.post("/v3/kv/range", {"key": b("k"), "revision": 2}, token))["error"]
+        )

@@ -96,6 +96,15 @@ async def test_a_lease_lives_as_long_as_it_is_renewed(peer) -> None:
     assert (gone.TTL, gone.grantedTTL) == (-1, 0)
 
 
+async def test_renewals_that_come_together_share_their_entries_and_are_answered_in_order(peer) -> None:
+    await peer.call("LeaseGrant", TTL=10, ID=7)
+    before, ids = (await peer.call("Status")).raftIndex, [7, 6] * 600
+    stream = peer.open("LeaseKeepAlive", b"".join(framed(pb.LeaseKeepAliveRequest(ID=each)) for each in ids))
+    answers = [pb.LeaseKeepAliveResponse.FromString(await peer.read(stream)) for _ in ids]
+    assert [(each.ID, each.TTL) for each in answers] == [(7, 10), (6, 0)] * 600
+    assert (await peer.call("Status")).raftIndex - before < 10
+
+
 async def test_a_lock_waits_and_a_client_that_gives_up_leaves_the_queue(peer) -> None:
     for lease in (10, 11, 12):
         await peer.call("LeaseGrant", TTL=60, ID=lease)
@@ -130,10 +139,12 @@ async def test_an_election(peer) -> None:
 
 
 async def test_maintenance(peer) -> None:
+    empty = (await peer.call("Hash")).hash
     for value in (b"1", bytes(200_000)):
         await peer.call("Put", key=b"k", value=value)
     now, earlier = await peer.call("HashKV"), await peer.call("HashKV", revision=2)
-    assert (await peer.call("Hash")).hash == now.hash != earlier.hash
+    assert (await peer.call("Hash")).hash != empty != 0
+    assert now.hash != earlier.hash
     assert now.compact_revision == -1
     await peer.call("Compact", revision=3, physical=True)
     await peer.call("Defragment")
@@ -194,6 +205,7 @@ async def test_a_member_that_loses_its_leader_tells_those_who_ask(tmp_path, tls)
         peer = await Peer.connect(follower.port, tls.client_context())
         health = peer.open("/grpc.health.v1.Health/Watch", framed(b""), end=True)
         strict, lenient = peer.open("Watch", hasleader="true"), peer.open("Watch")
+        idle = peer.open("LeaseKeepAlive", hasleader="true")
         assert await peer.read(health) == await peer.raw("/grpc.health.v1.Health/Check") == b"\x08\x01"
         await asyncio.sleep(1)
         await leader.kill()
@@ -203,7 +215,7 @@ async def test_a_member_that_loses_its_leader_tells_those_who_ask(tmp_path, tls)
         no_leader = (14, "etcdserver: no leader")
         await asyncio.sleep(1.3)
         assert strict in peer.ended
-        assert await refusal(peer.read(strict)) == no_leader
+        assert await refusal(peer.read(strict)) == await refusal(peer.read(idle)) == no_leader
         assert (
             await refusal(peer.call("Range", {"hasleader": "true"}, key=b"k", serializable=True)) == no_leader
         )
@@ -226,13 +238,19 @@ async def test_the_user_is_that_of_the_token_or_else_of_the_certificate(peer) ->
     await peer.call("LeaseGrant", TTL=60, ID=7)
     await peer.call("Put", {"token": token}, key=b"x", lease=7)
     await peer.call("Put", key=b"k")
+    renewal = framed(pb.LeaseKeepAliveRequest(ID=7))
+    assert (await refusal(peer.read(peer.open("LeaseKeepAlive", renewal))))[1].endswith("permission denied")
+    assert await peer.read(peer.open("LeaseKeepAlive", renewal, token=token))
     assert (await peer.call("UserGet", name="client")).roles == ["mine"]
     assert [each.key for each in (await peer.call("RoleGet", role="mine")).perm] == [b"k"]
     for name, request in (
         ("Put", {"key": b"y"}),
         ("Txn", {"success": [{"request_range": {"key": b"x"}}]}),
         ("LeaseTimeToLive", {"ID": 7, "keys": True}),
+        ("LeaseLeases", {}),
         ("LeaseRevoke", {"ID": 7}),
+        ("Compact", {"revision": 1}),
+        ("Alarm", {"action": "DEACTIVATE"}),
         ("UserGet", {"name": "root"}),
         ("RoleGet", {"role": "other"}),
         ("RoleAdd", {"name": "new"}),

@@ -1,0 +1,55 @@
+"""A stream of lease renewals, whatever the transport.
+
+A client with many leases sends their renewals without waiting. All that have come are proposed together, and so
+share one entry of the log and one sync; one after another, they would take longer than the leases last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from itertools import islice
+
+from store.api.leader_check import checking_leader
+from store.api.machine import LeaseResult
+from store.api.service import StoreService
+from store.mvcc.errors import LeaseNotFound, RequestError
+
+MAX_RENEWALS_AT_ONCE = 500  # of one stream
+
+
+async def renewals(
+    service: StoreService,
+    take: Callable[[], int | None],
+    has_ended: Callable[[], bool],
+    wake: asyncio.Event,
+    wants_leader: bool,
+) -> AsyncGenerator[list[LeaseResult], None]:
+    """Yield the answers in the order of the requests. `take` returns the next lease ID that has come, if any, and
+    the transport sets `wake` when there is news. Raises RequestError."""
+    with checking_leader(service, wake, wants_leader) as check_leader:
+        while not has_ended():
+            check_leader()
+            wake.clear()
+            if not (ids := list(islice(iter(take, None), MAX_RENEWALS_AT_ONCE))):
+                await wake.wait()
+                continue
+            if wants_leader:
+                service.require_leader()
+            results: list[LeaseResult] = []
+            for outcome in await asyncio.gather(*(_renew(service, id) for id in ids)):
+                if isinstance(outcome, RequestError):
+                    if results:
+                        yield results
+                    raise outcome
+                results.append(outcome)
+            yield results
+
+
+async def _renew(service: StoreService, id: int) -> LeaseResult | RequestError:
+    try:
+        return await service.lease_keep_alive(id)
+    except LeaseNotFound:  # etcd answers without a TTL
+        return LeaseResult(service.machine.store.revision, id, 0)
+    except RequestError as error:
+        return error
