@@ -33,6 +33,16 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "how long requests wait while a snapshot of 1 GiB is written",
     ),
     "store-steady": ("bench.store.bars:run_steady", "ten minutes of puts at full load"),
+    "store-go": ("bench.store.go_client:run", "the three drivers below, beside etcd 3.7; they need Go"),
+    "store-go-requests": (
+        "bench.store.go_client:run_requests",
+        "puts, reads and watches by etcd's Go client",
+    ),
+    "store-go-start": (
+        "bench.store.go_client:run_start",
+        "`balsa up --store-only`, beside the start of etcd",
+    ),
+    "store-go-large": ("bench.store.go_client:run_large", "memory and CPU time for 500,000 keys"),
     "scheduling": (
         "bench.cluster.scheduling",
         "pods per second on 100 nodes, and the failover of the scheduler",

@@ -9,6 +9,7 @@ import os
 import ssl
 import sys
 import tempfile
+import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -33,12 +34,13 @@ class Cluster:
         self._peer_urls: list[str] = []
         self._program = program
         self._directory = directory
-        self._pki = pki
+        self.pki = pki
+        self.start_s = 0.0  # from the first process until every member answers a read
         self.processes: list[asyncio.subprocess.Process] = []
         self.directories = [directory / name for name in NAMES]
 
     def client_context(self) -> ssl.SSLContext:
-        return client_context(self._pki / "ca.crt", self._pki / "client.crt", self._pki / "client.key")
+        return client_context(self.pki / "ca.crt", self.pki / "client.crt", self.pki / "client.key")
 
     def key_space(self, first: int = 0) -> KeySpace:
         """Make the generator's place in this store. Its clients go round the members, beginning with `first`."""
@@ -47,16 +49,18 @@ class Cluster:
     async def start(self) -> None:
         urls = [f"https://127.0.0.1:{port}" for port in free_ports(2 * len(NAMES))]
         self.urls, self._peer_urls = urls[: len(NAMES)], urls[len(NAMES) :]
+        began = time.monotonic()
         for number in range(len(NAMES)):
             self.processes.append(await self._spawn(number))
         await self.wait_ready()
+        self.start_s = time.monotonic() - began
 
     async def _spawn(self, number: int) -> asyncio.subprocess.Process:
         name, url, peer_url = NAMES[number], self.urls[number], self._peer_urls[number]
         initial = ",".join(f"{name}={url}" for name, url in zip(NAMES, self._peer_urls, strict=True))
         tls = {
-            "": (f"{self._pki}/server.crt", f"{self._pki}/server.key"),
-            "peer-": (f"{self._pki}/{name}.crt", f"{self._pki}/{name}.key"),
+            "": (f"{self.pki}/server.crt", f"{self.pki}/server.key"),
+            "peer-": (f"{self.pki}/{name}.crt", f"{self.pki}/{name}.key"),
         }
         flags = [
             f"--{prefix}{flag}={value}"
@@ -64,7 +68,7 @@ class Cluster:
             for flag, value in (
                 ("cert-file", cert),
                 ("key-file", key),
-                ("trusted-ca-file", f"{self._pki}/ca.crt"),
+                ("trusted-ca-file", f"{self.pki}/ca.crt"),
                 ("client-cert-auth", "true"),
             )
         ]
@@ -119,7 +123,7 @@ class Cluster:
                         with contextlib.suppress(StoreError):
                             await client.range(b"ready")
                             break
-                        await asyncio.sleep(0.1)
+                        await asyncio.sleep(0.02)
 
     async def stop(self) -> None:
         for process in self.processes:

@@ -1,7 +1,7 @@
 """A cluster on each release of etcd that is at hand, as the user of docs/guides/existing-etcd.md.
 
-These are the `etcd` on the PATH, and those that BALSA_TEST_ETCDS lists, separated by colons. Since 3.5.28 and 3.6.9
-only the role root may compact; some releases around these answer Status only to root as well.
+These are the `etcd` on the PATH, etcd 3.7 from `go/`, and those that BALSA_TEST_ETCDS lists, separated by colons.
+Since 3.5.28 and 3.6.9 only the role root may compact; some releases around these answer Status only to root as well.
 """
 
 from __future__ import annotations
@@ -17,16 +17,18 @@ from tests import leftovers
 from tests.e2e.conftest import Cluster
 from tests.e2e.test_existing_etcd import SMALL, api_of, creates, uids
 from tests.etcd import Etcd
+from tests.peers import go_programs
 from tests.waiting import until
 
-PROGRAMS = ["etcd", *filter(None, os.environ.get("BALSA_TEST_ETCDS", "").split(":"))]
+PROGRAMS = ["etcd", "3.7", *filter(None, os.environ.get("BALSA_TEST_ETCDS", "").split(":"))]
 WARNING = "--auto-compaction-retention"
 pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture(params=PROGRAMS)
 def etcd(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Etcd]:
-    with Etcd(tmp_path / "etcd", 3, tls=False, program=request.param) as made:
+    program = go_programs.built("etcd") if request.param == "3.7" else request.param
+    with Etcd(tmp_path / "etcd", 3, tls=False, program=program) as made:
         made.add_user("shop", "s3cret", "/shop")
         yield made
 

@@ -1,0 +1,124 @@
+"""The store beside the etcd of tests/peers/go, measured with etcd's own Go client: three members each, with TLS
+and every sync on the checkout's disk, in turns. A ratio is Balsa's figure divided by etcd's."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+import uvloop
+
+from bench.store.bars import DISK
+from bench.store.clusters import NAMES, PROGRAMS, Cluster, both
+from cluster.home import HOME_VARIABLE
+from tests.peers import go_programs
+
+_ROUNDS = len(NAMES)  # so a single client is at the leader in one of them
+_REST_S = 1.0
+_KEYS, _VALUE_BYTES = 500_000, 1024
+_SETTLE_S = 20.0  # for the snapshots and the garbage collection after a load
+_REQUESTS = {
+    **{f"puts, {each} clients": ("--work=put", f"--clients={each}") for each in (1, 64, 256)},
+    **{f"linearizable reads, {each} clients": ("--work=get", f"--clients={each}") for each in (1, 64)},
+    "watch events, 100 watchers": ("--work=watch", "--clients=16", "--watchers=100"),
+}
+
+
+def run() -> dict[str, Any]:
+    return run_requests() | run_start() | run_large()
+
+
+def run_requests() -> dict[str, Any]:
+    return uvloop.run(_requests())
+
+
+def run_start() -> dict[str, Any]:
+    turns = [{"etcd": uvloop.run(_start_etcd()), "balsa": _start_balsa()} for _ in range(2 * _ROUNDS - 1)]
+    return {"from nothing until the store answers, s": _compared(turns)}
+
+
+def run_large() -> dict[str, Any]:
+    figures = {kind: uvloop.run(_large(kind)) for kind in PROGRAMS}
+    return {
+        f"{_KEYS:,} keys of {_VALUE_BYTES} B: {row}": _compared(
+            [{kind: figures[kind][row] for kind in figures}]
+        )
+        for row in figures["etcd"]
+    }
+
+
+def _programs() -> dict[str, list[str]]:
+    return {**PROGRAMS, "etcd": [go_programs.built("etcd"), *PROGRAMS["etcd"][1:]]}
+
+
+async def _requests() -> dict[str, Any]:
+    figures = {}
+    async with both(DISK, programs=_programs()) as clusters:
+        for row, flags in _REQUESTS.items():
+            turns = [
+                {kind: (await _load(each, first, *flags))["per_s"] for kind, each in clusters.items()}
+                for first in range(_ROUNDS)
+            ]
+            figures[f"{row}, per s"] = _compared(turns)
+            print(row, figures[f"{row}, per s"], flush=True)
+    return figures
+
+
+async def _large(kind: str) -> dict[str, float]:
+    async with both(DISK, (kind,), _programs()) as clusters:
+        cluster, flags = clusters[kind], (f"--total={_KEYS}", f"--keys={_KEYS}", f"--size={_VALUE_BYTES}")
+        await _load(cluster, 0, "--clients=256", *flags)
+        await asyncio.sleep(_SETTLE_S)
+        fill_s = cluster.cpu_s()
+        memory_mib = statistics.median(cluster.memory_mib(each)["VmRSS"] for each in range(len(NAMES)))
+        await cluster.stop()
+        await asyncio.gather(*map(cluster.restart, range(len(NAMES))))
+        return {
+            "memory of a member, MiB": memory_mib,
+            "CPU to fill, s": fill_s,
+            "CPU to restart, s": cluster.cpu_s(),
+        }
+
+
+async def _start_etcd() -> float:
+    """Time three members whose certificates are made already."""
+    async with both(DISK, ("etcd",), _programs()) as clusters:
+        return clusters["etcd"].start_s
+
+
+def _start_balsa() -> float:
+    """Time the whole command, which makes certificates too and ends when the store has a leader."""
+    with tempfile.TemporaryDirectory(prefix=".bench-", dir=DISK) as home:
+        balsa = ["env", f"{HOME_VARIABLE}={home}", str(Path(sys.executable).with_name("balsa"))]
+        began = time.monotonic()
+        try:
+            subprocess.run([*balsa, "up", "--store-only"], check=True, capture_output=True)
+            return time.monotonic() - began
+        finally:
+            subprocess.run([*balsa, "down", "--now"], check=True, capture_output=True)
+
+
+async def _load(cluster: Cluster, first: int, *flags: str) -> dict[str, Any]:
+    """Run the Go client, which begins at the member `first`, and return its figures."""
+    await asyncio.sleep(_REST_S)
+    reach = go_programs.client_flags(cluster.urls[first:] + cluster.urls[:first], cluster.pki)
+    command = [go_programs.built("load"), *reach, *flags]
+    done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=True)
+    if (figures := json.loads(done.stdout))["failed"]:
+        raise RuntimeError(f"{figures['failed']} requests have failed: {' '.join(flags)}")
+    return figures
+
+
+def _compared(turns: list[dict[str, float]]) -> dict[str, float]:
+    medians = {kind: statistics.median(each[kind] for each in turns) for kind in turns[0]}
+    return {
+        name: round(each, 2)
+        for name, each in {**medians, "ratio": medians["balsa"] / medians["etcd"]}.items()
+    }

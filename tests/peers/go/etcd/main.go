@@ -1,0 +1,12 @@
+// Command etcd is etcd's own server, at the version that go.mod names. It is the peer of Balsa's store.
+package main
+
+import (
+	"os"
+
+	"go.etcd.io/etcd/server/v3/etcdmain"
+)
+
+func main() {
+	etcdmain.Main(os.Args)
+}
