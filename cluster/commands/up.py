@@ -147,7 +147,7 @@ def run(args: Namespace) -> int:
             or args.cluster_reset
         ):
             raise ClusterError(
-                "this machine has joined a cluster elsewhere, whose first machine has its settings"
+                "this machine has joined a cluster elsewhere, whose control plane has its settings"
             )
         from cluster.commands import join
 

@@ -29,7 +29,7 @@ from control_plane.controllers.bootstrap_tokens import signature
 
 _CONNECT_TIMEOUT_S = 2.0
 MOST_RELEASES_BEHIND = 3  # as for a kubelet
-NEW_TOKEN = "`balsa token` on the first machine makes a new one"  # noqa: S105 - an advice
+NEW_TOKEN = "`balsa token` on a control-plane machine makes a new one"  # noqa: S105 - an advice
 
 
 def discover(server: str, token: str, pinned: str) -> KubeConfig:
@@ -112,7 +112,7 @@ def _get(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
         ) from error
     if status != 200 or not isinstance(document, dict):
         raise ClusterError(
-            f"{server} answers {status} for {path}; `balsa token` on the first machine prepares it"
+            f"{server} answers {status} for {path}; `balsa token` on a control-plane machine prepares it"
         )
     return document
 

@@ -279,7 +279,7 @@ def _probe_path(way: Probe, own: Membership) -> None:
     ]
     raise ClusterError(
         f"the network {between} drops packets of more than {fits + peers.OVERHEAD_BYTES} bytes, "
-        f"and pods would send {mtu + peers.OVERHEAD_BYTES}. On the first machine, type: balsa up --mtu {fits}"
+        f"and pods would send {mtu + peers.OVERHEAD_BYTES}. On a control-plane machine: balsa up --mtu {fits}"
     )
 
 

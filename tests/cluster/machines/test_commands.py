@@ -107,7 +107,7 @@ def test_a_machine_joins_restarts_and_leaves(sim, first):
         "node's volumes\n"
         "exit 1\n"
         "$ up --nodes 1\n"
-        "2> balsa: this machine has joined a cluster elsewhere, whose first machine has its settings\n"
+        "2> balsa: this machine has joined a cluster elsewhere, whose control plane has its settings\n"
         "exit 1\n"
         "$ kill node\n"
         "2> balsa: this machine has joined a cluster elsewhere; type this command on a "
@@ -223,11 +223,11 @@ def test_a_join_that_fails_is_undone(sim, first, monkeypatch):
         ),
         (
             "the network between 192.0.2.7 and 192.0.2.1 drops packets of more than 178 bytes, and "
-            "pods would send 1500. On the first machine, type: balsa up --mtu 128"
+            "pods would send 1500. On a control-plane machine: balsa up --mtu 128"
         ),
         (
             "the network between 192.0.2.7 and 192.0.2.1 drops packets of more than 1350 bytes, and "
-            "pods would send 1500. On the first machine, type: balsa up --mtu 1300"
+            "pods would send 1500. On a control-plane machine: balsa up --mtu 1300"
         ),
         "the cluster refuses this machine: the name is taken",
         "the cluster does not answer the request; see `balsa logs machine-agent` there",
