@@ -11,7 +11,7 @@ import pytest
 from cluster import other_servers
 from cluster.cluster_spec import Identity
 from cluster.errors import Unavailable
-from cluster.state import pki, roster, spec_file
+from cluster.state import intents, pki, roster, spec_file
 from cluster.state.roster import Roster
 from control_plane.api.machines import Server
 from tests.cluster.simulated.cluster import SMALL
@@ -46,3 +46,6 @@ def test_the_node_runs_and_the_damage_is_named(sim, monkeypatch, status, outcome
     output = sim.balsa("up")
     assert (outcome in output, "store-1 does not start: its log is corrupt" in output) == (True, True), output
     assert "node-1" in sim.processes.names()
+    if status is None:  # and a setting that the others cannot hear of is only on trial
+        assert "it will not last" in sim.balsa("up --flag node=--pull=off")
+        assert intents.Trial.read(sim.home).previous["flags"]["node"] == []

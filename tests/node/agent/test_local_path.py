@@ -8,11 +8,14 @@ from typing import Any
 import pytest
 
 from control_plane.api import lost_volumes
+from control_plane.client import gvr
 from control_plane.client.clock import SystemClock
 from control_plane.client.errors import ConnectionFailed
 from node.agent.errors import VolumeError
 from node.agent.volumes import local_path
 from node.agent.volumes.local_path import LocalVolumes
+from tests.node.agent import whole_agent
+from tests.waiting import eventually
 
 
 def volume(
@@ -133,3 +136,29 @@ def test_a_provisioned_volume_is_looked_for_in_the_nodes_own_directory(tmp_path:
     assert local_path.moved(provisioned, tmp_path / "new") == tmp_path / "new/v"
     assert local_path.moved(provisioned, tmp_path / "old") is None
     assert local_path.moved(volume("/of/a/user"), tmp_path) is None
+
+
+async def test_the_agent_makes_no_directory_for_a_volume_that_its_node_has_listed(tmp_path: Path) -> None:
+    """So it is for a volume of an earlier release, until the provisioner has marked it."""
+    node = whole_agent.Node(tmp_path)
+    lost = Node(tmp_path / local_path.DIRECTORY).volume
+    held = {"name": "node-1", "annotations": {local_path.HELD_ANNOTATION: "v"}}
+    claim = {
+        "metadata": {"name": "c", "namespace": "default"},
+        "spec": {"volumeName": "v"},
+        "status": lost["status"],
+    }
+    lost["spec"]["claimRef"] = {
+        "uid": node.api.create(gvr.PERSISTENT_VOLUME_CLAIMS, claim)["metadata"]["uid"]
+    }
+    node.api.create(gvr.PERSISTENT_VOLUMES, lost)
+    node.api.create(gvr.NODES, {"metadata": held, "spec": {}})
+    container = {"name": "main", "image": "db", "volumeMounts": [{"name": "d", "mountPath": "/d"}]}
+    volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "c"}}]
+    node.api.create(gvr.PODS, whole_agent.wanted(containers=[container], volumes=volumes))
+    await node.start()
+    try:
+        await eventually(lambda: "data is gone" in str(node.api.list(gvr.EVENTS)) or node.runtime.sandboxes)
+        assert not (tmp_path / local_path.DIRECTORY / "v").exists()
+    finally:
+        await node.stop()
