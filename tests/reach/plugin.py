@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+import sys
+import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -14,6 +16,11 @@ calls.begin_if_asked()
 _named = os.environ[measurement.NAMED].split()
 _tracer = measurement.tracer(Path(os.environ[calls.RESULTS]), Path.cwd(), _named or guards.GUARDS)
 _is_tracing = False
+_installing = threading.RLock()
+
+
+def pytest_configure() -> None:
+    sys.settrace = _one_at_a_time(sys.settrace)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -31,7 +38,19 @@ def pytest_sessionfinish() -> None:
 def _trace(is_wanted: bool) -> None:
     global _is_tracing
     if is_wanted and not _is_tracing:
-        _tracer.start()
+        _one_at_a_time(_tracer.start)()
+        threading.settrace(_one_at_a_time(threading.gettrace()))
     elif _is_tracing and not is_wanted:
-        _tracer.stop()
+        _one_at_a_time(_tracer.stop)()
     _is_tracing = is_wanted
+
+
+def _one_at_a_time(install: Callable) -> Callable:
+    """Wrap what installs a tracer. Python 3.11 raises RuntimeError if one thread does so while another one, doing
+    the same, is in an audit hook."""
+
+    def locked(*arguments: object) -> object:
+        with _installing:
+            return install(*arguments)
+
+    return locked

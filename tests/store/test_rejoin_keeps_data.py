@@ -1,11 +1,14 @@
-"""`--rejoin` makes room only in a directory that has promised nothing."""
+"""`--rejoin` makes room only in a directory that has promised nothing, and takes no other member's place."""
 
 import shutil
 
 import pytest
 
+from store.api import flags, rejoin
 from store.component.exits import EXIT_FORGOTTEN
-from tests.store.members import running_cluster
+from store.component.process import FatalError
+from tests.ports import free_port
+from tests.store.members import Member, client_context_of, running_cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")
 
@@ -19,3 +22,24 @@ async def test_a_member_that_has_lost_only_its_log_keeps_the_rest(tmp_path, tls)
         await member.start()
         status, why = await member.ended()
     assert (status, "is missing" in why, kept.exists()) == (EXIT_FORGOTTEN, True, True)
+
+
+def newcomer(cluster, tmp_path, peer_url):
+    member = Member(tmp_path, cluster.tls, "m2", free_port(), f"m2={peer_url}")
+    return flags.parser().parse([*member.argv, "--rejoin", f"--join-endpoints={cluster.urls[0]}"])
+
+
+async def test_it_takes_a_vacant_place_once_and_never_that_of_another_name(tmp_path, tls):
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        with pytest.raises(FatalError, match="is 'm1', not 'm2'"):
+            await rejoin.take_place(
+                newcomer(cluster, tmp_path, "https://127.0.0.1:2380"), client_context_of(tls)
+            )
+        for _ in range(2):
+            await rejoin.take_place(
+                newcomer(cluster, tmp_path, "https://127.0.0.1:2381"), client_context_of(tls)
+            )
+        assert sorted((each.name, each.is_learner) for each in await client.members()) == [
+            ("", True),
+            ("m1", False),
+        ]

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from store.api import main
+from store.api import main, recovery
 from store.client import StoreClient
+from store.raft.errors import Diverged, EntriesLost
 from tests.store.members import Cluster, ready, running_cluster
 from tests.store.tls_files import TlsFiles
 
@@ -140,3 +141,30 @@ async def test_a_directory_that_is_none(tmp_path: Path, capsys: pytest.CaptureFi
     assert run("verify", str(tmp_path)) == 1
     assert "not the data directory of a member" in capsys.readouterr().err
     assert run("snapshot", "save", str(tmp_path / "f"), "--data-dir", str(tmp_path)) == 1
+
+
+@pytest.mark.parametrize(
+    ("failure", "advice"),
+    [
+        (Diverged(), "This member may hold the only good copy: do not delete /data."),
+        (EntriesLost(), "To go on without them, delete /data/member/wal."),
+        (OSError(), ""),
+    ],
+    ids=["diverged", "entries lost", "not its data"],
+)
+def test_what_to_do_after_a_member_has_failed(failure: Exception, advice: str) -> None:
+    assert recovery.advice_after(failure, Path("/data"))[: len(advice) or None] == advice
+
+
+async def test_a_stopped_members_log_is_replayed_only_beyond_its_snapshot(
+    tls: TlsFiles, tmp_path: Path
+) -> None:
+    async with (
+        running_cluster(tmp_path, tls, flags=["--snapshot-count=10"]) as cluster,
+        cluster.client() as client,
+    ):
+        for _ in range(25):
+            revision = (await client.put(b"k", b"v")).revision
+        await asyncio.sleep(1)
+    machine, status, _ = recovery.load(cluster.members[0].data_dir)
+    assert (machine.store.revision, status.snapshot_index > 0) == (revision, True)

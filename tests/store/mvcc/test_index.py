@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 
 from store.mvcc.index import KeyIndex
+from store.mvcc.log import RevisionLog
 from store.mvcc.messages import Record
 
 KEYS = 20_000
@@ -61,3 +62,11 @@ def test_a_key_is_unknown_before_it_was_written_and_another_one_always() -> None
             [key] if known else [],
             len(known),
         )
+
+
+def test_a_log_that_drops_nothing_keeps_its_hashes() -> None:
+    log, record = RevisionLog(), Record(b"k", b"v", 5, 5, 1)
+    log.append(record, record)
+    before = (log.base_hash, log.last_hash, len(log))
+    log.drop_first(0)
+    assert (log.base_hash, log.last_hash, len(log)) == before

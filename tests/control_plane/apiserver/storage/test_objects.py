@@ -114,3 +114,15 @@ async def test_events_share_leases(store: FakeStore) -> None:
 async def test_events_without_a_time_to_live_get_no_lease() -> None:
     store = FakeStore()
     assert (await EventLeases(store, ttl_s=0).lease(), store.leases) == (0, 0)
+
+
+async def test_only_writes_that_succeed_are_reported(stored: Objects, resource: Resource) -> None:
+    reported: list[tuple[bytes, int, bool]] = []
+    await stored.remove(resource, "ns", "a", await stored.create(resource, "ns", "a", obj()))
+    stored.wrote = lambda *write: reported.append(write)
+    created = await stored.create(resource, "ns", "a", obj())
+    with pytest.raises(Changed):
+        await stored.remove(resource, "ns", "a", created + 7)
+    swapped = await stored.swap(resource, "ns", "a", created, obj(x="1"))
+    removed = await stored.remove(resource, "ns", "a", swapped)
+    assert [each[1:] for each in reported] == [(created, False), (swapped, True), (removed, False)]

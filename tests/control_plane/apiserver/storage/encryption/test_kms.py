@@ -13,6 +13,7 @@ import pytest
 import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from control_plane.apiserver.storage.encryption import reload
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
 from control_plane.apiserver.storage.encryption.kms_service import GrpcService
@@ -230,3 +231,23 @@ async def test_nothing_is_encrypted_with_what_a_faulty_service_answers(status, s
     assert why in kms.check()
     with pytest.raises(Unavailable):
         kms.encrypt(VALUE, PATH)
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_service_is_asked_for_its_status_only_when_that_is_due(tmp_path: Path, monkeypatch) -> None:
+    async def refresh(_: KmsProvider) -> float:
+        asked_at.append(asyncio.get_running_loop().time())
+        return 2.5 * reload.RELOAD_INTERVAL_S
+
+    asked_at: list[float] = []
+    monkeypatch.setattr(KmsProvider, "refresh", refresh)
+    kms = {"kms": {"apiVersion": "v2", "name": "k", "endpoint": f"unix://{tmp_path}/socket"}}
+    document = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration"}
+    (path := tmp_path / "e.yaml").write_text(
+        yaml.safe_dump(document | {"resources": [{"resources": ["secrets"], "providers": [kms]}]})
+    )
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(
+            reload.Encryption(path).run(lambda: asyncio.sleep(0)), 7 * reload.RELOAD_INTERVAL_S
+        )
+    assert [round((each - asked_at[0]) / reload.RELOAD_INTERVAL_S) for each in asked_at] == [0, 3, 6]

@@ -1,0 +1,15 @@
+"""`balsa up` brings back the nodes that the local cloud has switched off or removed."""
+
+from cluster.home import Home
+from cluster.state import instances
+from control_plane.cloud.local.state import DELETED, STOPPED
+
+
+def test_every_instance_runs_again(tmp_path):
+    home = Home(tmp_path)
+    instances.save(
+        home, instances.load(home).with_instance("node-1", STOPPED).with_instance("node-2", DELETED)
+    )
+    assert instances.absent(home) == {"node-1", "node-2"}
+    instances.restore(home)
+    assert instances.absent(home) == set()
