@@ -48,11 +48,11 @@ def without_data(world: World, claim: Obj) -> Cause | None:
     volume = world.get("persistentvolumes", name) if found else None
     if volume is None or not (message := next((each for each in found if name in each), "")):
         return None
-    if local_path.made(volume) and not lost_volumes.has_data(volume):  # it was given up just now
+    if lost_volumes.is_new(volume):  # it was given up just now
         return None
     give_up = _anew(claim, pods)
     if lost_volumes.has_data(volume):
-        give_up = f"kubectl annotate pv {name} {lost_volumes.HAS_DATA}-"
+        give_up = f"kubectl annotate --overwrite pv {name} {lost_volumes.HAS_DATA}={lost_volumes.NOT_YET}"
         if running := [each for each in pods if phase(each) == "Running"]:
             give_up += f"; {_deletion(claim, running)}"
     return Cause(

@@ -1,8 +1,9 @@
 """How a volume of Balsa's whose data is gone is told from one that has had none yet.
 
 A local volume gets its directory at its first mount, so a missing directory says nothing by itself. What says it
-is an annotation of the PersistentVolume, which outlives the node and its machine, and travels with every copy of
-the cluster's objects.
+is an annotation of the PersistentVolume, "false" at first and then "true". It outlives the node and its machine,
+and travels with every copy of the cluster's objects. A volume of an earlier release has none, and gets none: an
+upgrade leaves objects as they are.
 """
 
 from __future__ import annotations
@@ -11,12 +12,24 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 
 HAS_DATA = "balsa.dev/has-data"
+NOT_YET = "false"
 GONE = "the volume's data is gone"  # in the events of a pod that wants it
 
 
 def has_data(volume: Object) -> bool:
-    """Report whether a node has made this volume's directory."""
-    return HAS_DATA in meta.annotations(volume)
+    """Report whether a volume says that a node has made its directory."""
+    return meta.annotations(volume).get(HAS_DATA, NOT_YET) != NOT_YET
+
+
+def is_new(volume: Object) -> bool:
+    """Report whether a volume says that no node has made its directory, or that its data was given up."""
+    return meta.annotations(volume).get(HAS_DATA) == NOT_YET
+
+
+def outlives_node(volume: Object, node_created_s: float | None) -> bool:
+    """Report whether a volume that says neither is older than its Node, whose predecessor may have had its data."""
+    created_s = meta.parse_time(volume["metadata"].get("creationTimestamp"))
+    return HAS_DATA not in meta.annotations(volume) and (created_s or 0) < (node_created_s or 0)
 
 
 def with_data(volume: Object) -> Object:

@@ -18,6 +18,7 @@ from typing import Any
 
 from cryptography import x509
 
+from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_forbidden
 from control_plane.client import gvr
 from control_plane.client.client import Client
@@ -141,7 +142,7 @@ class Agent:
         self._manager.check = lambda pod: check_admission(pod, self._eviction.conditions)
         self._local_volumes = LocalVolumes(
             options.root / local_path.DIRECTORY, self._local_volume, self._held_volumes, self._report_held,
-            client.clock,
+            client.clock, self._node_created_s,
         )  # fmt: skip
         self._proxy = self._make_proxy()
         self._static = self._make_static()
@@ -328,6 +329,10 @@ class Agent:
         if node is None:
             return None
         return (node["metadata"].get("annotations") or {}).get(local_path.HELD_ANNOTATION) or ""
+
+    def _node_created_s(self) -> float | None:
+        node = self._nodes.get("", self._options.settings.name)
+        return meta.parse_time(node["metadata"].get("creationTimestamp")) if node else None
 
     async def _report_held(self, names: str) -> None:
         patch = {"metadata": {"annotations": {local_path.HELD_ANNOTATION: names or None}}}

@@ -80,7 +80,7 @@ class LocalCloneController(Controller):
             await self._copy(source, data, target)
         if target.is_dir():
             volume = lost_volumes.with_data(volume)
-        elif lost_volumes.has_data(original):
+        elif self._had_data(original, data):
             raise CloudError(f"cannot copy the claim {meta.name_of(source)}: {lost_volumes.GONE}")
         try:
             await self.client.create(PERSISTENT_VOLUMES, volume)
@@ -92,6 +92,12 @@ class LocalCloneController(Controller):
                 f"Successfully provisioned volume {meta.name_of(volume)} as a copy of {meta.name_of(source)}"
             )
             self.record(claim, NORMAL, "ProvisioningSucceeded", text)
+
+    def _had_data(self, volume: Object, directory: Path) -> bool:
+        node = self.nodes.get("", directory.parent.parent.name) or {"metadata": {}}
+        created_s = meta.parse_time(node["metadata"].get("creationTimestamp"))
+        is_held = meta.name_of(volume) in local_path.held(node)
+        return is_held or lost_volumes.has_data(volume) or lost_volumes.outlives_node(volume, created_s)
 
     def _node_for(self, claim: Object, storage_class: Object) -> Object:
         if name := meta.annotations(claim).get(claims.SELECTED_NODE):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from control_plane.api import meta
+from control_plane.api import lost_volumes, meta
 from control_plane.api.meta import Object
 from control_plane.api.support import storage
 from control_plane.controllers.volumes import claims
@@ -61,7 +61,11 @@ def make_volume(claim: Object, storage_class: Object, node: Object) -> Object:
     }
     if options := storage_class.get("mountOptions"):
         spec["mountOptions"] = list(options)
-    annotations = {claims.PROVISIONED_BY: PROVISIONER, claims.BOUND_BY_CONTROLLER: "yes"}
+    annotations = {
+        claims.PROVISIONED_BY: PROVISIONER,
+        claims.BOUND_BY_CONTROLLER: "yes",
+        lost_volumes.HAS_DATA: lost_volumes.NOT_YET,
+    }
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",

@@ -124,7 +124,7 @@ class LocalPathProvisioner(Controller):
         """Note in a volume that its node holds it, so that this is known when the node is gone."""
         node = self._node_of(volume)
         is_held = node is not None and meta.name_of(volume) in local_path.held(node)
-        if is_held and not lost_volumes.has_data(volume):
+        if is_held and lost_volumes.is_new(volume):
             await self.client.update(PERSISTENT_VOLUMES, lost_volumes.with_data(volume))
             return None
         return await self._end(volume)

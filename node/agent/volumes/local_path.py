@@ -85,7 +85,7 @@ def must_go(volume: Obj) -> bool:
 
 class LocalVolumes:
     """`volume` reads a volume, None if it is gone; `held` is the annotation as the API has it, None if it cannot be
-    told; `report` writes it."""
+    told; `report` writes it; `created_s` is when the Node was made."""
 
     def __init__(
         self,
@@ -94,12 +94,14 @@ class LocalVolumes:
         held: Callable[[], str | None],
         report: Callable[[str], Awaitable[None]],
         clock: Clock,
+        created_s: Callable[[], float | None] = lambda: None,
     ) -> None:
         self._root = root
         self._volume = volume
         self._held = held
         self._report = report
         self._clock = clock
+        self._created_s = created_s
         self._publishing = asyncio.Lock()
 
     async def run(self) -> None:
@@ -120,7 +122,8 @@ class LocalVolumes:
             raise VolumeError("the node cannot tell yet which volumes it has had")
         if place.name in _names(held):
             return own_directory(lost_volumes.with_data(volume), self._root)
-        own_directory(volume, self._root)
+        is_suspect = _is_provisioned(volume) and lost_volumes.outlives_node(volume, self._created_s())
+        own_directory(lost_volumes.with_data(volume) if is_suspect else volume, self._root)
         try:
             await self._publish(set())
         except (StatusError, ConnectionFailed) as error:
@@ -133,7 +136,7 @@ class LocalVolumes:
             volume = await self._volume(name)
             if volume is not None and must_go(volume) and name in there:
                 await asyncio.to_thread(cleanup.remove, self._root / name)
-            if volume is None or must_go(volume) or not (name in there or _awaits_mark(volume)):
+            if volume is None or must_go(volume) or not (name in there or _is_unmarked(volume)):
                 dropped.add(name)
         await self._publish(dropped)
 
@@ -152,7 +155,7 @@ def _names(held: str) -> set[str]:
     return set(filter(None, held.split(",")))
 
 
-def _awaits_mark(volume: Obj) -> bool:
+def _is_unmarked(volume: Obj) -> bool:
     """Report whether the Node's annotation is still the only sign that a volume has had data."""
     return _is_provisioned(volume) and not lost_volumes.has_data(volume)
 

@@ -131,8 +131,12 @@ RESTARTING = containers({"state": {"waiting": {"reason": "CreateContainerConfigE
 @pytest.mark.parametrize(
     ("status", "its_volume", "step"),
     [
-        (waiting("ContainerCreating"), MARKED, "kubectl annotate pv pvc-1 balsa.dev/has-data-"),
-        (RESTARTING, MARKED, "has-data-; kubectl -n default delete pod p"),
+        (
+            waiting("ContainerCreating"),
+            MARKED,
+            "kubectl annotate --overwrite pv pvc-1 balsa.dev/has-data=false",
+        ),
+        (RESTARTING, MARKED, "has-data=false; kubectl -n default delete pod p"),
         (waiting("ContainerCreating"), obj("pvc-1"), "pvc data; kubectl -n default delete pod p"),
     ],
     ids=["local volume", "deleted under the pod", "disk"],

@@ -270,6 +270,12 @@ async def test_a_volume_says_that_it_has_data_once_its_own_node_holds_it() -> No
             hold(world, name, held)
             await world.clock.advance(1)
             assert lost_volumes.has_data(world.volume("pvc-uid-c")) is has_data
+        earlier = world.volume("pvc-uid-c")
+        del earlier["metadata"]["annotations"][lost_volumes.HAS_DATA]
+        world.api.update(PERSISTENT_VOLUMES, earlier)
+        hold(world, "n2", "pvc-uid-c")
+        await world.clock.advance(1)
+        assert world.volume("pvc-uid-c")["metadata"]["annotations"] == earlier["metadata"]["annotations"]
 
 
 async def test_the_provisioner_alone_beside_another_binder() -> None:

@@ -71,11 +71,13 @@ async def test_look(tmp_path: Path, known: dict[str, Any] | None, stays: bool, h
 class Node:
     """One provisioned volume, and the Node's annotation. `refusal` is what a report raises."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, created_s: float | None = None) -> None:
         self.directory, self.held, self.refusal = root / "v", "", None
         self.volume = volume(str(self.directory), phase="Bound", deleting=False)
         self.volume["metadata"]["annotations"] = {"pv.kubernetes.io/provisioned-by": "balsa.dev/local-path"}
-        self.volumes = LocalVolumes(root, self._read, lambda: self.held, self._report, SystemClock())
+        self.volumes = LocalVolumes(
+            root, self._read, lambda: self.held, self._report, SystemClock(), lambda: created_s
+        )
 
     async def mount(self) -> Path | None:
         return await self.volumes.directory(self.volume)
@@ -138,11 +140,16 @@ def test_a_provisioned_volume_is_looked_for_in_the_nodes_own_directory(tmp_path:
     assert local_path.moved(volume("/of/a/user"), tmp_path) is None
 
 
-async def test_the_agent_makes_no_directory_for_a_volume_that_its_node_has_listed(tmp_path: Path) -> None:
-    """So it is for a volume of an earlier release, until the provisioner has marked it."""
+@pytest.mark.parametrize(
+    ("held", "created"),
+    [("v", "2999-01-01T00:00:00Z"), ("", "2000-01-01T00:00:00Z")],
+    ids=["its node has listed it", "its node was replaced"],
+)
+async def test_the_agent_makes_no_directory_for_a_lost_volume_of_an_earlier_release(
+    tmp_path: Path, held: str, created: str
+) -> None:
     node = whole_agent.Node(tmp_path)
     lost = Node(tmp_path / local_path.DIRECTORY).volume
-    held = {"name": "node-1", "annotations": {local_path.HELD_ANNOTATION: "v"}}
     claim = {
         "metadata": {"name": "c", "namespace": "default"},
         "spec": {"volumeName": "v"},
@@ -151,8 +158,12 @@ async def test_the_agent_makes_no_directory_for_a_volume_that_its_node_has_liste
     lost["spec"]["claimRef"] = {
         "uid": node.api.create(gvr.PERSISTENT_VOLUME_CLAIMS, claim)["metadata"]["uid"]
     }
+    lost["metadata"]["creationTimestamp"] = created
     node.api.create(gvr.PERSISTENT_VOLUMES, lost)
-    node.api.create(gvr.NODES, {"metadata": held, "spec": {}})
+    node.api.create(
+        gvr.NODES,
+        {"metadata": {"name": "node-1", "annotations": {local_path.HELD_ANNOTATION: held}}, "spec": {}},
+    )
     container = {"name": "main", "image": "db", "volumeMounts": [{"name": "d", "mountPath": "/d"}]}
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "c"}}]
     node.api.create(gvr.PODS, whole_agent.wanted(containers=[container], volumes=volumes))
@@ -162,3 +173,17 @@ async def test_the_agent_makes_no_directory_for_a_volume_that_its_node_has_liste
         assert not (tmp_path / local_path.DIRECTORY / "v").exists()
     finally:
         await node.stop()
+
+
+@pytest.mark.parametrize(
+    ("annotations", "node_created_s"),
+    [({}, 946684800.0), ({lost_volumes.HAS_DATA: "false"}, 2e9)],
+    ids=["as old as its node", "known to be new"],
+)
+async def test_a_volume_that_was_never_mounted_gets_its_directory(
+    tmp_path: Path, annotations: dict[str, str], node_created_s: float
+) -> None:
+    node = Node(tmp_path, node_created_s)
+    node.volume["metadata"]["creationTimestamp"] = "2000-01-01T00:00:00Z"
+    node.volume["metadata"]["annotations"] |= annotations
+    assert (await node.mount()).is_dir()
