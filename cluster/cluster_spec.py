@@ -107,6 +107,11 @@ class ClusterSpec:
         uids = {each.uid for each in self.servers}
         return self.machine is not None and bool(uids) and self.machine.uid not in uids
 
+    @property
+    def is_store_only(self) -> bool:
+        """Whether the members of the store are all that runs. Any other cluster has an API server."""
+        return self.counts.get("apiservers") == 0
+
     def own_server(self) -> Server:
         """Describe this machine, with the address that it has now."""
         own = self.machine or Identity("", 0, "")

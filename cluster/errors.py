@@ -18,6 +18,7 @@ ClusterError               one line for the user, who can do something about it
 from __future__ import annotations
 
 EXIT_INTERRUPTED = 130
+NO_API = "needs the Kubernetes API, and this cluster was made with --store-only"
 NO_OWN_STORE = "this cluster runs on an existing etcd, whose members Balsa neither starts nor disturbs"
 REMOVED_SERVER = (
     "the cluster has removed this control-plane machine; `balsa leave` tidies up here, and the line of "

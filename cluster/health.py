@@ -50,7 +50,7 @@ def trouble(home: Home, *, api: bool = True) -> str:
         return _minority(home, members) or diagnose(
             [row for row in rows if row["component"] != "store"], api=api
         )
-    etcd = None if _members(rows) else control.call(home, {"op": "status"}).get("etcd")
+    etcd = None if store_rows(rows) else control.call(home, {"op": "status"}).get("etcd")
     return (etcd_trouble(StoreAccess(**etcd)) if etcd else "") or diagnose(rows, api=api)
 
 
@@ -138,7 +138,7 @@ def _is_stopped(pid: int) -> bool:
 def store_statuses(home: Home, rows: Sequence[Row]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the name and etcd status of each member that answers. Those that cannot are not waited for."""
     context = client.store_context(home)
-    for row in _members(rows):
+    for row in store_rows(rows):
         if not absence(row):
             url = f"https://127.0.0.1:{row['port']}/v3/maintenance/status"
             with suppress(*client.FAILURES, orjson.JSONDecodeError):
@@ -234,7 +234,7 @@ def has_crashed(row: Row) -> bool:
 
 def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
     """Say what keeps a cluster with these processes from answering, or return ""."""
-    members = _members(rows)
+    members = store_rows(rows)
     running = sum(not absence(each) for each in members)
     if members and running <= len(members) // 2:
         return f"The store has no majority: {running} of {len(members)} members run. {_absent(members)}"
@@ -251,7 +251,7 @@ def short_of_something(rows: Sequence[Row]) -> str:
 
 def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -> str:
     """Say so if too many members know of no leader for the others to be a majority, or return ""."""
-    members = _members(rows)
+    members = store_rows(rows)
     settled = [each["name"] for each in members if each["name"] in statuses and each["uptime_s"] > STARTING_S]
     lost = [name for name in settled if not int(statuses[name].get("leader") or 0)]
     others = sum(not absence(each) for each in members) - len(lost)
@@ -260,7 +260,7 @@ def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -
     return f"The store has no leader: none is known to {_listed(lost)}. `balsa logs store` may say why."
 
 
-def _members(rows: Sequence[Row]) -> list[Row]:
+def store_rows(rows: Sequence[Row]) -> list[Row]:
     """Return the store's rows, without those of members that were removed from it."""
     return [row for row in rows if row["component"] == "store" and row["state"] != "stopped"]
 
@@ -269,14 +269,15 @@ def _absent(rows: Sequence[Row]) -> str:
     """Name the processes that are missing, and what brings them back."""
     groups: dict[tuple[str, str], list[str]] = {}
     for row in filter(absence, rows):
-        groups.setdefault((absence(row), _remedy(row)), []).append(row["name"])
+        groups.setdefault((absence(row), remedy(row)), []).append(row["name"])
     return " ".join(
-        f"{_listed(names)} {'are' if len(names) > 1 else 'is'} {state}; {remedy}."
-        for (state, remedy), names in groups.items()
+        f"{_listed(names)} {'are' if len(names) > 1 else 'is'} {state}; {advice}."
+        for (state, advice), names in groups.items()
     )
 
 
-def _remedy(row: Row) -> str:
+def remedy(row: Row) -> str:
+    """Say what brings a process back."""
     if row.get("faults"):
         return "`balsa chaos heal` ends that"
     if absence(row) == DOWN and row.get("shortage") in tuple(Shortage):

@@ -72,6 +72,20 @@ class EtcdServers(Field):
         return super().put(replace(spec, **usual), value)
 
 
+@dataclass(frozen=True, kw_only=True)
+class _StoreOnly(Setting):
+    """It is stored as the numbers of all other processes, which are 0."""
+
+    def get(self, spec: ClusterSpec) -> str:
+        return ON if spec.is_store_only else OFF
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        if spec.is_store_only == (value == ON):
+            return spec
+        others = (each.count for each in COMPONENTS.values() if each.name != "store")
+        return spec.with_numbers({each.setting: 0 if value == ON else each.default for each in others})
+
+
 def _range_refusal(old: str, _: str) -> str:
     return (
         f"the address ranges of an existing cluster cannot be changed: this one is {old}; nothing was changed"
@@ -212,7 +226,18 @@ MOUNTS = Mounts(
     default="none",
     help="paths of this machine that hostPath volumes find under another name",
 )
+STORE_ONLY = _StoreOnly(
+    name="store-only",
+    is_saved=False,
+    is_shared=False,
+    reach=stays_inside,
+    choices=(ON, OFF),
+    bare=ON,
+    default=OFF,
+    help="start the members of the store and nothing else, for use as an etcd",
+)
 SETTINGS: list[Setting] = [
+    STORE_ONLY,
     PORTS,
     MOUNTS,
     ApiPort(

@@ -55,14 +55,14 @@ class Target:
 def own() -> Target:
     """Find the cluster that every other command means. Raises ClusterError."""
     home, spec = spec_file.existing()
-    api = replace(KubeConfig.load(home.admin), server=spec.server())
+    api = None if spec.is_store_only else replace(KubeConfig.load(home.admin), server=spec.server())
     client = ClusterClient(home, spec)
     store, login = Server(spec.store_endpoints(), client.store_access.context), client.store_access.login()
     count, kind = len(store.urls), "etcd" if spec.etcd_servers else "store"
     members = f"{count} {kind} member{'' if count == 1 else 's'}"
     return Target(
         f"Balsa with {members}",
-        api_server(api),
+        api_server(api) if api else None,
         store,
         client,
         (login.user, login.password) if login else None,

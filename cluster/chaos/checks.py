@@ -20,6 +20,7 @@ from control_plane.apiserver.crd import jsonpath
 
 MAX_TIMEOUT_S = 600.0
 HTTP, OBJECT, PYTHON, SERVICE = "http", "object", "python", "service"
+STORE = "store"  # no user writes this kind
 COMMON = ("name", "every", "timeout", "tolerate")
 OPTIONS = {
     HTTP: ("status", "contains", "ca"),

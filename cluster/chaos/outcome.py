@@ -16,6 +16,7 @@ SLOW_FACTOR, SLOW_MARGIN_S = (
     0.05,
 )  # answers are slow when they take so many times the usual, and so much more
 API_NAME = "the Kubernetes API"  # of the check that every run has
+STORE_NAME = "the store"  # of that check, where the cluster is only a store
 UNREADABLE = (
     "the API server"  # begins the reason when an object could not be read, which says nothing about it
 )
@@ -109,7 +110,7 @@ class Felt:
 
     @property
     def is_about_api(self) -> bool:
-        return self.check == API_NAME or self.reason.startswith(UNREADABLE)
+        return self.check in (API_NAME, STORE_NAME) or self.reason.startswith(UNREADABLE)
 
     def __str__(self) -> str:
         return f"{self.check} failed for {self.failed_s:.1f} s ({self.reason})"
@@ -212,7 +213,7 @@ class Outcome:
     def summary(self) -> str:
         faults = sum(len(each.blows) for each in self.rounds)
         text = f"The run had {faults} fault{'' if faults == 1 else 's'} in {self.seconds:.0f} s."
-        if faults:
+        if faults and not any(each.name == STORE_NAME for each in self.checks):
             text += f" {self._about_pods()}"
         if self.rounds and any(each.tolerate_s is not None for each in self.checks):
             text += f" {self._about_checks()}"

@@ -22,14 +22,18 @@ from certs.kubeconfig import KubeConfig
 from cluster.chaos import checks
 from cluster.chaos.checks import Check
 from cluster.chaos.words import BadPlan
+from cluster.client import ClusterClient
+from cluster.errors import NO_API
 from cluster.home import HOME_VARIABLE, Home
 from control_plane.api.errors import StatusError
 from control_plane.client.client import Client
 from control_plane.client.errors import ClientError
 from control_plane.client.gvr import GVR, SERVICES
+from store.client import StoreError
 
 MAX_BODY_BYTES = 1024 * 1024  # no more is read of an answer
 LOAD_TIMEOUT_S = 60.0
+_STORE_KEY = b"/balsa-chaos/probe"
 FAILURES = (aiohttp.ClientError, OSError, ClientError, StatusError)
 
 Probe = Callable[[], Awaitable[str]]
@@ -43,6 +47,30 @@ def opened(check: Check, home: Home, client: Client) -> AbstractAsyncContextMana
         config = KubeConfig.load(home.admin)
         return _http(replace(check, subject=config.server + _proxy_path(check)), config.ssl_context())
     return _object(check, client) if check.kind == checks.OBJECT else _Function(check, home)
+
+
+def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextManager[Probe]:
+    """Do as `opened` does, in a cluster of only a store. Raises BadPlan."""
+    if check.kind in (checks.OBJECT, checks.SERVICE):
+        raise BadPlan(f"the check {check.subject} {NO_API}")
+    if check.kind == checks.STORE:
+        return _store(cluster)
+    return _http(check) if check.kind == checks.HTTP else _Function(check, cluster.home)
+
+
+@asynccontextmanager
+async def _store(cluster: ClusterClient) -> AsyncIterator[Probe]:
+    """Each try is a linearizable read, which needs a leader with its majority."""
+
+    async def probe() -> str:
+        try:
+            await client.range(_STORE_KEY)
+        except StoreError as error:
+            return str(error)
+        return ""
+
+    async with cluster.store_access.client() as client:
+        yield probe
 
 
 def _proxy_path(check: Check) -> str:

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cluster.chaos.outcome import API_NAME, EXIT_HELD, EXIT_VIOLATED, Felt, Outcome, Record, Round, Slow
+from cluster.chaos.outcome import (
+    API_NAME,
+    EXIT_HELD,
+    EXIT_VIOLATED,
+    STORE_NAME,
+    Felt,
+    Outcome,
+    Record,
+    Round,
+    Slow,
+)
 from cluster.chaos.timeline import Timeline
 from cluster.report import page as parts
 from cluster.report.chart import clock, duration, legend
@@ -79,7 +89,7 @@ def _round(round_: Round, outcome: Outcome) -> list[object]:
             tag("details", tag("summary", f"Changes of pods and nodes: {len(marks)}"), *lines, class_="muted")
         )
     seen: list[Felt | Slow] = [*round_.felt, *round_.slow]
-    is_checked = any(each.name != API_NAME for each in outcome.checks)
+    is_checked = any(each.name not in (API_NAME, STORE_NAME) for each in outcome.checks)
     return [
         round_.number,
         clock(round_.from_s),

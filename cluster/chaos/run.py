@@ -12,11 +12,12 @@ import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AsyncExitStack, suppress
+from functools import partial
 
 from certs.kubeconfig import KubeConfig
 from cluster import other_servers
 from cluster.chaos import probes, steady, strikes
-from cluster.chaos.checks import OBJECT
+from cluster.chaos.checks import OBJECT, STORE
 from cluster.chaos.outcome import Blow, Outcome, Record, Round
 from cluster.chaos.plan import Entry, Plan
 from cluster.chaos.schedule import Strike
@@ -83,10 +84,14 @@ class Run:
 
     async def _watch(self, opened: AsyncExitStack) -> None:
         home = self._cluster.home
-        client = await opened.enter_async_context(Client(KubeConfig.load(home.admin), "balsa-chaos"))
-        for check in (*self._plan.checks, steady.API):
-            probe = await opened.enter_async_context(probes.opened(check, home, client))
-            record = Record(check.name, check.tolerate_s, asks_api=check.kind == OBJECT)
+        if self._cluster.spec.is_store_only:
+            usual, probe_of = steady.STORE, partial(probes.without_api, cluster=self._cluster)
+        else:
+            client = await opened.enter_async_context(Client(KubeConfig.load(home.admin), "balsa-chaos"))
+            usual, probe_of = steady.API, partial(probes.opened, home=home, client=client)
+        for check in (*self._plan.checks, usual):
+            probe = await opened.enter_async_context(probe_of(check))
+            record = Record(check.name, check.tolerate_s, asks_api=check.kind in (OBJECT, STORE))
             self._outcome.checks.append(record)
             self._watching.append(asyncio.create_task(steady.watch(check, probe, record, self._clock)))
             opened.push_async_callback(_cancel, self._watching[-1])

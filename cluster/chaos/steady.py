@@ -11,7 +11,7 @@ from http import HTTPStatus
 from cluster import machine_status
 from cluster.chaos import checks, probes, strikes
 from cluster.chaos.checks import Check
-from cluster.chaos.outcome import API_NAME, UNREADABLE, Record
+from cluster.chaos.outcome import API_NAME, STORE_NAME, UNREADABLE, Record
 from cluster.chaos.plan import Entry
 from cluster.chaos.schedule import Strike
 from cluster.client import FAILURES, ClusterClient, get
@@ -24,6 +24,8 @@ from control_plane.api.machines import Server
 
 API = Check(checks.OBJECT, "namespace/default", API_NAME, {"jsonpath": "{.kind}"}, 0.25, 2.0, None)
 """What users of kubectl feel. It is shown, and has to recover, but may fail meanwhile."""
+STORE = Check(checks.STORE, "", STORE_NAME, {}, 0.1, 2.0, None)
+"""The same for a cluster of only a store: what a client feels that knows all members."""
 
 
 async def watch(check: Check, probe: probes.Probe, record: Record, clock: Callable[[], float]) -> None:
@@ -68,6 +70,8 @@ def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
             return f"{name} is not back: {why}"
     if ask.spec.other_servers() and (why := _unwell_machine(ask)):
         return why
+    if ask.spec.is_store_only:
+        return ""
     nodes, why = ask.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
     for node in nodes["items"] if nodes else ():
         is_ours = meta.name_of(node) in rows or any(_runs(each, node) for each in ask.spec.servers)

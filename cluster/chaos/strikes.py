@@ -15,7 +15,7 @@ from cluster.chaos.schedule import Strike
 from cluster.chaos.words import BadPlan
 from cluster.client import FAILURES, ClusterClient
 from cluster.components import COMPONENTS
-from cluster.errors import ClusterError
+from cluster.errors import NO_API, ClusterError
 from cluster.faults.kinds import KINDS, MACHINE, POD_KILL
 from cluster.home import Home
 from control_plane.api import meta
@@ -96,6 +96,8 @@ def aimed(client: ClusterClient, strike: Strike, spare: Collection[str]) -> Stri
 
 
 def _running(client: ClusterClient, target: str, namespace: str) -> list[dict[str, Any]]:
+    if client.spec.is_store_only:
+        raise BadPlan(f"a fault of pods {NO_API}")
     try:
         selector = aim.selector(client, target, namespace)
     except BadPlan as error:  # in the midst of a run, that is no fault of the plan

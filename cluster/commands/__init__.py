@@ -19,6 +19,8 @@ if TYPE_CHECKING:
 
 # Under `balsa at`, their answers would pass for those of the past.
 OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status")
+# A cluster of only a store has nothing for these.
+_OF_THE_API = ("cloud", "history", "kubeconfig", "net", "restore", "revert", "save", "snapshot", "token")
 
 
 class Command(NamedTuple):
@@ -36,6 +38,10 @@ class Command(NamedTuple):
     def run(self, args: Namespace) -> int:
         if self.name in OF_THE_PRESENT:
             moment.require_present(self.name)
+        if self.name in _OF_THE_API:
+            from cluster.state import spec_file  # `balsa at` starts without it
+
+            spec_file.require_api(f"`balsa {self.name}`")
         status: int = self._function(self.main, "run")(args)
         return status
 

@@ -190,6 +190,7 @@ def _aim(settings: Settings) -> None:
         return
     from cluster.past import source  # it takes a while
 
+    spec_file.require_api(f"the workload {workload}")
     client = ClusterClient(*spec_file.existing())
     namespace = namespace or source.default_namespace(client.home)
     found = aim.find(client, workload, namespace)

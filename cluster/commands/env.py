@@ -20,7 +20,7 @@ OF_SOME_STORES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY", "ETCDCTL_USER
 def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
     return {
         **({NAME_VARIABLE: home.name} if home.name else {}),
-        "KUBECONFIG": str(home.kubeconfig),
+        **({} if spec.is_store_only else {"KUBECONFIG": str(home.kubeconfig)}),
         "ETCDCTL_API": "3",
         **StoreAccess.of(home, spec).variables(),
     }

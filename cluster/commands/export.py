@@ -42,7 +42,7 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    home, _ = spec_file.existing()
+    home, spec = spec_file.existing()
     if args.directory == Path("kubeconfig"):
         note = "note: this exports logs; kind's `export kubeconfig` is `balsa kubeconfig --merge`"
         print(as_typed(note), file=sys.stderr)
@@ -52,7 +52,8 @@ def run(args: Namespace) -> int:
         raise ClusterError(
             f"wrote logs and the journal to {args.directory}, but not all objects: {complaint}"
         )
-    print(f"wrote logs, events, objects and the journal to {args.directory}")
+    what = "logs" if spec.is_store_only else "logs, events, objects and the journal"
+    print(f"wrote {what} to {args.directory}")
     return 0
 
 
@@ -76,8 +77,10 @@ def export(home: Home, directory: Path) -> str:
                 return path
 
             _copy_logs(home, directory, note)
-            journals.copy(home, Home(directory).journal)
             _write(note(directory / "processes.json"), crash_loop.rows(home))
+            if spec_file.is_store_only(home):
+                return ""
+            journals.copy(home, Home(directory).journal)
             return _export_objects(home, directory, note)
     except (OSError, shutil.Error) as error:
         raise ClusterError(f"cannot write to {directory}: {error}") from error

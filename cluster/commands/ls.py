@@ -39,7 +39,7 @@ def _row(home: Home, meant: Home) -> dict[str, Any]:
     row: dict[str, Any] = dict.fromkeys(COLUMNS) | {"name": home.name, "directory": str(home.root)}
     row |= {"current": home.root.resolve() == meant.root.resolve(), "problem": ""}
     try:
-        if spec := spec_file.load(home):
+        if (spec := spec_file.load(home)) and not spec.is_store_only:
             context = kubeconfigs.context_name(home, spec)
             row |= {"nodes": len(spec.node_names()), "context": context, "server": spec.server()}
         problem = health.trouble(home)

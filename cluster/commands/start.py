@@ -125,7 +125,9 @@ def start(
     if described.images or described.builds or objects:
         from cluster.commands.image import wanted
 
-        wanted.fetch(home, up.specification(home, wish), described.images)
+        if (spec := up.specification(home, wish)).is_store_only:
+            raise ClusterError("a cluster made with --store-only takes no images and no manifests")
+        wanted.fetch(home, spec, described.images)
         rebuilt = wanted.build(home, described.builds, progress)
     if not home.is_running():  # its containers are all made anew
         rebuilt.clear()

@@ -80,7 +80,7 @@ def run(args: Namespace) -> int:
         *displaced,
         *ports,
         *_ingress(status, spec),
-        images.situation(home),
+        "" if spec.is_store_only else images.situation(home),
         mixture,
         # With a problem, these follow its message.
         *(() if problem else (health.short_of_something(status["processes"]), *shortages.measure(home))),
@@ -100,6 +100,8 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
     Raises NotRunning."""
 
     def ask_api() -> tuple[dict[str, str], list[str]]:
+        if spec.is_store_only:
+            return {}, []
         leased = targets.leaders(home, spec, COMPONENTS.keys() - {"store"})
         client = ClusterClient(home, spec)
         return leased, [

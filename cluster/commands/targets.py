@@ -44,7 +44,9 @@ def suspended(rows: Sequence[Row], component: str) -> list[str]:
 def leaders(home: Home, spec: ClusterSpec, only: Collection[str] = COMPONENTS) -> dict[str, str]:
     """Map each of these components to its leader; those that have none, or cannot be asked, are left out."""
     client = ClusterClient(home, spec, ANSWER_TIMEOUT_S)
-    found = {name: each.leader(client) for name, each in COMPONENTS.items() if each.leader and name in only}
+    asked = [each for each in COMPONENTS.values() if each.name in only]
+    asked = [each for each in asked if each.name == "store" or not spec.is_store_only]
+    found = {each.name: each.leader(client) for each in asked if each.leader}
     return {component: name for component, name in found.items() if name}
 
 

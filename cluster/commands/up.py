@@ -26,7 +26,7 @@ from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
-from cluster.setting_kinds import Group, Setting
+from cluster.setting_kinds import ON, Group, Setting
 from cluster.state import images, layout, project, spec_file
 from cluster.supervisor import owner
 from cluster.wording import counted
@@ -39,6 +39,12 @@ PLACE = (
 )
 
 USUAL_FILE = Path(project.FILE_NAME)
+
+_STORE_ADVICE = (
+    'eval "$(balsa env)"',
+    "etcdctl put greeting hello  # or, in Python: balsa_cluster.store.connect()",
+    "balsa store status",
+)
 
 _kubectl = cache(kubectl_version.kubectl)
 
@@ -122,8 +128,9 @@ def run(args: Namespace) -> int:
         print(schema.text(), end="")
         return 0
     began = time.monotonic()
-    # A cluster for a test or from a saved one has nothing to do with the project around it.
-    found = None if args.file or args.saved or args.delete_after else project_file.find()
+    # A cluster for a test, from a saved one or of only a store has nothing to do with the project around it.
+    is_apart = args.file or args.saved or args.delete_after or args.store_only == ON
+    found = None if is_apart else project_file.find()
     args.file = args.file or found
     described = start.description(args)
     if described.name and not found and not os.environ.get(HOME_VARIABLE):
@@ -171,7 +178,7 @@ def run(args: Namespace) -> int:
             request,
             described,
             exec_=args.exec,
-            meanwhile=_kubectl,
+            meanwhile=partial(_prepare_advice, home),
             started=started,
             wait_s=args.wait,
             contents=contents,
@@ -189,6 +196,10 @@ def run(args: Namespace) -> int:
         recovery.free_leases(home)
     if home.role().has_joined:
         _await_own_node(home, Progress(sys.stdout, began))
+    if spec_file.is_store_only(home):
+        print(f"the store is ready after {time.monotonic() - began:.1f} s. Now type:")
+        print(*(f"  {as_typed(each)}" for each in _STORE_ADVICE), sep="\n")
+        return 0
     print(f"the cluster is ready after {time.monotonic() - began:.1f} s. Now type:")
     for line in advice(home):
         print(f"  {line}")
@@ -201,6 +212,11 @@ def run(args: Namespace) -> int:
     if urls:
         print("your application answers at:", *(f"  {each}" for each in urls), sep="\n")
     return 0
+
+
+def _prepare_advice(home: Home) -> None:
+    if not spec_file.is_store_only(home):
+        _kubectl()
 
 
 def _await_own_node(home: Home, progress: Progress) -> None:

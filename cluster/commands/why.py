@@ -8,16 +8,18 @@ from __future__ import annotations
 import asyncio
 import sys
 from argparse import ArgumentParser, Namespace
+from collections.abc import Sequence
 from functools import partial
 
-from cluster import machine_status, object_names
+from cluster import health, machine_status, object_names
 from cluster.client import ApiClient, ClusterClient
 from cluster.commands.hints import as_typed
+from cluster.home import Home
 from cluster.log_view import attempts
 from cluster.past import history_text, source
 from cluster.past.source import Source
 from cluster.state import spec_file
-from cluster.why import fetch, lookup, machines, namespaces, other_kinds, render, target
+from cluster.why import fetch, lookup, machines, namespaces, other_kinds, render, store, target
 from cluster.why.cause import Cause
 from cluster.why.world import World
 from node.network import listening
@@ -41,6 +43,9 @@ def run(args: Namespace) -> int:
     kind, name = object_names.split(args.target) if args.target else ("namespace", args.namespace or "")
     if args.target and not name:
         raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
+    if not args.target and spec_file.is_store_only(Home.find()):
+        return _print(args, _of_store(Home.find()), ())
+    spec_file.require_api("`balsa why KIND/NAME`")
     state = source.find()
     namespace = args.namespace or source.default_namespace(state.home)
     if state.time_ms is not None:
@@ -49,19 +54,31 @@ def run(args: Namespace) -> int:
     cause, world = state.ask(
         partial(explain, state, kind, name, namespace) if name else partial(_of_all, state)
     )
+    return _print(args, cause, world.complaints)
+
+
+def _print(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
     if args.output in output.FOR_PROGRAMS:
-        output.print_document(render.document(cause, world.complaints), args.output)
+        output.print_document(render.document(cause, complaints), args.output)
     else:
-        lines = as_typed(render.text(cause, world.complaints)).split("\n")
+        lines = as_typed(render.text(cause, complaints)).split("\n")
         print(*map(history_text.printable, lines), sep="\n")
     return 0 if cause.healthy else 1
 
 
+def _of_store(home: Home) -> Cause:
+    rows = health.processes(home)
+    return store.explain(rows, dict(health.store_statuses(home, rows)))
+
+
 def _of_all(state: Source) -> tuple[Cause, World]:
     whole = _world(state, "")
-    spec = spec_file.load(state.home) if whole.is_present and state.home.role().is_server else None
+    spec = spec_file.load(state.home) if whole.is_present else None
     servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.role.is_server else []
-    return namespaces.explain_all(fetch.by_namespace(whole), machines.explain(servers)), whole
+    causes = machines.explain(servers)
+    if spec and spec.store_names() and not spec.other_servers():  # of several machines, the survey tells
+        causes += [each for each in [_of_store(state.home)] if not each.healthy]
+    return namespaces.explain_all(fetch.by_namespace(whole), causes), whole
 
 
 def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:

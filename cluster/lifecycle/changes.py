@@ -11,9 +11,10 @@ from cluster.cluster_spec import ClusterSpec, NodeShape
 from cluster.errors import ClusterError
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
-from cluster.setting_kinds import Setting
+from cluster.setting_kinds import ON, Setting
 
 _OF_FIRST_MACHINE = ("nodes", "hollow_nodes", "cloud_controller_managers", "zones", "ip_family")
+_OF_THE_STORE = ("store_only", "stores", "store", "flags")
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,12 +39,23 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
         component, _, flag = name.partition("=")
         changed = changed.without_flags(component, [flag]) if flag else settings.apply(changed, {name: None})
     changed = settings.apply(changed, wish.chosen)
+    if why := _refusal_of_kind(spec, changed):
+        raise ClusterError(f"{why}; nothing was changed. For another cluster beside it, add --name NAME")
     for setting, old, new in _changed_settings(spec, changed):
         if why := setting.refusal(old, new):
             raise ClusterError(why)
         if why := _refusal_of_server(spec, changed, setting):
             raise ClusterError(f"--{setting.name}: {why}; nothing was changed")
     return changed
+
+
+def _refusal_of_kind(spec: ClusterSpec, changed: ClusterSpec) -> str:
+    """A whole cluster would lose its pods, and a store has keys that no API server wrote."""
+    if spec.is_store_only == changed.is_store_only:
+        return ""
+    if spec.is_store_only:
+        return "this cluster was made with --store-only, and cannot become a whole one"
+    return "--store-only: this is a whole cluster, whose store `balsa env` leads to"
 
 
 def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:
@@ -64,7 +76,17 @@ def refusal(spec: ClusterSpec, wish: ChangeRequest) -> str:
     """Say why the request cannot apply to a cluster with this specification, or return ""."""
     if spec.etcd_servers and "stores" in wish.chosen:
         return "--stores: no member of Balsa's store runs on an existing etcd; `etcdctl member` changes its members"
+    if (spec.is_store_only or wish.chosen.get("store_only") == ON) and (other := _beyond_the_store(wish)):
+        return f"{other} does not apply to a cluster made with --store-only"
     return ""
+
+
+def _beyond_the_store(request: ChangeRequest) -> str:
+    """Return the first flag of a request that is about something else than the store, or ""."""
+    keys = (each.partition("=")[0] for each in (*request.chosen, *request.reset))
+    named = [f"--{key.replace('_', '-')}" for key in keys if key not in _OF_THE_STORE]
+    named += [f"--flag {each}" for each in request.chosen.get("flags", ()) if each != "store"]
+    return "--from" if request.fill else next(iter(named), "")
 
 
 def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:

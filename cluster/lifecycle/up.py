@@ -46,6 +46,7 @@ from cluster.lifecycle import (
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
+from cluster.setting_kinds import ON
 from cluster.state import (
     catalog,
     git,
@@ -134,7 +135,7 @@ def _start_or_join(
         if isinstance(error, OSError) and error.errno in NO_ROOM:
             raise _no_space(home) from error
         raise
-    for each in inherited.lasting():
+    for each in () if spec.is_store_only else inherited.lasting():
         progress.warn(each)
     _finish(home, stored, spec, wish, began, progress)
     return reached
@@ -367,7 +368,8 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
     """Write the cluster's specification and certificates, as far as they are not there."""
     try:
         for name, port in spec.ports.items():
-            ports.check_free(port, name)
+            if name != "apiserver" or not spec.is_store_only:
+                ports.check_free(port, name)
         if spec.listen:
             ports.check_outside(*spec.outside())
         spec_file.write(home, spec)
@@ -398,14 +400,15 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
         return reconfigure.wanted(home, spec, wish)
     if layout.holds_cluster(home):
         raise spec_file.lost(home)
-    ranges = network.ranges(wish.chosen.get("network", ""))
+    is_store_only = wish.chosen.get(settings.STORE_ONLY.key) == ON
+    ranges = {} if is_store_only else network.ranges(wish.chosen.get("network", ""))
     if ranges.keys() & wish.chosen.keys():
         raise ClusterError(
             "address ranges can be chosen only with network namespaces, and this cluster would use the loopback "
             "interface; see `balsa doctor`"
         )
     spec = spec_file.create(**{**(ranges or wish.preferred_ranges), **wish.chosen})
-    if why := settings.conflict(spec) or settings.misplaced(spec, home.root) or changes.refusal(spec, wish):
+    if why := changes.refusal(spec, wish) or settings.conflict(spec) or settings.misplaced(spec, home.root):
         raise ClusterError(why)
     if flags := wish.chosen.get("flags"):
         flag_check.check(plan.preview(spec, home), flags)

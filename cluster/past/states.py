@@ -40,6 +40,9 @@ def _ask(home: Home, wanted: server.Message) -> server.Message:
     except server.NoServer:
         pass
     if not home.journal.is_dir():
+        from cluster.state import spec_file  # it takes a while
+
+        spec_file.require_api("the journal")
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
     home.past.mkdir(mode=0o700, exist_ok=True)
     lock = os.open(home.past / "lock", os.O_RDWR | os.O_CREAT, 0o600)

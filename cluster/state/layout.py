@@ -76,7 +76,8 @@ def holds_cluster(home: Home) -> bool:
         document = None
     if isinstance(document, dict) and {"format", "token"} <= document.keys():
         return True
-    return (home.pki / "ca.crt").is_file() and any(_made_in(home.stores, MADE["store"]))
+    has_authority = any((home.pki / name).is_file() for name in ("ca.crt", "store-ca.crt"))
+    return has_authority and any(_made_in(home.stores, MADE["store"]))
 
 
 def check_usable(home: Home) -> None:

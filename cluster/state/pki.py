@@ -35,6 +35,8 @@ SHARED_FILES = (*(f"{name}.{ending}" for name in AUTHORITIES for ending in ("crt
 
 def leaves(spec: ClusterSpec) -> list[Leaf]:
     """List every leaf of the cluster: the administrator's, and those of the components."""
+    if spec.is_store_only:
+        return COMPONENTS["store"].leaves(spec)
     admin = Leaf("admin", "ca", "kubernetes-admin", ("system:masters",), kubeconfig=True)
     return [admin, *(leaf for component in COMPONENTS.values() for leaf in component.leaves(spec))]
 
@@ -44,10 +46,13 @@ def ensure(home: Home, spec: ClusterSpec) -> None:
     with _locked(home.pki):
         if spec.other_servers():
             _require_keys(home)
-        authorities = {name: _authority(home.pki, name, f"balsa-{name}") for name in AUTHORITIES}
-        _ensure_signing_key(home.pki / "sa.key", home.pki / "sa.pub")
+        names = ("store-ca",) if spec.is_store_only else AUTHORITIES
+        authorities = {name: _authority(home.pki, name, f"balsa-{name}") for name in names}
         for leaf in leaves(spec):
             _ensure_leaf(home, authorities[leaf.authority], leaf, spec.server())
+        if spec.is_store_only:
+            return
+        _ensure_signing_key(home.pki / "sa.key", home.pki / "sa.pub")
     kubeconfigs.refresh(home, spec)
 
 

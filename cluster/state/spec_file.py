@@ -32,7 +32,7 @@ from certs.files import write_atomic
 from cluster import settings
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
-from cluster.errors import NotRunning, StateDamaged, StateNewer
+from cluster.errors import NO_API, ClusterError, NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
 from cluster.state import intents, ports, roster
 
@@ -193,6 +193,20 @@ def existing() -> tuple[Home, ClusterSpec]:
     if spec is None:
         raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
     return home, spec
+
+
+def is_store_only(home: Home) -> bool:
+    """Report whether the directory holds a cluster of only a store."""
+    try:
+        return (spec := load(home)) is not None and spec.is_store_only
+    except ClusterError:  # the command says so itself, if it needs the cluster
+        return False
+
+
+def require_api(what: str) -> None:
+    """Raise ClusterError if the cluster that a command is about is only a store."""
+    if is_store_only(Home.find()):
+        raise ClusterError(f"{what} {NO_API}")
 
 
 def lost(home: Home) -> StateDamaged:

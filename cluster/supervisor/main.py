@@ -134,7 +134,8 @@ class _Made:
             "without_ipv6": network.without_ipv6(),
             "supervisor_pid": os.getpid(),
         }
-        self.sockets = sockets or {"apiserver": ports.listen(spec.ports["apiserver"], "apiserver")}
+        self.sockets = sockets or {}
+        self._listen_for_api(spec)
         if network.api_socket is not None:
             self.sockets["fabric"] = network.api_socket
         self._listen_outside(spec)
@@ -167,9 +168,7 @@ class _Made:
         """Plan the processes from the stored specification. An API server keeps the socket of a previous port until
         it ends. Raises ClusterError."""
         spec = spec_file.load(self.home) or self.spec
-        if (port := spec.ports["apiserver"]) != self.sockets["apiserver"].getsockname()[1]:
-            previous, self.sockets["apiserver"] = self.sockets["apiserver"], ports.listen(port, "apiserver")
-            previous.close()
+        self._listen_for_api(spec)
         self._listen_outside(spec)
         self.spec = spec
         absent = instances.absent(self.home)
@@ -183,6 +182,15 @@ class _Made:
         self.sockets["fabric"].close()
         self.sockets["fabric"] = self._network.api_socket
         return True
+
+    def _listen_for_api(self, spec: ClusterSpec) -> None:
+        """Bind the API servers' listener, unless it has the right port. Raises PortTaken."""
+        previous, port = self.sockets.get("apiserver"), spec.ports["apiserver"]
+        if spec.is_store_only or (previous and previous.getsockname()[1] == port):
+            return
+        self.sockets["apiserver"] = ports.listen(port, "apiserver")
+        if previous:
+            previous.close()
 
     def _listen_outside(self, spec: ClusterSpec) -> None:
         """Bind or close the listener for other machines. Raises PortTaken."""

@@ -55,6 +55,8 @@ class ClusterNetwork:
     def create(cls, home: Home, spec: ClusterSpec) -> ClusterNetwork:
         """Create the network. The process must have one thread; a rootless one enters a user namespace here. Raises
         ClusterError when the requested mode is not available."""
+        if spec.is_store_only:
+            return cls(NetworkMode.LOOPBACK, "only the store runs", home)
         wanted = NetworkMode(spec.network)
         if wanted is NetworkMode.LOOPBACK:
             return cls(NetworkMode.LOOPBACK, "asked for", home)

@@ -79,6 +79,7 @@ def test_a_new_setting_needs_nothing_but_its_declaration(home, capsys, monkeypat
 DECLARED = {
     "ports": ("0.0.0.0:8080:80", "reaches"),
     "mounts": ("/etc:/files", "reaches"),
+    "store-only": ("on", ""),
     "port": ("20001", ""),
     "network": ("loopback", ""),
     "ip-family": ("dual", "saved"),

@@ -25,9 +25,11 @@ from cluster.bench.result import Outcome, Result
 from cluster.bench.run import Run, Settings
 from cluster.bench.targets import Target
 from cluster.commands.hints import as_typed
-from cluster.errors import ClusterError
+from cluster.errors import NO_API, ClusterError
+from cluster.home import Home
 from cluster.lifecycle.progress import Progress
 from cluster.report import files
+from cluster.state import spec_file
 from store.component import output
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
@@ -171,7 +173,12 @@ def _sides(args: Namespace) -> list[str]:
     if args.kubeconfig == "":  # a variable that is not set must not choose the own cluster
         raise BadUsage("--kubeconfig needs a file")
     sides = [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given]
-    return sides or [STORE, API]
+    if sides or not spec_file.is_store_only(Home.find()):
+        return sides or [STORE, API]
+    for name in args.workloads:
+        if name in plan.WORKLOADS and plan.WORKLOADS[name].side == API:
+            raise BadUsage(f"{name} {NO_API}")
+    return [STORE]
 
 
 def _target(args: Namespace) -> Target:

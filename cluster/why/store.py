@@ -1,0 +1,37 @@
+"""What is wrong with the members of the store on this machine. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from cluster import health
+from cluster.why.cause import Cause
+
+_Statuses = Mapping[str, Mapping[str, Any]]
+
+
+def explain(rows: Sequence[health.Row], statuses: _Statuses) -> Cause:
+    """Explain the store from the supervisor's rows, and from the etcd status of each member that has answered."""
+    members = health.store_rows(rows)
+    unwell = tuple(filter(None, (_member(each, statuses) for each in members)))
+    if not unwell:
+        return Cause("the store", "has no problem: all its members work and know the leader", healthy=True)
+    working = sum(_knows_leader(each["name"], statuses) for each in members)
+    says = "works, but not all its members do" if working > len(members) // 2 else "has no majority"
+    return Cause("the store", says, (f"{working} of {len(members)} members know a leader",), unwell)
+
+
+def _member(row: health.Row, statuses: _Statuses) -> Cause | None:
+    name = row["name"]
+    faults = tuple(f"it has the fault {each}" for each in row.get("faults", ()))
+    if state := health.absence(row):
+        return Cause(name, f"is {state}", faults, do=(health.remedy(row),))
+    if not _knows_leader(name, statuses):
+        says = "knows no leader" if name in statuses else "does not answer"
+        return Cause(name, says, faults, do=(f"`balsa logs {name}` may say why",))
+    return Cause(name, "is impaired", faults, do=(health.remedy(row),)) if faults else None
+
+
+def _knows_leader(name: str, statuses: _Statuses) -> bool:
+    return bool(int(statuses.get(name, {}).get("leader") or 0))

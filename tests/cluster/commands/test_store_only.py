@@ -1,0 +1,100 @@
+"""`balsa up --store-only`, and the other commands on such a cluster."""
+
+import pytest
+
+from tests.cluster.simulated.cluster import SMALL, names_in
+
+NO_API = "needs the Kubernetes API, and this cluster was made with --store-only"
+
+
+@pytest.fixture
+def store(sim):
+    assert "the store is ready" in sim.balsa("up --store-only")
+    return sim
+
+
+def test_only_members_run_and_a_plain_up_starts_the_same(store):
+    members = ["store-1", "store-2", "store-3"]
+    assert store.processes.names() == members
+    assert {each.partition(".")[0] for each in names_in(store.home.pki)} == {
+        *members,
+        "store-ca",
+        "store-client",
+    }
+    assert store.supervisor.sockets == {}
+    assert "KUBECONFIG" not in store.balsa("env")
+    assert "store-1   leader" in store.balsa("status")
+    assert store.balsa("export out") == "wrote logs to out\n"
+    store.balsa("down")
+    assert 'eval "$(balsa env)"' in store.balsa("up")
+    assert store.processes.names() == members
+
+
+def test_what_needs_the_api_says_so(store):
+    for line in (
+        "save x.balsa",
+        "kubeconfig",
+        "snapshot",
+        "token",
+        "why pod/web",
+        "at -1m true",
+        "bench api-get",
+        "chaos deployment/web",
+        "chaos inject pod-kill app=web",
+    ):
+        assert NO_API in store.balsa(line), line
+
+
+def test_it_takes_only_the_settings_of_the_store(store):
+    before = store.spec
+    for flags, refusal in {
+        "--nodes 1": "--nodes does not apply",
+        "--reset schedulers": "--schedulers does not apply",
+        "--flag scheduler=--v=4": "--flag scheduler does not apply",
+        "--etcd-servers http://127.0.0.1:1 --move-data": "--etcd-servers does not apply",
+        "--apiservers 1": "cannot become a whole one",
+        "--store-only off": "cannot become a whole one",
+    }.items():
+        assert refusal in store.balsa(f"up {flags}"), flags
+    assert store.spec == before
+    assert "the store is ready" in store.balsa("up --flag store=--snapshot-count=5")
+    assert "--snapshot-count=5" in store.row("store-3")["argv"]
+
+
+@pytest.mark.parametrize("flags", ["--store-only --apiservers 1", "--nodes 2 --store-only"])
+def test_a_contradiction_makes_no_cluster(sim, flags):
+    assert "does not apply to a cluster made with --store-only" in sim.balsa(f"up {flags}")
+    assert sim.spec is None
+
+
+def test_a_whole_cluster_is_left_as_it_is(sim):
+    sim.up(f"{SMALL} --nodes 1")
+    before = sim.spec, set(sim.processes.running)
+    assert "this is a whole cluster" in sim.balsa("up --store-only")
+    assert (sim.spec, set(sim.processes.running)) == before
+
+
+def test_why_names_the_members_that_do_not_work(store):
+    assert store.balsa("why") == "the store has no problem: all its members work and know the leader\n"
+    store.balsa("chaos inject partition store-2")
+    assert store.balsa("why") == (
+        "the store works, but not all its members do\n"
+        "   2 of 3 members know a leader\n"
+        "└─ store-2 is cut off\n"
+        "      it has the fault partition\n"
+        "\n"
+        "next:\n"
+        "  `balsa chaos heal` ends that\n"
+        "exit 1\n"
+    )
+    store.balsa("pause store-3")
+    store.leader = ""
+    lines = store.balsa("why").splitlines()
+    assert lines[0] == "the store has no majority"
+    assert {"└─ store-1 knows no leader", "└─ store-3 is paused"} < set(lines)
+
+
+def test_why_names_a_member_that_is_cut_off_in_a_whole_cluster(sim):
+    sim.up(f"{SMALL} --stores 3 --nodes 0")
+    sim.balsa("chaos inject partition store-2")
+    assert "└─ store-2 is cut off" in sim.balsa("why")
