@@ -20,14 +20,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from store.component import logs
 from store.raft import pending_changes
 from store.raft.adapter import Clock, Core
 from store.raft.codec import Message
 from store.raft.errors import EntriesLost
+from store.raft.events import Events
 from store.raft.prevote import Elections
 
-_log = logs.get("store.raft")
+_BEHIND = "the candidate's log is behind"
 
 Send = Callable[[int, Message], None]
 
@@ -56,7 +56,9 @@ class Candidacy:
         timeout_s: float,
         clock: Clock,
         send: Send,
+        events: Events | None = None,
     ) -> None:
+        self._events = events or Events(clock)
         self._core = core
         self._elections = elections
         self._electorate = electorate
@@ -153,6 +155,8 @@ class Candidacy:
         now = self._clock()
         is_behind = self._log_end_of(peer, message) < self._log_end()
         granted = message["term"] > self._core.term and not self.vouches_for_leader(now) and not is_behind
+        refusal = "" if granted else self._why_no_pre_vote(now, message["term"])
+        self._events.answered("pre-vote", peer, message["term"], refusal)
         if granted:
             self._elections.agreed_to_another(now)
         elif is_behind:
@@ -172,15 +176,36 @@ class Candidacy:
         now = self._clock()
         higher = message["term"] > self._core.term
         if higher and not message["transfer"] and self.vouches_for_leader(now):
+            self._events.answered("vote", peer, message["term"], self._still_leads())
             return
         term, index = self._log_end_of(peer, message)
         if (term, index) < self._core.log.wal.floor:
             if higher:
                 self._core.step_down(message["term"])
+            self._events.answered("vote", peer, message["term"], _BEHIND)
             return
         self._core.receive(peer, {**message, "last_log_term": term, "last_log_index": index})
-        if self._core.log.vote == peer and self._core.term == message["term"]:
+        granted = self._core.log.vote == peer and self._core.term == message["term"]
+        if granted:
             self._elections.agreed_to_another(now)
+        refusal = "" if granted else self._why_no_vote(message["term"])
+        self._events.answered("vote", peer, message["term"], refusal)
+
+    # The reasons of refusals, which decide nothing
+
+    def _why_no_pre_vote(self, now: float, term: int) -> str:
+        if self.vouches_for_leader(now):
+            return self._still_leads()
+        return f"term {self._core.term} has begun already" if term <= self._core.term else _BEHIND
+
+    def _why_no_vote(self, term: int) -> str:
+        core = self._core
+        if term < core.term:
+            return f"term {core.term} has begun already"
+        return f"already voted for {self._events.name(core.log.vote)}" if core.log.vote else _BEHIND
+
+    def _still_leads(self) -> str:
+        return f"{self._events.name(self._core.leader)} still leads"
 
     # Candidacy
 
@@ -189,6 +214,7 @@ class Candidacy:
         core.postpone_election()
         ballot = self._elections.ask(now)
         self._asked_term = core.term
+        self._events.count("asking for pre-votes", term=core.term + 1)
         index, term = self._core.log.entries[-1][1:]
         message = {
             "type": "pre_vote",
@@ -201,9 +227,10 @@ class Candidacy:
             self._send(peer, message)
 
     def _stand(self, now: float) -> None:
-        _log.info("standing for election", term=self._core.term + 1, handed_over=self._core.asked_to_lead)
+        core = self._core
+        self._events.add("standing for election", term=core.term + 1, handed_over=core.asked_to_lead)
         self._elections.stood(now)
-        self._core.campaign()
+        core.campaign()
 
     def _log_end_of(self, candidate: int, message: Message) -> tuple[int, int]:
         """Return the term and index that the candidate's log counts as ending at."""

@@ -19,7 +19,7 @@ Contract of the pair:
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Protocol
@@ -100,6 +100,39 @@ class RaftStatus:
     wal_size_bytes: int
     members: tuple[Member, ...]
     leader_changes: int = 0  # seen since this member started
+
+
+@dataclass(frozen=True, slots=True)
+class EntryView:
+    index: int
+    term: int
+    committed: bool
+
+
+@dataclass(frozen=True, slots=True)
+class EventView:
+    """A line of the member's log. It was first written `age_s` ago, and has happened so many `times` since."""
+
+    what: str
+    details: Mapping[str, str | int | bool]
+    age_s: float
+    times: int
+
+
+@dataclass(frozen=True, slots=True)
+class RaftView:
+    """What `view` shows of a member. `vote` and `leader` are names, or empty. Entries and events ascend."""
+
+    name: str
+    role: Role
+    term: int
+    vote: str
+    leader: str
+    commit_index: int
+    last_index: int
+    entries: tuple[EntryView, ...]
+    term_starts: tuple[EntryView, ...]  # of each of the last terms, the first entry that the log still has
+    events: tuple[EventView, ...]
 
 
 Loading = Generator[None, None, Callable[[], None]]

@@ -9,16 +9,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from store.component import logs
 from store.raft.adapter import Core
+from store.raft.events import Events
 from store.raft.replication import Replication
 from store.raft.requests import Requests
 
-_log = logs.get("store.raft")
-
 
 class Leadership:
-    def __init__(self, core: Core, requests: Requests, replication: Replication) -> None:
+    def __init__(
+        self, core: Core, requests: Requests, replication: Replication, events: Events | None = None
+    ) -> None:
+        self._events = events or Events(lambda: 0.0)
         self.callbacks: list[Callable[[bool], None]] = []
         self.changes = 0  # of the leader, seen by this member
         self._core = core
@@ -37,7 +38,8 @@ class Leadership:
             self.changes += core.leader != 0
             self._requests.reads.reset()
             self._requests.connected_anew()
-            _log.info("leader", term=core.term, leader=f"{core.leader:x}" if core.leader else "none")
+            leader = self._events.name(core.leader) if core.leader else "none"
+            self._events.add("leader", term=core.term, leader=leader)
         # By term, not by role: a lone voter steps down and is elected again between two looks, and what waited in
         # the term before is proposed again by whoever sent it.
         led_term = core.term if core.is_leader else 0

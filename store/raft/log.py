@@ -8,7 +8,7 @@ The data of committed entries is compressed once `PLAIN_BYTES` of newer ones hav
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import cast
 
 from store.raft.packed_entries import PackedData, packed
@@ -36,6 +36,7 @@ class RaftLog:
         self.promised = False  # the hard state changed and is not synced: nothing may be sent
         # By a snapshot. To free them takes a while, so that is left to `Compaction`.
         self.replaced: list[_Held] = []
+        self.on_truncate: Callable[[int, int, int], None] = lambda first, last, term: None
         self._packed_index = self.base_index  # up to which entries are compressed
         self._plain_bytes = sum(len(each[0]) for each in self.entries)  # of those after it, or more
 
@@ -106,6 +107,7 @@ class RaftLog:
         """Drop the entries from `index` on."""
         assert index > self.commit, f"entry {index} is committed (up to {self.commit})"
         if index <= self.last_index:
+            self.on_truncate(index, self.last_index, self.entries[-1][2])
             self.synced_index = min(self.synced_index, index - 1)
             self._plain_bytes -= sum(len(each[0]) for each in self.entries[index - self.base_index :])
             del self.entries[index - self.entries[0][1] :]
