@@ -81,9 +81,8 @@ class Trial(_Intent):
     command: str
     generation: int
     previous: dict[str, Any]
-    holder: int | None = (
-        None  # the PID of a command on this machine that has offered nothing yet; 0: it has ended
-    )
+    # The PID of a command on this machine that has offered nothing yet; 0: it has ended.
+    holder: int | None = None
     restarted: list[str] | None = None  # by the settings, once these are written
 
 

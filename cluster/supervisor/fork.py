@@ -51,9 +51,11 @@ _shared: set[str] = set()
 def import_all(names: Iterable[str] | None = None) -> None:
     """Import a cluster's components before the first fork: a page that the supervisor writes to afterwards is
     copied. A restart then also runs the code that the cluster started with."""
-    import_aiohttp()
+    wanted = list(names or (name for name, each in components.COMPONENTS.items() if not each.at_first_use))
+    if wanted != ["store"]:  # which starts first, and does without it
+        import_aiohttp()
     tls.preload()
-    share(*(names or (name for name, each in components.COMPONENTS.items() if not each.at_first_use)))
+    share(*wanted)
 
 
 def share(*names: str) -> None:
