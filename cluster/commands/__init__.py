@@ -77,9 +77,9 @@ GROUPS = {
         Command("dashboard", "show the cluster in the browser"),
     ),
     "Break and measure": (
-        _signal("kill", "kill a process (SIGKILL); it is started again automatically"),
-        _signal("pause", "suspend a process (SIGSTOP)"),
-        _signal("resume", "resume a suspended process (SIGCONT)"),
+        _signal("kill", "kill processes (SIGKILL); they are started again automatically"),
+        _signal("pause", "suspend processes (SIGSTOP)"),
+        _signal("resume", "resume suspended processes (SIGCONT), and end their --for"),
         Command("chaos", "inject faults, and report what the cluster's users saw"),
         Command("bench", "measure throughput and latency of the cluster, or of any Kubernetes or etcd"),
         Command(

@@ -1,59 +1,133 @@
-"""`balsa kill`, `pause` and `resume`."""
+"""`balsa kill`, `pause` and `resume`. With `--for` they are faults, which the supervisor holds as leases."""
 
 from __future__ import annotations
 
 import signal
-from argparse import ArgumentParser, Namespace
-from collections.abc import Callable
+from argparse import ArgumentParser, ArgumentTypeError, Namespace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict
 
 from cluster import control, health, other_servers, stop
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands import targets
 from cluster.errors import NO_OWN_STORE, ClusterError
+from cluster.faults.kinds import MAX_LEASE_S, Fault
 from cluster.home import Home
 from cluster.state import spec_file
+from store.component.flags import parse_duration
+
+_FAULTS = {"SIGKILL": "kill", "SIGSTOP": "pause"}
 
 
 def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "target",
-        help="a process (store-1, or m2/store-1 on another machine), a component (store), supervisor or all",
+        nargs="+",
+        help="processes (store-1, or m2/store-1 on another machine), components (store), supervisor or all; "
+        "`leader` alone is the store's",
     )
-    parser.add_argument("--leader", action="store_true", help="only the leader of the component")
+    parser.add_argument("--leader", action="store_true", help="only the leader of each component")
+    if not parser.prog.endswith("resume"):
+        parser.add_argument(
+            "--for",
+            dest="for_s",
+            type=_duration_s,
+            metavar="DURATION",
+            help="keep it away for so long, such as 30s, or until `balsa resume`; the command returns at once",
+        )
+
+
+def _duration_s(text: str) -> float:
+    if not 0 < (seconds := parse_duration(text)) <= MAX_LEASE_S:
+        raise ArgumentTypeError(f"{text!r} is not above 0s and at most {MAX_LEASE_S / 3600:.0f}h")
+    return seconds
 
 
 def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
     def run(args: Namespace) -> int:
-        home, spec = spec_file.existing()
-        if spec.etcd_servers and args.target.startswith(("store", "etcd")):
-            raise ClusterError(NO_OWN_STORE)
-        if args.target == control.SUPERVISOR and not args.leader:
-            print(f"{past} {args.target} (pid {_signal_supervisor(home, signal_name)})")
-            return 0
-        rows = health.processes(home)
-        if "/" in args.target and spec.role.is_server and not args.leader:
-            names = [args.target]
-        elif args.leader and signal_name == "SIGCONT":
-            names = targets.suspended(rows, args.target)
-        else:
-            leading = _leader(home, spec, args.target) if args.leader else {}
-            names = targets.resolve(rows, args.target, leading, args.leader)
-        for name in names:
-            machine, _, process = name.rpartition("/")
-            request: control.Signal = {"op": "signal", "process": process, "signal": signal_name}
-            answer = other_servers.call(ClusterClient(home, spec), machine, request)
-            print(f"{past} {name} (pid {answer['pid']})")
+        client, for_s = ClusterClient(*spec_file.existing()), getattr(args, "for_s", None)
+        wanted = [args.target] if isinstance(args.target, str) else list(args.target)
+        with_supervisor = control.SUPERVISOR in wanted and not args.leader
+        if with_supervisor and for_s:
+            raise ClusterError("--for: the supervisor holds the faults of all others, and takes none itself")
+        if with_supervisor and signal_name == "SIGCONT":  # one that is paused cannot be asked for anything
+            stop.signal_supervisor(client.home, signal.SIGCONT)
+        others = [each for each in wanted if each != control.SUPERVISOR or args.leader]
+        rows = {row["name"]: row for row in (health.processes(client.home) if others else ())}
+        names = _names(client, list(rows.values()), others, signal_name, args.leader)
+        if signal_name != "SIGCONT":
+            _check(rows, names, _FAULTS[signal_name] if for_s else "")
+        for name in [*names, *([control.SUPERVISOR] if with_supervisor else [])]:
+            row = rows.get(name)
+            if for_s:
+                _inject(client, name, _FAULTS[signal_name], for_s)
+                print(f"{past} {name}{_pid(row['pid'] if row else 0)} for {for_s:g} s")
+            elif signal_name == "SIGCONT" and row and _end_faults(client.home, row):
+                print(f"{past} {name}{_pid(row['pid'])}")
+            else:
+                print(f"{past} {name}{_pid(_send(client, name, signal_name))}")
         return 0
 
     return run
 
 
-def _signal_supervisor(home: Home, signal_name: str) -> int:
-    """Return its PID. One that is paused cannot be asked to resume itself. Raises ClusterError."""
-    if signal_name == "SIGCONT":
-        stop.signal_supervisor(home, signal.SIGCONT)
-    return control.call(home, {"op": "signal", "process": control.SUPERVISOR, "signal": signal_name})["pid"]
+def _names(
+    client: ClusterClient, rows: Sequence[health.Row], wanted: Sequence[str], signal_name: str, leader: bool
+) -> list[str]:
+    """List the processes that the targets mean, each once. Raises ClusterError."""
+    home, spec, names = client.home, client.spec, list[str]()
+    for target in wanted:
+        if spec.etcd_servers and target.startswith(("store", "etcd")):
+            raise ClusterError(NO_OWN_STORE)
+        if "/" in target and spec.role.is_server and not leader:
+            names.append(target)
+        elif leader and signal_name == "SIGCONT":
+            names += targets.suspended(rows, target)
+        else:
+            names += targets.resolve(rows, target, _leader(home, spec, target) if leader else {}, leader)
+    return list(dict.fromkeys(names))
+
+
+def _check(rows: Mapping[str, health.Row], names: Sequence[str], fault: str) -> None:
+    """Raise ClusterError if the supervisor would refuse one of the processes, before any is struck."""
+    for row in (rows[name] for name in names if name in rows):
+        if not row["pid"]:
+            raise ClusterError(f"{row['name']} is not running ({row['state']})")
+        if fault in row.get("faults", ()):
+            raise ClusterError(f"{row['name']} is paused already; `balsa resume {row['name']}` ends that")
+
+
+def _send(client: ClusterClient, name: str, signal_name: str) -> int:
+    """Send the signal, and return the PID that got it. Raises ClusterError."""
+    machine, _, process = name.rpartition("/")
+    request: control.Signal = {"op": "signal", "process": process, "signal": signal_name}
+    pid: int = other_servers.call(client, machine, request)["pid"]
+    return pid
+
+
+def _inject(client: ClusterClient, name: str, kind: str, for_s: float) -> None:
+    """Begin a fault of one process, so that it can be ended for that one alone. Raises ClusterError."""
+    machine, _, process = name.rpartition("/")
+    fault = asdict(Fault(kind))
+    request: control.Inject = {"op": "inject", "fault": fault, "processes": [process], "for_s": for_s}
+    other_servers.call(client, machine, request)
+
+
+def _end_faults(home: Home, row: health.Row) -> bool:
+    """End what `--for` has begun for a process, and report whether there was any. Raises ClusterError."""
+    if set(row.get("faults", ())).isdisjoint(_FAULTS.values()):
+        return False
+    ids = [
+        each["id"]
+        for each in control.call(home, {"op": "faults"})["faults"]
+        if each["fault"] in _FAULTS.values() and each["processes"] == [row["name"]]
+    ]
+    return bool(control.call(home, {"op": "heal", "ids": ids})["faults"])
+
+
+def _pid(pid: int) -> str:
+    return f" (pid {pid})" if pid else ""
 
 
 def _leader(home: Home, spec: ClusterSpec, component: str) -> dict[str, str]:

@@ -34,15 +34,21 @@ def with_flags_for_words(words: list[str]) -> list[str]:
     if command[at:] == ["chaos"]:
         return [*command, *_with_workload_flag(rest)]
     if command[at:] in (["kill"], ["pause"], ["resume"]):
-        parts = [part for each in rest for part in each.split() or [each]]
-        pairs = zip(["", *parts], parts, strict=False)
-        return [
-            *command,
-            *("--leader" if each == "leader" and last != "--name" else each for last, each in pairs),
-        ]
+        return [*command, *_with_leader_flag([part for each in rest for part in each.split() or [each]])]
     if words[:1] == ["help"]:
         return [*words[1:], "--help"]
     return ["--version"] if words == ["version"] else words
+
+
+def _with_leader_flag(words: list[str]) -> list[str]:
+    """Take the word `leader` for the flag, and mean the store's leader where no component is named."""
+    pairs = list(zip(["", *words], words, strict=False))
+    is_leader = [each in ("leader", "--leader") and last != "--name" for last, each in pairs]
+    if not any(is_leader):
+        return words
+    others = [pair for pair, is_it in zip(pairs, is_leader, strict=True) if not is_it]
+    has_target = any(not each.startswith("-") and last not in ("--name", "--for") for last, each in others)
+    return [*(each for _, each in others), *([] if has_target else ["store"]), "--leader"]
 
 
 def _with_workload_flag(words: list[str]) -> list[str]:

@@ -33,9 +33,10 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
 
 
 def suspended(rows: Sequence[Row], component: str) -> list[str]:
-    """Return the processes that `resume --leader` means: a paused leader has lost its leadership. Raises
-    NoSuchProcess."""
-    found = [row["name"] for row in rows if row["component"] == component and row["state"] == "paused"]
+    """Return the processes that `resume --leader` means: a leader that is away has lost its leadership.
+    Raises NoSuchProcess."""
+    away = (row for row in rows if row["state"] == "paused" or "kill" in row.get("faults", ()))
+    found = [row["name"] for row in away if row["component"] == component]
     if not found:
         raise NoSuchProcess(f"no process of {component!r} is suspended")
     return found

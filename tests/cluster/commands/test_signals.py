@@ -150,3 +150,49 @@ def test_instances_are_listed_without_an_api_server(sim):
         2> balsa: No API server runs. apiserver-1 is paused; `balsa resume apiserver` ends that.
         exit 1
     """)
+
+
+def states(sim) -> str:
+    return " ".join(row["state"] for row in sim.ask("status")["processes"])
+
+
+def test_a_leader_stays_away_for_as_long_as_was_asked(sim):
+    sim.balsa("up --store-only")
+    sim.leader = "store-2"
+    assert sim.balsa("kill leader --for 30s") == "killed store-2 (pid 5000002) for 30 s\n"
+    sim.clock.sleep(29)
+    assert states(sim) == "running restarting running"
+    sim.clock.sleep(2)
+    assert states(sim) == "running running running"
+
+
+def test_resume_ends_the_time_of_one_process(sim):
+    sim.balsa("up --store-only")
+    assert sim.balsa("pause store-1 store-2 store-1 --for 1m") == (
+        "paused store-1 (pid 5000001) for 60 s\npaused store-2 (pid 5000002) for 60 s\n"
+    )
+    sim.balsa("kill store-3 --for 1h")
+    sim.clock.sleep(1)
+    assert sim.balsa("resume store-1 store-3") == "resumed store-1 (pid 5000001)\nresumed store-3\n"
+    sim.clock.sleep(1)
+    assert states(sim) == "running paused running"
+    assert sim.balsa("chaos ls").startswith("2: pause store-2, for")
+    sim.clock.sleep(60)
+    assert states(sim) == "running running running"
+
+
+def test_nothing_is_struck_if_one_target_is_wrong(sim):
+    sim.balsa("up --store-only")
+    sim.session("pause store-2 --for 1m", "kill store-3 --for 1m")
+    sim.clock.sleep(1)
+    for line, complaint in {
+        "pause store-1 nobody": "there is no process 'nobody'",
+        "pause store-1 store-3": "store-3 is not running",
+        "pause store-1 store-2 --for 5s": "store-2 is paused already",
+        "pause store-1 supervisor --for 5s": "the supervisor holds the faults",
+        "pause store-1 --for 0s": "not above 0s",
+        "pause store-1 --for 25h": "at most 24h",
+        "resume store-2 --for 5s": "unrecognized arguments: --for",
+    }.items():
+        assert complaint in sim.balsa(line), line
+        assert states(sim) == "running paused restarting"
