@@ -2,6 +2,7 @@
 
 def test_it(balsa_cluster): ...            a cluster for the session; what the test changes is undone after it
 def test_it(balsa_namespace): ...          a namespace of it for this test
+def test_it(balsa_store): ...              a store without Kubernetes, emptied after the test
 @pytest.mark.balsa_fault("pause", "node-2")    a fault for as long as the test runs
 @pytest.mark.balsa_operator("kopf run op.py")  the test is the scenario of `balsa test-operator`
 """
@@ -19,6 +20,7 @@ from balsa_cluster import IN_A_SWEEP
 if TYPE_CHECKING:
     from balsa_cluster.cluster import Cluster
     from balsa_cluster.objects import Namespace
+    from balsa_cluster.store import BlockingStore
 
 MARKER = (
     "balsa_fault(action, target, every_s=0, **options): a fault of `balsa chaos` during the test, "
@@ -93,3 +95,21 @@ def balsa_namespace(request: pytest.FixtureRequest, balsa_cluster: Cluster) -> I
 
     with namespace(request.config, balsa_cluster, request.node.name) as made:
         yield made
+
+
+@pytest.fixture(scope="session")
+def balsa_store_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """The cluster of three members behind `balsa_store`, whose methods kill, pause and cut them off."""
+    from balsa_cluster.pytest_store import running
+
+    with running(tmp_path_factory.mktemp("balsa-store")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def balsa_store(balsa_store_cluster: Cluster) -> Iterator[BlockingStore]:
+    """A connection to a store without Kubernetes. All keys are deleted when the test ends."""
+    from balsa_cluster.pytest_store import connected
+
+    with connected(balsa_store_cluster) as store:
+        yield store

@@ -5,6 +5,7 @@ import os
 import shlex
 import sys
 import tempfile
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -231,6 +232,37 @@ def test_without_restores_a_namespace_is_deleted(machine, inner, flag):
         ["default"],
         [],
     )
+
+
+WITH_A_STORE = """
+import os
+from tests.balsa_cluster.test_cluster import seen
+
+def test_breaks(balsa_store, balsa_store_cluster):
+    balsa_store_cluster.pause("store-2")
+    seen.machine.asked.append(" ".join(seen.machine.processes.names()))
+    assert balsa_store.endpoints == os.environ["ETCDCTL_ENDPOINTS"] != "another"
+    assert "ETCDCTL_USER" not in os.environ
+
+def test_without():
+    assert (os.environ["ETCDCTL_ENDPOINTS"], os.environ["ETCDCTL_USER"]) == ("another", "me")
+"""
+
+
+def test_the_store_is_whole_and_empty_after_each_test(machine, inner, monkeypatch):
+    def delete(key, prefix):
+        machine.asked.append((key, prefix, states(machine)))
+
+    def connect(**_):
+        return nullcontext(SimpleNamespace(endpoints=os.environ["ETCDCTL_ENDPOINTS"], delete=delete))
+
+    monkeypatch.setattr("balsa_cluster.pytest_store.connect", connect)
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "another")
+    monkeypatch.setenv("ETCDCTL_USER", "me")
+    (machine.directory / "test_inner.py").write_text(WITH_A_STORE)
+    assert inner() == {}
+    assert machine.asked == ["store-1 store-2 store-3", ("", True, ["running"] * 3)]
+    assert not machine.home.is_running()
 
 
 def test_workers_share_the_cluster_that_the_first_one_starts(machine):
