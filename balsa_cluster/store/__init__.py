@@ -19,8 +19,8 @@ from balsa_cluster.store.blocking import BlockingStore
 from balsa_cluster.store.client import Store
 from balsa_cluster.store.connection import Connection, connect
 from balsa_cluster.store.errors import Compacted, Denied, LeaseLost, OutcomeUnknown, StoreError, Unavailable
-from balsa_cluster.store.leases import Lease, Lock
-from balsa_cluster.store.messages import Change, Compare, Delete, Entry, Get, Put, TxnResult
+from balsa_cluster.store.leases import Lock
+from balsa_cluster.store.messages import Change, Compare, Delete, Entry, Get, Lease, Put, TxnResult
 
 __all__ = [
     "BlockingStore",

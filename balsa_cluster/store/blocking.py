@@ -10,8 +10,8 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, cont
 from typing import TypeVar
 
 from balsa_cluster.store.client import TTL_S, Store
-from balsa_cluster.store.leases import Lease, Lock
-from balsa_cluster.store.messages import Change, Compare, Entry, Operation, TxnResult
+from balsa_cluster.store.leases import Lock
+from balsa_cluster.store.messages import Change, Compare, Entry, Lease, Operation, TxnResult
 
 _T = TypeVar("_T")
 

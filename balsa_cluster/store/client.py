@@ -9,11 +9,12 @@ from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanage
 
 from balsa_cluster.store._library import client as library
 from balsa_cluster.store.errors import _translated
-from balsa_cluster.store.leases import Lease, Lock, _found, _holder, _leased, _locked
+from balsa_cluster.store.leases import Lock, _found, _holder, _leased, _locked
 from balsa_cluster.store.messages import (
     Change,
     Compare,
     Entry,
+    Lease,
     Operation,
     TxnResult,
     _change,

@@ -16,28 +16,10 @@ from functools import partial
 from balsa_cluster.store._library import client as library
 from balsa_cluster.store._library import types
 from balsa_cluster.store.errors import LeaseLost, _translated
-from balsa_cluster.store.messages import Compare, Entry, _encoded, _entry, _span
+from balsa_cluster.store.messages import Compare, Entry, Lease, _encoded, _entry, _span
 
 _ATTEMPTS = 5  # of a step that may be repeated, on a store that leaves the outcome of a write unknown
 _RETRY_S = 0.2
-
-
-class Lease:
-    """A lease that is renewed in the background. The keys that are put with it are deleted when it ends."""
-
-    def __init__(self, id: int, ttl_s: int, lost: asyncio.Event) -> None:
-        self.id = id
-        self.ttl_s = ttl_s
-        self._lost = lost
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease has ended, or has not been renewed for so long that it may have."""
-        return self._lost.is_set()
-
-    async def lost(self) -> None:
-        """Wait until the lease is lost."""
-        await self._lost.wait()
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from balsa_cluster.store._library import types
-
-if TYPE_CHECKING:
-    from balsa_cluster.store.leases import Lease
 
 Relation = Literal["=", "!=", "<", ">"]
 
@@ -28,6 +26,24 @@ class Entry:
     def text(self) -> str:
         """The value, decoded as UTF-8."""
         return self.value.decode()
+
+
+class Lease:
+    """A lease that is renewed in the background. The keys that are put with it are deleted when it ends."""
+
+    def __init__(self, id: int, ttl_s: int, lost: asyncio.Event) -> None:
+        self.id = id
+        self.ttl_s = ttl_s
+        self._lost = lost
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has ended, or has not been renewed for so long that it may have."""
+        return self._lost.is_set()
+
+    async def lost(self) -> None:
+        """Wait until the lease is lost."""
+        await self._lost.wait()
 
 
 @dataclass(frozen=True, slots=True)
