@@ -28,9 +28,10 @@ from store.raft.codec import Message
 from store.raft.compaction import Compaction
 from store.raft.config import RaftConfig
 from store.raft.election import Candidacy, Electorate
+from store.raft.events import Events
 from store.raft.greeting import Greeter
 from store.raft.install import Installer
-from store.raft.interface import RaftError, RaftStatus, Role, StateMachine
+from store.raft.interface import RaftError, RaftStatus, RaftView, Role, StateMachine
 from store.raft.leadership import Leadership
 from store.raft.membership import Change, Membership
 from store.raft.outbox import Outbox
@@ -42,6 +43,7 @@ from store.raft.replication import Replication
 from store.raft.requests import Requests
 from store.raft.snapshot import SnapshotMeta
 from store.raft.storage import Storage
+from store.raft.view import view_of
 
 SWEEP_S = 0.05
 """How often deadlines are looked at."""
@@ -75,6 +77,8 @@ class Replica:
         self._clock = clock
         self._wake = wake
         self._log = storage.log
+        self._events = Events(clock)
+        self._log.on_truncate = self._events.overwritten
         self._inbox: deque[Input] = deque()
         self._connected: set[int] = set()
         self._elections = Elections(storage.member_id, config.election_timeout_s, rng)
@@ -90,7 +94,13 @@ class Replica:
         )
         self._electorate = Electorate(storage.member_id, frozenset())
         self._candidacy = Candidacy(
-            self.core, self._elections, self._electorate, config.election_timeout_s, clock, self.outbox.send
+            self.core,
+            self._elections,
+            self._electorate,
+            config.election_timeout_s,
+            clock,
+            self.outbox.send,
+            self._events,
         )
         self.requests = Requests(
             self.core,
@@ -100,6 +110,7 @@ class Replica:
             config.limits,
             self.outbox.send,
         )
+        self.requests.is_heard = lambda peer: clock() - self.core.heard_from(peer) < config.election_timeout_s
         self.compaction = Compaction(config, storage)
         self._replication = Replication(
             self.core,
@@ -109,7 +120,7 @@ class Replica:
             self.outbox.send,
             self.requests.awaited,
         )
-        self.leadership = Leadership(self.core, self.requests, self._replication)
+        self.leadership = Leadership(self.core, self.requests, self._replication, self._events)
         self._applier = Applier(self.core, machine, self.requests.proposals, self._change_members, clock)
         self.installer = Installer(self.core, machine, storage.snapshots, self.outbox.send)
         self.greeter = Greeter(
@@ -291,6 +302,9 @@ class Replica:
             leader_changes=self.leadership.changes,
         )
 
+    def view(self) -> RaftView:
+        return view_of(self.status(), self._log, self._events)
+
     # Snapshots: call these between turns
 
     @property
@@ -406,11 +420,13 @@ class Replica:
 
     def _change_members(self, change: Change) -> None:
         """Apply a change of members. Raises MembershipError, on every member alike."""
+        name = change.member.name or self._events.name(change.member.id)
         self._adopt(self.membership.apply(change))
-        _log.info("members changed", operation=change.operation.value, member=f"{change.member.id:x}")
+        _log.info("members changed", operation=change.operation.value, member=name)
 
     def _adopt(self, membership: Membership) -> None:
         self.membership = membership
+        self._events.members = membership.members
         me = self._electorate.member_id
         self._electorate.adopt(membership.voters)
         self.greeter.adopt(membership)

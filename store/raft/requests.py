@@ -45,6 +45,7 @@ class Requests:
         self.rounds = Rounds()
         self.on_hold = False  # leadership is being handed over: nothing new enters the log
         self.awaited: dict[int, int] = {}  # peer → the last entry that holds something of its
+        self.is_heard: Callable[[int], bool] = bool  # a paused process keeps its connection
         self._proposers: set[int] = set()  # of what is forwarded and not in the log yet
         self._core = core
         self._electorate = electorate
@@ -188,7 +189,7 @@ class Requests:
                 return "can only promote a learner member which is in sync with leader"
         elif change.operation is Operation.ADD and not member.is_learner and len(membership.voters) > 1:
             voters |= {member.id}  # it will count; the second one of a single one cannot have started yet
-        active = len((connected | {self._electorate.member_id}) & voters)
+        active = len({*filter(self.is_heard, connected), self._electorate.member_id} & voters)
         if voters != membership.voters and active < len(voters) // 2 + 1:
             return "re-configuration failed due to not enough started members"
         return None

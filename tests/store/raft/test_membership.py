@@ -191,11 +191,12 @@ def test_members_are_remembered_across_restarts_and_snapshots() -> None:
     assert published.done
 
 
-def test_a_change_that_would_cost_the_quorum_is_refused() -> None:
+@pytest.mark.parametrize("fault", ["kill", "isolate"], ids=["dead", "connected but silent"])
+def test_a_change_that_would_cost_the_quorum_is_refused(fault: str) -> None:
     cluster = SimulatedCluster("ABC")
     a = cluster.elect("A")
-    cluster.kill("C")
-    cluster.run(0.5)
+    getattr(cluster, fault)("C")
+    cluster.run(1.5)
     for change in (Change(Operation.ADD, member("D")), Change(Operation.REMOVE, member("B"))):
         outcome = a.change(change)
         cluster.run(0.5)
