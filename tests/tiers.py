@@ -84,6 +84,7 @@ BY_PATH = {
     "node/runtime/cri/test_own_containerd.py": INTEGRATION,
     "node/runtime/test_not_isolated.py": QUICK,
     "node/test_as_user.py": INTEGRATION,
+    "store/raft/test_repair_live.py": QUICK,
     "sim/loops": INTEGRATION,
     "sim/store/test_many_seeds.py": INTEGRATION,
     "sim/store/test_planted_defects.py": INTEGRATION,

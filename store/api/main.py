@@ -35,7 +35,7 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.metrics import Metrics
 from store.api.probes import Probes
-from store.api.recovery import advice, advice_after
+from store.api.recovery import advice_after
 from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
 from store.component import logs, process, tls_layer, watchdog
@@ -74,21 +74,29 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     while not lifecycle.stopping.is_set():
         try:
             if args.rejoin and flags.joins(args):
-                place = asyncio.create_task(rejoin.take_place(args, _peer_contexts(args)[1]))
-                await lifecycle.until_stopped(place)
-                if not place.done():
-                    place.cancel()
-                    return
-            await _serve(args, lifecycle)
+                await _ends_before_stop(lifecycle, rejoin.take_place(args, _peer_contexts(args)[1]))
+            if not lifecycle.stopping.is_set():
+                await _serve(args, lifecycle)
         except Forgotten as error:
             if not args.rejoin:
                 raise fatal(error) from error
             rejoin.make_room(args, error)
             args.initial_cluster_state = "existing"
+        except Corrupted as damage:
+            await _ends_before_stop(lifecycle, rejoin.replace_damaged(args, _peer_contexts(args)[1], damage))
+
+
+async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None]) -> bool:
+    """Do the work, unless the process is told to stop first."""
+    task = asyncio.create_task(work)
+    await lifecycle.until_stopped(task)
+    if task.cancel():
+        await asyncio.wait([task])
+    return not task.cancelled()
 
 
 async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    """Run the member until it is stopped. Raises Forgotten, FatalError."""
+    """Run the member until it is stopped. Raises Corrupted, Forgotten, FatalError."""
     client_tls, reloaders = _contexts(args)
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time)
@@ -100,7 +108,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     )
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     sockets = _listen(args)
-    await _start(engine, args, [sock for sock, _ in sockets])
+    if not await _ends_before_stop(lifecycle, _start(engine, args, [sock for sock, _ in sockets])):
+        return  # a repair may wait long for other members
     signal.signal(
         signal.SIGCONT, lambda *_: engine.note_suspension()
     )  # the loop's handler would come after timers
@@ -145,16 +154,15 @@ def _accepting(
 
 
 async def _start(engine: RaftNode, args: argparse.Namespace, sockets: list[socket.socket]) -> None:
-    """Start the engine, or close the sockets and explain the failure. Raises Forgotten, FatalError."""
+    """Start the engine, or close the sockets and explain the failure. Raises Corrupted, Forgotten, FatalError."""
     try:
         await engine.start()
     except (StorageError, OSError) as error:
         for sock in sockets:
             sock.close()
-        if isinstance(error, Forgotten):
+        if isinstance(error, Forgotten | Corrupted):
             raise
-        why = f"{error}. {advice(flags.data_dir(args))}" if isinstance(error, Corrupted) else str(error)
-        raise FatalError(why) from error
+        raise FatalError(str(error)) from error
 
 
 def _background(

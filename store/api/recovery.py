@@ -85,8 +85,9 @@ def _replay(remains: offline.Remains, machine: StoreMachine) -> tuple[Membership
 def advice(data_dir: Path) -> str:
     """What to do about a damaged directory."""
     return (
-        f"If most other members work, move {data_dir} away: with --rejoin, which `balsa up` sets, this one then "
-        "gets all data from them. If it is the last one, save its data with `balsa store snapshot save "
+        "At its start a member repairs what the others have intact; if that fails and most of them work, --rejoin, "
+        "which `balsa up` sets, replaces it. "
+        "If it is the last one, save its data with `balsa store snapshot save "
         f"FILE --data-dir {data_dir} --up-to-damage` and restore them; "
         "docs/guides/store-recovery.md describes how"
     )

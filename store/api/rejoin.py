@@ -1,4 +1,5 @@
-"""With `--rejoin`, a member whose data is gone comes back by itself, as a new one in its own place.
+"""With `--rejoin`, a member whose data is gone, or beyond repair, comes back by itself as a new one in its own
+place.
 
 What it promised is forgotten, so it cannot go on under its old identity (see `store.raft.identity`). The cluster is
 asked to remove that and to add a learner at the same URLs, which gets everything from the others and is promoted
@@ -12,10 +13,12 @@ import argparse
 import asyncio
 import shutil
 import ssl
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 
 from store.api import flags
+from store.api.recovery import advice
 from store.client import MemberInfo, StoreClient, StoreError
 from store.component import logs
 from store.component.exits import EXIT_FORGOTTEN
@@ -23,7 +26,7 @@ from store.component.overload import stretched
 from store.component.process import FatalError
 from store.raft.discovery import who_is_there
 from store.raft.disk import OsDisk
-from store.raft.errors import Forgotten
+from store.raft.errors import Corrupted, Forgotten, NewerFormat
 from store.raft.interface import Engine, RaftError, Role
 from store.raft.storage import is_unused
 
@@ -40,6 +43,26 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
         raise FatalError(str(lost), status=EXIT_FORGOTTEN)
     log.warning("the data of this member is gone; it comes back as a new one", name=args.name)
     shutil.rmtree(directory / "member", ignore_errors=True)
+
+
+async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage: Corrupted) -> None:
+    """Have a member whose files are beyond repair come back as a new one. Its files are set aside only after a
+    majority without it has agreed, which therefore has every committed entry. Raises FatalError."""
+    directory = flags.data_dir(args)
+    refusal = FatalError(f"{damage}. {advice(directory)}")
+    has_others = args.join_endpoints or len(flags.initial_cluster(args)) > 1
+    if not (args.rejoin and has_others) or isinstance(damage, NewerFormat):
+        raise refusal from damage
+    kept = directory / f"damaged-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
+    try:
+        await take_place(args, tls)
+        (directory / "member").rename(kept)
+    except (FatalError, OSError) as error:
+        raise refusal from error
+    log.warning(
+        "the damage is beyond repair; this member comes back as a new one", why=damage, old_files=kept
+    )
+    args.initial_cluster_state = "existing"
 
 
 async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:

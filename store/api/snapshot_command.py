@@ -72,7 +72,7 @@ def _parser() -> argparse.ArgumentParser:
         help="read this directory of a stopped member instead of asking a running one",
     )
     save.add_argument(
-        "--up-to-damage", action="store_true", help="save everything before the first damaged record"
+        "--up-to-damage", action="store_true", help="save everything before the first entry that is lost"
     )
     save.set_defaults(command=_save)
     status = commands.add_parser(

@@ -3,25 +3,36 @@
 One job at a time. A snapshot is written a piece at a time, the file work in a thread, no faster than a stated rate
 unless the log grows so fast that it must be. One that came is loaded a piece at a time beside the state that still
 serves. Turns, and so heartbeats and answers, go on meanwhile; only the last step of either job, and each piece of
-the log that is forgotten then, needs a moment between two turns. An error ends the member, as one in a turn does.
+the log that is forgotten then, needs a moment between two turns.
+When there is nothing else to do, the files are scrubbed.
+
+An error ends the member, as one in a turn does. A snapshot of its own that does not fit on the disk is none: the
+log has everything.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+import errno
+import time
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
 from store.component import logs
 from store.raft.codec import SESSIONS_VERSION
+from store.raft.errors import Corrupted
 from store.raft.interface import StateMachine, Stopped
 from store.raft.replica import Replica
-from store.raft.snapshot import SnapshotStore
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
 from store.raft.turns import Turns
 
 REMOVAL_PAUSE_S = 0.05
 """Between two parts: a file system that tells its disk of each (`discard`) syncs nothing else in that time."""
 
+SCRUB_INTERVAL_S, SCRUB_BYTES_PER_S = 3600.0, 4 * 1024 * 1024
+NO_ROOM_PAUSE_S = 30.0
+
+_NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _NO_MORE = object()
 _log = logs.get("store.raft")
 
@@ -43,6 +54,9 @@ class Background:
         self._bytes_per_s = bytes_per_s
         self._failed = failed
         self._job: asyncio.Task[None] | None = None
+        self._snapshot_not_before = 0.0
+        self._scrubbed_at = time.monotonic()
+        self.scrub_steps: Callable[[], Iterator[int]] = lambda: iter(())
 
     def look(self) -> None:
         """Begin what is due; called after every turn."""
@@ -51,7 +65,10 @@ class Background:
         if self._replica.installer.received is not None:
             self._begin(self._install())
         elif self._replica.snapshot_due:
-            self._begin(self._snapshot())
+            if time.monotonic() >= self._snapshot_not_before:
+                self._begin(self._snapshot())
+        elif time.monotonic() >= self._scrubbed_at + SCRUB_INTERVAL_S:
+            self._begin(self._scrub())
 
     async def stop(self) -> None:
         if self._job is not None:
@@ -72,8 +89,24 @@ class Background:
             self._job = None
 
     async def _snapshot(self) -> None:
-        loop = asyncio.get_running_loop()
         meta = self._replica.snapshot_meta()
+        try:
+            await self._write(meta)
+        except OSError as error:
+            if error.errno not in _NO_ROOM:
+                raise
+            self._snapshot_not_before = time.monotonic() + NO_ROOM_PAUSE_S
+            path = self._snapshots.path(meta.index, meta.term)
+            _log.warning(
+                "no room for a snapshot; the log grows until there is", file=path, why=error.strerror
+            )
+            return
+        await self._turns.between(lambda: self._replica.snapshot_taken(meta))
+        await self._clean_up()
+        _log.info("took a snapshot", index=meta.index, term=meta.term)
+
+    async def _write(self, meta: SnapshotMeta) -> None:
+        loop = asyncio.get_running_loop()
         view = self._machine.snapshot()
         may_compress = self._replica.greeter.version() >= SESSIONS_VERSION
         writer = await loop.run_in_executor(None, self._snapshots.write, meta, may_compress)
@@ -88,9 +121,20 @@ class Background:
         except BaseException:
             writer.abort()
             raise
-        await self._turns.between(lambda: self._replica.snapshot_taken(meta))
-        await self._clean_up()
-        _log.info("took a snapshot", index=meta.index, term=meta.term)
+
+    async def _scrub(self) -> None:
+        """Read the files slowly until other work is due. A new snapshot makes damaged ones unnecessary."""
+        loop, steps, replica = asyncio.get_running_loop(), self.scrub_steps(), self._replica
+        try:
+            while (size_bytes := await loop.run_in_executor(None, next, steps, None)) is not None:
+                if replica.snapshot_due or replica.installer.received is not None:
+                    break
+                await asyncio.sleep(size_bytes / SCRUB_BYTES_PER_S)
+        except (Corrupted, FileNotFoundError) as damage:
+            replica.compaction.damaged(replica.compaction.snapshot_index, str(damage))
+        except OSError as error:
+            _log.warning("cannot scrub the files", why=error)
+        self._scrubbed_at = time.monotonic()
 
     async def _install(self) -> None:
         received = self._replica.installer.received

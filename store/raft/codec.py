@@ -33,6 +33,7 @@ _SHORT_ARRAY = 0x9  # the upper half of its first byte
 Message = dict[str, Any]
 
 _Number = Annotated[int, msgspec.Meta(ge=0)]
+_Data = Annotated[bytes, msgspec.Meta(min_length=1)]
 _Entries = tuple[tuple[bytes, _Number, _Number], ...]  # data, index, term
 
 _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
@@ -116,6 +117,21 @@ _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
     ("pong", (("number", _Number),)),
     # what a member makes of a greeting
     ("verdict", (("verdict", _Number),)),
+    # instead of a greeting: a damaged member asks for the entries up to `last`, or for a piece of a snapshot
+    (
+        "repair_request",
+        (("cluster_id", _Number), ("last", _Number), ("snapshot", _Number), ("offset", _Number)),
+    ),
+    (
+        "repair_reply",
+        (
+            ("end_term", _Number),
+            ("end_index", _Number),
+            ("pieces", tuple[tuple[_Data, _Number, _Number, int], ...]),
+            ("snapshot", _Number),
+            ("data", bytes),
+        ),
+    ),
 )
 
 _NUMBERS = {name: number for number, (name, _) in enumerate(_TABLE)}

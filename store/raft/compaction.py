@@ -113,7 +113,7 @@ class Compaction:
         """Have the snapshot at `index` replaced: the state in memory is still good."""
         if index >= self.snapshot_index and not self._is_damaged:
             self._is_damaged = True
-            _log.error("the newest snapshot is damaged; taking another", index=index, why=why)
+            _log.error("a file is damaged; taking a snapshot in its place", index=index, why=why)
 
     def taken(self, meta: SnapshotMeta) -> None:
         """The file is in place: the log before it may go."""

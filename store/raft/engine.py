@@ -27,7 +27,7 @@ from store.raft.codec import PROTOCOL_VERSION
 from store.raft.config import RaftConfig
 from store.raft.discovery import discover
 from store.raft.disk import Disk, FaultyDisk
-from store.raft.errors import Removed, StorageError
+from store.raft.errors import Corrupted, EndLost, NewerFormat, Removed, StorageError
 from store.raft.interface import (
     Member,
     MembershipError,
@@ -39,6 +39,7 @@ from store.raft.interface import (
     Stopped,
 )
 from store.raft.membership import Change, Membership, Operation
+from store.raft.repair import answers, exchange, scrub
 from store.raft.replica import Replica
 from store.raft.storage import Storage, has_log, lock_directory, open_storage
 from store.raft.transport import PeerTransport, Transport
@@ -102,10 +103,8 @@ class RaftNode:
             and not has_log(self._config.data_dir, self.disk)
         ):
             self._config = replace(self._config, join=await discover(self._config))
-        self._storage = open_storage(self._config, self.disk)
+        await self._load_or_repair()
         try:
-            if self._storage.snapshot is not None:
-                self._machine.restore(self._storage.snapshots.chunks(self._storage.snapshot))
             self.transport = self._given_transport or self._make_transport(self._storage)
             self._make_replica()
             self._members_changed(self._replica.membership)
@@ -117,6 +116,29 @@ class RaftNode:
             asyncio.ensure_future(each) for each in (self._publish(), self._remind(), self._remind_of_loss())
         ]
         self._turns.wake()
+
+    async def _load_or_repair(self) -> None:
+        try:
+            return self._load(may_lose_end=False)
+        except NewerFormat:
+            raise
+        except Corrupted as damage:
+            try:
+                await exchange.repair(self._config, self.disk, damage)
+            except Corrupted:
+                if not isinstance(damage, EndLost):
+                    raise
+        return self._load(may_lose_end=True)
+
+    def _load(self, may_lose_end: bool) -> None:
+        """Open the files, and give the state machine the snapshot. Raises StorageError."""
+        storage = self._storage = open_storage(self._config, self.disk, may_lose_end=may_lose_end)
+        try:
+            if storage.snapshot is not None:
+                self._machine.restore(storage.snapshots.chunks(storage.snapshot))
+        except BaseException:
+            storage.log.wal.close()
+            raise
 
     def _make_replica(self) -> None:
         replica = self._replica = Replica(
@@ -141,6 +163,7 @@ class RaftNode:
             self._config.limits.snapshot_bytes_per_s,
             self._fail,
         )
+        self._background.scrub_steps = partial(scrub.steps, self.disk, self._storage)
 
     def _unlock(self) -> None:
         if self._lock is not None:
@@ -334,7 +357,7 @@ class RaftNode:
             raise ValueError("peers need mutual TLS: give server_tls and client_tls")
         me = storage.membership.members.get(storage.member_id)
         listen_urls = config.listen_urls or (me.peer_urls if me is not None else ())
-        return PeerTransport(
+        transport = PeerTransport(
             storage.member_id,
             storage.cluster_id,
             config.server_tls,
@@ -343,6 +366,8 @@ class RaftNode:
             config.listen_sockets,
             config.limits.outbox_bytes,
         )
+        transport.answer_repair = partial(answers.of_running, storage)
+        return transport
 
     async def _hand_over_and_drain(self) -> None:
         deadline = self._clock() + DRAIN_S

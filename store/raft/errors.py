@@ -2,6 +2,8 @@
 
 StorageError               the member cannot start, or must stop
 ├── Corrupted              a file is damaged where no crash can have damaged it; the text says file and offset
+│   ├── NewerFormat        or a later release has written it, so nothing may repair or replace it
+│   └── EndLost            the log ends before its mark; a member can go on, and wait for a leader
 ├── EntriesLost            the disk lost synced entries, and there is no other voter to get them from
 ├── Diverged               the leader lacks an entry that is committed here: other members have lost data
 ├── WrongMember            the data directory belongs to another member or cluster
@@ -24,6 +26,13 @@ class Corrupted(StorageError):
         super().__init__(f"{path} is corrupt at offset {offset}: {why}")
         self.path = path
         self.offset = offset
+        self.why = why
+
+
+class NewerFormat(Corrupted): ...
+
+
+class EndLost(Corrupted): ...
 
 
 class EntriesLost(StorageError): ...

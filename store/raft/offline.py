@@ -1,12 +1,13 @@
 """What a stopped member's directory holds, read without changing it.
 
 For looking at it, and for the way back from a lost quorum. With `up_to_damage` everything before the first
-damaged record counts; what follows is lost, which nobody may do to a member that is to go on among others: it
-would have forgotten what it promised them.
+damaged entry that no snapshot covers counts; what follows is lost, which nobody may do to a member that is to go on
+among others: it would have forgotten what it promised them.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -16,12 +17,14 @@ import msgpack
 
 from store.raft import watermark
 from store.raft.disk import Disk
-from store.raft.errors import Corrupted
+from store.raft.errors import Corrupted, NewerFormat
+from store.raft.log import FIRST
 from store.raft.membership import Membership
 from store.raft.record import HEADER_BYTES, Scan, check_header, scan
+from store.raft.repair import salvage
 from store.raft.snapshot import SUFFIX as SNAPSHOT_SUFFIX
-from store.raft.snapshot import SnapshotStore
-from store.raft.wal import SUFFIX, WalState, replay
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.wal import SUFFIX, WalState, replay, segment_numbers
 
 
 class Tail(NamedTuple):
@@ -49,6 +52,45 @@ class Remains:
 def read(disk: Disk, data_dir: Path, up_to_damage: bool = False) -> Remains:
     """Read a stopped member's data. Raises Corrupted."""
     directory = data_dir / "member"
+    if not up_to_damage:
+        return _read(disk, directory, up_to_damage=False)
+    try:
+        remains = _read(disk, directory, up_to_damage=False)
+        deque(remains.snapshots.chunks(remains.snapshot) if remains.snapshot else (), maxlen=0)
+    except NewerFormat:
+        raise
+    except Corrupted as damage:
+        return _salvaged(disk, directory, damage) or _read(disk, directory, up_to_damage=True)
+    return remains
+
+
+def _salvaged(disk: Disk, directory: Path, damage: Corrupted) -> Remains | None:
+    """Put together what the intact records and snapshots give; None if they do not say where the log ends."""
+    try:
+        found = salvage.read(disk, directory / "wal")
+    except Corrupted:
+        return None
+    assert found.promises is not None
+    assert found.end is not None
+    cluster, member, name, members = msgpack.unpackb(found.metadata)
+    snapshots = SnapshotStore(
+        disk, directory / "snap" if _has_snapshot(disk, directory / "snap") else directory
+    )
+    path, meta = snapshots.newest_intact() or (
+        None,
+        SnapshotMeta(FIRST[1], FIRST[2], Membership.unpack(members)),
+    )
+    entries = [(b"", meta.index, meta.term), *found.pool.longest((meta.term, meta.index), found.end)]
+    if path is None and len(entries) == 1:
+        return None
+    state = WalState(found.metadata, *found.promises, min(found.commit, entries[-1][1]), entries)
+    lost = damage if (entries[-1][2], entries[-1][1]) < max(found.end, found.floor) else None
+    return Remains(
+        cluster, member, name, meta.membership, state, snapshots, path, meta.index if path else 0, lost
+    )
+
+
+def _read(disk: Disk, directory: Path, up_to_damage: bool) -> Remains:
     state, damage, tail = _read_log(disk, directory / "wal", up_to_damage)
     if state.metadata:
         cluster, member, name, members = msgpack.unpackb(state.metadata)
@@ -79,7 +121,7 @@ def _read_log(
     disk: Disk, directory: Path, up_to_damage: bool
 ) -> tuple[WalState, Corrupted | None, Tail | None]:
     state, last_batch = WalState(b""), -1
-    numbers = [int(name.removesuffix(SUFFIX), 16) for name in disk.list(directory) if name.endswith(SUFFIX)]
+    numbers = segment_numbers(disk, directory)
     missing = [before + 1 for before, after in pairwise(numbers) if after != before + 1]
     for number in numbers:
         path = directory / f"{number:016x}{SUFFIX}"

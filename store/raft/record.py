@@ -18,10 +18,11 @@ import struct
 import zlib
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
-from store.raft.errors import Corrupted
+from store.raft.errors import Corrupted, NewerFormat
 
 VERSION = 1
 MAGIC = b"BALSAWAL"
@@ -67,6 +68,26 @@ class Scan(NamedTuple):
     garbled: bool = False
 
 
+class Found(NamedTuple):
+    """An intact record of a damaged segment, with its place among the batches."""
+
+    record: Record
+    batch: int
+    remaining: int
+
+    def follows(self, other: Found) -> bool:
+        if other.remaining:
+            return (self.batch, self.remaining) == (other.batch, other.remaining - 1)
+        return self.batch == other.batch + 1
+
+
+class Gap(NamedTuple):
+    """Bytes of a segment that are no intact record."""
+
+    size_bytes: int
+    is_garbled: bool
+
+
 def pack_header(number: int) -> bytes:
     head = _HEADER.pack(MAGIC, VERSION, 0, number, 0)[:-_CRC_BYTES]
     return head + struct.pack("<I", zlib.crc32(head))
@@ -75,15 +96,24 @@ def pack_header(number: int) -> bytes:
 def check_header(path: Path, data: bytes, number: int) -> None:
     if len(data) < HEADER_BYTES:
         raise Corrupted(path, 0, "the segment's header is cut off")
-    magic, version, _, found, crc = _HEADER.unpack_from(data)
+    magic, _, _, found, crc = _HEADER.unpack_from(data)
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a write-ahead log")
     if zlib.crc32(data[: HEADER_BYTES - _CRC_BYTES]) != crc:
         raise Corrupted(path, 0, "the segment's header does not match its checksum")
-    if version != VERSION:
-        raise Corrupted(path, 0, f"written by version {version} of the format; this is version {VERSION}")
+    check_version(path, data)
     if found != number:
         raise Corrupted(path, 0, f"holds segment {found}")
+
+
+def check_version(path: Path, data: bytes) -> None:
+    """Raise NewerFormat if the segment's header is intact, and of another version."""
+    if len(data) >= HEADER_BYTES:
+        _, version, _, _, crc = _HEADER.unpack_from(data)
+        if version != VERSION and zlib.crc32(data[: HEADER_BYTES - _CRC_BYTES]) == crc:
+            raise NewerFormat(
+                path, 0, f"written by version {version} of the format; this is version {VERSION}"
+            )
 
 
 def pack_batch(batch: int, records: Sequence[Record]) -> bytes:
@@ -124,6 +154,34 @@ def scan(path: Path, data: bytes, last_batch: int) -> Scan:
             whole, end = len(records), offset
     last_batch = batch if remaining == 0 else batch - 1
     return Scan(records[:whole], end, last_batch, end < used, max(used - end, 0), garbled)
+
+
+def intact_records(data: bytes) -> Iterator[Found | Gap]:
+    """Yield all that can be read of a damaged segment."""
+    offset, used = HEADER_BYTES, len(data.rstrip(b"\0"))
+    last_batch: int | None = None
+    while offset < used:
+        if (found := _read(data, offset)) is None:
+            after = _end_of_gap(data, offset, used, last_batch)
+            yield Gap(after - offset if after < used else len(data), not _lacks_a_sector(data, offset, used))
+            offset = after
+        else:
+            record, last_batch, remaining, offset = found
+            yield Found(record, last_batch, remaining)
+
+
+def _end_of_gap(data: bytes, start: int, used: int, last_batch: int | None) -> int:
+    """Find the next intact record. A user's value may hold the bytes of a record, so the damaged record's own
+    length is tried first, and a record counts only if its batch can come next."""
+    length = _FRAME.unpack_from(data, start)[1] if start + FRAME_BYTES <= used else 0
+    for offset in chain([start + FRAME_BYTES + length], range(start + 1, used)):
+        if offset + FRAME_BYTES > len(data) or data[offset + FRAME_BYTES - 1] not in _KINDS:
+            continue
+        batches = _FRAME.unpack_from(data, offset)[2] - (last_batch or 0)
+        can_come = last_batch is None or 0 <= batches <= 1 + (offset - start) // FRAME_BYTES
+        if can_come and _read(data, offset) is not None:
+            return offset
+    return used
 
 
 def _lacks_a_sector(data: bytes, offset: int, used: int) -> bool:

@@ -15,9 +15,10 @@ that are still being read; a file that is being deleted is moved aside first.
 
 from __future__ import annotations
 
+import re
 import struct
 import zlib
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -27,7 +28,7 @@ import msgpack
 import zstandard
 
 from store.raft.disk import Disk, File, Reader
-from store.raft.errors import Corrupted
+from store.raft.errors import Corrupted, NewerFormat
 from store.raft.membership import Membership
 
 VERSION, _COMPRESSED_VERSION = 1, 2
@@ -37,6 +38,7 @@ SUFFIX = ".snap"
 WRITING_SUFFIX = ".tmp"
 RECEIVING_SUFFIX = ".part"
 
+_NAME = re.compile(rf"[0-9a-f]{{16}}-[0-9a-f]{{16}}\{SUFFIX}")
 _HEADER = struct.Struct("<8sHHII")
 _FRAME = struct.Struct("<II")
 MAX_FRAME_BYTES = 64 * 1024 * 1024
@@ -81,8 +83,12 @@ class SnapshotStore:
             self._size_bytes = disk.size(newest)
 
     def latest(self) -> Path | None:
-        names = [name for name in self._disk.list(self._directory) if name.endswith(SUFFIX)]
-        return self._directory / max(names, key=_index_of) if names else None
+        return next(reversed(self.all()), None)
+
+    def all(self) -> list[Path]:
+        """List the snapshots, the oldest first. A file with another name, such as a user's copy, is none."""
+        names = filter(_NAME.fullmatch, self._disk.list(self._directory))
+        return [self._directory / name for name in sorted(names, key=_index_of)]
 
     @property
     def size_bytes(self) -> int:
@@ -150,6 +156,18 @@ class SnapshotStore:
         finally:
             reader.close()
 
+    def newest_intact(self) -> tuple[Path, SnapshotMeta] | None:
+        """Find the newest snapshot that can be read to its end. Raises NewerFormat."""
+        for path in reversed(self.all()):
+            try:
+                deque(self.chunks(path), maxlen=0)
+            except NewerFormat:
+                raise
+            except Corrupted:
+                continue
+            return path, self.read_meta(path)
+        return None
+
     def remove(self, path: Path) -> None:
         self._disk.remove(path)
 
@@ -160,7 +178,7 @@ class SnapshotStore:
         self._plain_bytes = {keep: self._size_bytes}
         for name in self._disk.list(self._directory):
             path = self._directory / name
-            if name.endswith(SUFFIX) and name != keep.name and path not in self._readers:
+            if _NAME.fullmatch(name) and name != keep.name and path not in self._readers:
                 yield from self._remove_in_parts(path)
 
     def _remove_in_parts(self, path: Path) -> Iterator[None]:
@@ -180,6 +198,9 @@ class _KnownReader:
 
     def read(self, size: int) -> bytes:
         return self._reader.read(size)
+
+    def seek(self, offset: int, /) -> int:
+        return self._reader.seek(offset)
 
     def close(self) -> None:
         self._reader.close()
@@ -282,7 +303,7 @@ def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a snapshot")
     if version not in (VERSION, _COMPRESSED_VERSION):
-        raise Corrupted(
+        raise NewerFormat(
             path, 0, f"written by version {version} of the format; this is version {_COMPRESSED_VERSION}"
         )
     if length > MAX_META_BYTES:

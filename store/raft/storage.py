@@ -49,7 +49,10 @@ class Storage:
 
 
 def open_storage(
-    config: RaftConfig, disk: Disk, random_bits: Callable[[int], int] = secrets.randbits
+    config: RaftConfig,
+    disk: Disk,
+    random_bits: Callable[[int], int] = secrets.randbits,
+    may_lose_end: bool = True,
 ) -> Storage:
     """Open or create a member's log, snapshots and identity. Raises Corrupted, Forgotten, WrongMember."""
     directory = config.data_dir / "member"
@@ -65,7 +68,25 @@ def open_storage(
             )
         if newest is None:  # else it was restored, and is to begin with that
             identity = _new_identity(config, disk, directory, data_id)
-    wal, state = _open_wal(config, disk, directory / "wal")
+    wal, state = _open_wal(config, disk, directory / "wal", may_lose_end)
+    try:
+        return _opened(config, disk, identity, data_id, snapshots, wal, state)
+    except BaseException:
+        wal.close()
+        raise
+
+
+def _opened(
+    config: RaftConfig,
+    disk: Disk,
+    identity: Identity | None,
+    data_id: int,
+    snapshots: SnapshotStore,
+    wal: Wal,
+    state: WalState,
+) -> Storage:
+    """Check the open log against the newest snapshot. Raises Corrupted, WrongMember."""
+    directory, newest = config.data_dir / "member", snapshots.latest()
     cluster, member, membership = _identity(config, state.metadata)
     log = RaftLog(wal, state)
     is_first = membership.cluster_id == cluster
@@ -135,10 +156,10 @@ def _identity_of_older_log(
     return made
 
 
-def _open_wal(config: RaftConfig, disk: Disk, directory: Path) -> tuple[Wal, WalState]:
+def _open_wal(config: RaftConfig, disk: Disk, directory: Path, may_lose_end: bool) -> tuple[Wal, WalState]:
     segment_bytes = config.limits.segment_bytes
     if Wal.exists(disk, directory):
-        return Wal.open(disk, directory, segment_bytes)
+        return Wal.open(disk, directory, segment_bytes, may_lose_end)
     metadata = _first_metadata(config)
     wal = Wal.create(disk, directory, metadata, FIRST, segment_bytes)
     return wal, WalState(metadata, entries=[FIRST])

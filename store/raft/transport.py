@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 from urllib.parse import urlsplit
@@ -227,6 +227,7 @@ class PeerTransport:
         self._receiver: Receiver | None = None
         self._last_frame: tuple[Message, bytes] | None = None
         self._pings = 0
+        self.answer_repair: Callable[[Message], Message] | None = None
         self._pinging: asyncio.TimerHandle | None = None
         self.stats: dict[int, PeerStats] = {}
         """The statistics of the members that are there, by id."""
@@ -370,6 +371,8 @@ class PeerTransport:
             return
         if message["type"] == "members_request":
             self._tell_members(link)
+        elif message["type"] == "repair_request":
+            self._help_repair(link, message)
         elif message["type"] == "hello":
             self._check_name(link, message)
             link.hello = message
@@ -441,6 +444,14 @@ class PeerTransport:
         reply = {"type": "members_reply", "cluster_id": self._cluster_id, "members": members, "index": index}
         assert link.transport is not None
         link.transport.write(encode(reply))
+
+    def _help_repair(self, link: _Link, request: Message) -> None:
+        """Only members get data here: the certificates of clients may have the same authority. Raises
+        ProtocolError."""
+        is_member = any(each.name and each.name == link.common_name() for each in self._members.values())
+        if not is_member or request["cluster_id"] != self._cluster_id or self.answer_repair is None:
+            raise ProtocolError("a request for the log that is not from a member of this cluster")
+        link.write(self.answer_repair(request))
 
     def _is_anothers(self, name: str, member_id: int) -> bool:
         return any(each.name == name and each.id != member_id for each in self._members.values())

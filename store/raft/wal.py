@@ -17,6 +17,7 @@ knows at start. A change of members is the exception (see `applier`).
 from __future__ import annotations
 
 import itertools
+import re
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -27,7 +28,7 @@ import msgpack
 from store.component import logs
 from store.raft import watermark
 from store.raft.disk import Disk, File
-from store.raft.errors import Corrupted, DiskFailed
+from store.raft.errors import Corrupted, DiskFailed, EndLost
 from store.raft.record import (
     HEADER_BYTES,
     Kind,
@@ -38,11 +39,12 @@ from store.raft.record import (
     pack_header,
     scan,
 )
-from store.raft.watermark import CLOSED, NOWHERE, Mark
+from store.raft.watermark import CLOSED, NOWHERE, Mark, Position
 
 SUFFIX = ".wal"
 TEMPORARY_SUFFIX = ".tmp"
 
+_NAME = re.compile(rf"[0-9a-f]{{16}}\{SUFFIX}")
 _PAIR = struct.Struct("<QQ")
 _INDEX = struct.Struct("<Q")
 
@@ -102,8 +104,26 @@ class Wal:
         return wal
 
     @classmethod
-    def open(cls, disk: Disk, directory: Path, segment_bytes: int) -> tuple[Wal, WalState]:
-        """Read the log, cut a torn tail, and go on appending. Raises Corrupted.
+    def rewrite(cls, disk: Disk, directory: Path, state: WalState, floor: Position, batch: int) -> None:
+        """Write a whole log as one more segment; the caller removes the others. `batch` is a number that no batch
+        has had. Until they are removed, the log reads as damaged. Raises OSError."""
+        wal = cls(disk, directory, state, segment_bytes=0)
+        wal.floor, wal._batch = floor, batch
+        wal._open_mark(wal._next_mark(batch)._replace(boot_id=CLOSED))
+        wal._close_mark()
+        wal._last = state.entries[0][1:]
+        entries = [
+            Record(Kind.ENTRY, _PAIR.pack(index, term) + data) for data, index, term in state.entries[1:]
+        ]
+        wal._begin_segment(segment_numbers(disk, directory)[-1] + 1, entries)
+        wal._file.close()
+
+    @classmethod
+    def open(
+        cls, disk: Disk, directory: Path, segment_bytes: int, may_lose_end: bool = True
+    ) -> tuple[Wal, WalState]:
+        """Read the log, cut a torn tail, and go on appending. Raises Corrupted, and without `may_lose_end` also
+        EndLost.
 
         What a killed process had written may be in the kernel's pages only. It is made durable before anything
         relies on it: a member must not acknowledge it, and no later batch may reach the disk without it.
@@ -112,6 +132,8 @@ class Wal:
         state, path, found = loaded.state, loaded.segments[-1].path, loaded.last_scan
         mark = watermark.read(disk, directory)
         lost = watermark.check_end(path, found, mark, disk.boot_id())
+        if lost is not None and not may_lose_end:
+            raise EndLost(path, found.end, f"the log was synced to entry {lost.last[1]}, but ends here")
         wal = cls(disk, directory, state, segment_bytes)
         wal._segments, wal._batch = loaded.segments, found.last_batch + 1
         wal.floor = NOWHERE if mark is None else (lost or mark).floor
@@ -139,7 +161,7 @@ class Wal:
 
     @staticmethod
     def exists(disk: Disk, directory: Path) -> bool:
-        return any(name.endswith(SUFFIX) for name in disk.list(directory))
+        return bool(segment_numbers(disk, directory))
 
     @property
     def size_bytes(self) -> int:
@@ -194,6 +216,10 @@ class Wal:
                 full.close()  # only now: if the disk has no room for the next, `close` closes this one
         except OSError as error:
             raise DiskFailed(f"cannot write the log in {self._directory}: {error}") from error
+
+    def written(self) -> list[tuple[int, Path, int]]:
+        """List the segments, each with its number, its path, and the bytes that have been written to it."""
+        return [(each.number, each.path, each.size_bytes) for each in self._segments]
 
     def detach(self, index: int) -> list[Path]:
         """Part with the segments in which no entry after `index` is; they are still to be removed."""
@@ -270,10 +296,10 @@ class Wal:
             self._segments[-1].size_bytes += len(data)
             self._file.write(data)
 
-    def _begin_segment(self, number: int) -> None:
-        path = self._directory / f"{number:016x}{SUFFIX}"
+    def _begin_segment(self, number: int, entries: Sequence[Record] = ()) -> None:
+        path = segment_path(self._directory, number)
         aside = path.with_suffix(TEMPORARY_SUFFIX)
-        head = pack_header(number) + pack_batch(self._batch, self._opening_records())
+        head = pack_header(number) + pack_batch(self._batch, [*self._opening_records(), *entries])
         file = self._disk.create(aside, self._segment_bytes)
         file.write(head)
         file.sync()
@@ -305,7 +331,7 @@ def _load(disk: Disk, directory: Path) -> _Loaded:
     segments: list[_Segment] = []
     last_batch = -1
     for number in numbers:
-        path = directory / f"{number:016x}{SUFFIX}"
+        path = segment_path(directory, number)
         data = disk.read(path)
         check_header(path, data, number)
         found = scan(path, data, last_batch)
@@ -317,16 +343,23 @@ def _load(disk: Disk, directory: Path) -> _Loaded:
     return _Loaded(state, segments, found)
 
 
+def segment_path(directory: Path, number: int) -> Path:
+    return directory / f"{number:016x}{SUFFIX}"
+
+
+def segment_numbers(disk: Disk, directory: Path) -> list[int]:
+    """List the segments in order. A file with another name, such as a user's copy, is none."""
+    return [int(name.removesuffix(SUFFIX), 16) for name in disk.list(directory) if _NAME.fullmatch(name)]
+
+
 def _segment_numbers(disk: Disk, directory: Path) -> list[int]:
-    numbers = []
+    numbers = segment_numbers(disk, directory)
     for name in disk.list(directory):
         if name.endswith(TEMPORARY_SUFFIX):
             disk.remove(directory / name)  # begun by a process that died before the rename
-        elif name.endswith(SUFFIX):
-            numbers.append(int(name.removesuffix(SUFFIX), 16))
     for before, after in itertools.pairwise(numbers):
         if after != before + 1:
-            raise Corrupted(directory / f"{before + 1:016x}{SUFFIX}", 0, "the segment is missing")
+            raise Corrupted(segment_path(directory, before + 1), 0, "the segment is missing")
     return numbers
 
 

@@ -81,7 +81,7 @@ async def test_a_follower_with_a_flipped_bit_catches_up_and_counts(
         assert re.search(r"was synced up to entry \d+.* a tail of \d+ bytes", capsys.readouterr().err)
         await damaged.start()
         assert await keys_at(cluster, damaged) == KEYS
-        assert re.search(r"cutting the log's tail.*size_bytes=\d+", damaged.log.read_text())
+        assert re.search(r"repaired the damage.*last_entry=\d+", damaged.log.read_text())
         await other.kill()
         await put_keys(cluster, leader, damaged)
 
@@ -92,7 +92,7 @@ async def test_a_zeroed_end_loses_no_write_that_another_member_has(tmp_path: Pat
         await lose_what_only_two_had(cluster)
         await b.start()
         await c.start()
-        await eventually(lambda: b.log.read_text().count("waiting for a leader that has the entries") > 1)
+        await eventually(lambda: b.log.read_text().count("the repair waits for other members") > 0)
         async with cluster.client(b.url, c.url, request_timeout_s=1.0) as client:
             with pytest.raises(StoreError):
                 await client.range(b"k")
@@ -139,7 +139,7 @@ async def test_a_lone_member_tells_a_torn_tail_from_a_lost_end(
         assert KEYS[-1] not in left
 
 
-async def test_a_damaged_identity_or_snapshot_is_refused_with_advice(
+async def test_a_damaged_identity_is_refused_and_a_needless_snapshot_dropped(
     tmp_path: Path, tls: TlsFiles, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with balsa_cluster(tmp_path, tls, flags=["--snapshot-count=20"]) as cluster:
@@ -154,6 +154,47 @@ async def test_a_damaged_identity_or_snapshot_is_refused_with_advice(
             assert verify(member) == 1
             assert f"{path} is corrupt" in capsys.readouterr().err
             await member.start()
-            assert re.search(rf"{path} is corrupt.*store-recovery.md", await last_words(member))
-            path.write_bytes(good)
+            if path.name == "identity":
+                assert re.search(rf"{path} is corrupt.*store-recovery.md", await last_words(member))
+                path.write_bytes(good)
+        assert await keys_at(cluster, member) == KEYS
+        await member.terminate()
         assert verify(member) == 0
+
+
+def flip_key(member: BalsaMember, key: bytes) -> None:
+    with max((directory_of(member) / "member" / "wal").iterdir()).open("r+b") as file:
+        file.seek(file.read().index(key))
+        file.write(b"K")
+
+
+async def test_members_that_are_all_damaged_repair_each_other(tmp_path: Path, tls: TlsFiles) -> None:
+    async with balsa_cluster(tmp_path, tls, size=3) as cluster:
+        await put_keys(cluster)
+        for member in cluster.members:
+            assert await keys_at(cluster, member) == KEYS
+        for number, member in enumerate(cluster.members):
+            await member.kill()
+            flip_key(member, KEYS[5 + number])
+        first = cluster.members[0]
+        await first.start()
+        await eventually(lambda: "repairing damage" in first.log.read_text())
+        await first.terminate()
+        assert first.process.returncode == 0, "a repair that waits does not hold up a stop"
+        for member in cluster.members:
+            await member.start()
+        for member in cluster.members:
+            assert await keys_at(cluster, member) == KEYS
+
+
+async def test_rejoin_replaces_a_member_that_is_beyond_repair(tmp_path: Path, tls: TlsFiles) -> None:
+    async with balsa_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster:
+        await put_keys(cluster)
+        await (member := cluster.members[0]).kill()
+        (directory_of(member) / "member" / "identity").write_bytes(b"no identity")
+        await member.start()
+        await eventually(lambda: "serving clients" in member.log.read_text().partition("beyond repair")[2])
+        assert await keys_at(cluster, member) == KEYS
+        assert [each.read_bytes() for each in directory_of(member).glob("damaged-*/identity")] == [
+            b"no identity"
+        ]

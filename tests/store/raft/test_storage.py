@@ -62,7 +62,7 @@ def test_neither_a_log_nor_a_snapshot():
 
 
 @pytest.mark.parametrize("damage", ["missing", "cut short", "without its header"])
-def test_a_damaged_segment_in_the_middle_ends_what_can_be_read(damage):
+def test_lost_entries_in_the_middle_end_what_can_be_read(damage):
     member = Stopped(snapshots=False)
     whole, second = member.read().state.entries, member.files("wal", ".wal")[1]
     match damage:
@@ -76,7 +76,10 @@ def test_a_damaged_segment_in_the_middle_ends_what_can_be_read(damage):
         with pytest.raises(Corrupted):
             way()
     saved = member.read(up_to_damage=True)
-    assert (saved.damage.path, 5 < len(saved.state.entries) < 20) == (second, True)
+    if damage == "without its header":  # which holds no entry
+        assert (saved.damage, saved.state.entries) == (None, whole)
+    else:
+        assert (saved.damage.path, 5 < len(saved.state.entries) < 20) == (second, True)
     assert saved.state.entries == whole[: len(saved.state.entries)]
 
 

@@ -1,0 +1,64 @@
+"""What a member tells one that is being repaired: where its log ends, some entries, and a piece of its snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing, suppress
+from itertools import islice
+from pathlib import Path
+
+from store.raft.codec import Message
+from store.raft.errors import Corrupted
+from store.raft.log import RaftLog
+from store.raft.repair.pool import Piece
+from store.raft.snapshot import SnapshotStore
+from store.raft.storage import Storage
+from store.raft.watermark import Position
+
+PIECES_AT_ONCE, BYTES_AT_ONCE = 1024, 4 * 1024 * 1024
+
+
+def of_running(storage: Storage, request: Message) -> Message:
+    """Answer from the log in memory, which damage on the disk has not touched."""
+    log, snapshots = storage.log, storage.snapshots
+    return reply(request, log.end, _down_from(log, request["last"]), snapshots, snapshots.latest())
+
+
+def reply(
+    request: Message, end: Position, pieces: Iterable[Piece], snapshots: SnapshotStore, snapshot: Path | None
+) -> Message:
+    """Build the answer to a request. It has data of the snapshot if the request names that snapshot's index."""
+    index, data = 0, b""
+    with suppress(Corrupted, OSError):  # then it has no snapshot to offer
+        if snapshot is not None:
+            index = snapshots.read_meta(snapshot).index
+            data = _read(snapshots, snapshot, request["offset"]) if request["snapshot"] == index else b""
+    return {
+        "type": "repair_reply",
+        "end_term": end[0],
+        "end_index": end[1],
+        "pieces": tuple(_bounded(pieces)),
+        "snapshot": index,
+        "data": data,
+    }
+
+
+def _down_from(log: RaftLog, last: int) -> Iterator[Piece]:
+    for index in range(min(last, log.last_index), log.base_index, -1):
+        previous_term = log.term_at(index - 1)
+        assert previous_term is not None
+        yield *log.entry(index), previous_term
+
+
+def _bounded(pieces: Iterable[Piece]) -> Iterator[Piece]:
+    size_bytes = 0
+    for piece in islice(pieces, PIECES_AT_ONCE):
+        yield piece
+        if (size_bytes := size_bytes + len(piece[0])) >= BYTES_AT_ONCE:
+            return
+
+
+def _read(snapshots: SnapshotStore, path: Path, offset: int) -> bytes:
+    with closing(snapshots.open(path)) as reader:
+        reader.seek(offset)
+        return reader.read(BYTES_AT_ONCE)

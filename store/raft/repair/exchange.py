@@ -1,0 +1,113 @@
+"""The connections of a member under repair: it asks the others, and answers those that are damaged too."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from functools import partial
+from typing import Any
+
+from store.component import logs
+from store.component.overload import stretched
+from store.raft.codec import FrameReader, Message, decode, encode
+from store.raft.config import RaftConfig
+from store.raft.disk import Disk
+from store.raft.errors import Corrupted, ProtocolError
+from store.raft.repair.repairer import Repairer
+from store.raft.transport import address
+
+PAUSE_S = 0.5
+HOPELESS_ATTEMPTS = 20  # after all members have answered; meanwhile the others may elect a leader
+_REMINDER_ATTEMPTS = 10
+_TIMEOUT_S = 10.0
+_READ_BYTES = 256 * 1024
+
+_log = logs.get("store.raft")
+
+
+async def repair(config: RaftConfig, disk: Disk, damage: Corrupted) -> None:
+    """Repair a member's directory. It waits for members that do not answer, and raises Corrupted when all have
+    answered in vain. Raises OSError."""
+    _log.warning("repairing damage before taking part", why=str(damage))
+    try:
+        repairer = Repairer(config, disk)
+    except Corrupted as error:
+        raise damage if type(error) is Corrupted else error from error
+    async with _answering(config, repairer):
+        attempts = in_vain = 0
+        while not await _attempt(config, repairer):
+            attempts, in_vain = attempts + 1, in_vain + (not repairer.silent)
+            if in_vain > HOPELESS_ATTEMPTS or not repairer.peers or config.client_tls is None:
+                lost = f"{damage.why}; lost is {repairer.missing()}, which no member has intact"
+                raise Corrupted(damage.path, damage.offset, lost) from damage
+            if attempts % _REMINDER_ATTEMPTS == 0 and repairer.silent:
+                _log.warning(
+                    "the repair waits for other members",
+                    needs=repairer.missing(),
+                    start=",".join(repairer.silent),
+                )
+            await asyncio.sleep(PAUSE_S)
+    repairer.finish()
+
+
+async def _attempt(config: RaftConfig, repairer: Repairer) -> bool:
+    steps, reply = repairer.attempt(), None
+    try:
+        while True:
+            name, request = steps.send(reply)
+            reply = await _ask(repairer.peers[name], config.client_tls, request)
+    except StopIteration as ended:
+        return bool(ended.value)
+
+
+async def _ask(urls: Sequence[str], tls: ssl.SSLContext | None, request: Message) -> Message | None:
+    for host, port in map(address, urls if tls is not None else ()):
+        with suppress(OSError, ProtocolError):
+            async with asyncio.timeout(stretched(_TIMEOUT_S)):
+                reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=host)
+                try:
+                    writer.write(encode(request))
+                    return await _receive(reader, "repair_reply")
+                finally:
+                    writer.transport.abort()
+    return None
+
+
+async def _receive(reader: asyncio.StreamReader, kind: str) -> Message:
+    """Return the first message of a kind; a running member greets first. Raises OSError, ProtocolError."""
+    frames = FrameReader()
+    while data := await reader.read(_READ_BYTES):
+        for message in map(decode, frames.feed(data)):
+            if message["type"] == kind:
+                return message
+    raise ConnectionResetError
+
+
+@asynccontextmanager
+async def _answering(config: RaftConfig, repairer: Repairer) -> AsyncIterator[None]:
+    urls = config.listen_urls or config.initial_members[config.name]
+    places: list[dict[str, Any]] = [{"sock": each.dup()} for each in config.listen_sockets]
+    places = places or [dict(zip(("host", "port"), address(url), strict=True)) for url in urls]
+    async with AsyncExitStack() as stack:
+        for place in places if config.server_tls is not None else ():
+            server = await asyncio.start_server(partial(_answer, repairer), ssl=config.server_tls, **place)
+            stack.callback(server.close)
+        yield
+
+
+async def _answer(repairer: Repairer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Answer one request, if it is a member's: the certificates of clients may have the same authority."""
+    subject = (writer.get_extra_info("peercert") or {}).get("subject", ())
+    try:
+        with suppress(OSError, ProtocolError):
+            async with asyncio.timeout(stretched(_TIMEOUT_S)):
+                if dict(pair for part in subject for pair in part).get("commonName") not in repairer.peers:
+                    return
+                request = await _receive(reader, "repair_request")
+                if request["cluster_id"] == repairer.cluster_id:
+                    writer.write(encode(repairer.answer(request)))
+                    await reader.read(1)  # until the other has it all, and hangs up
+    finally:
+        writer.transport.abort()

@@ -1,0 +1,82 @@
+"""Entries from several members' logs, and the one log that they make up. Pure.
+
+Two entries with the same index and term are the same entry, and so are all entries before them (Raft §5.3). So a
+log is known by the position of its last entry, and can be put together backwards from pieces of anybody's log. The
+one thing to find out at each step is the term of the entry before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from store.raft.entry import Kind
+from store.raft.wal import Entry
+from store.raft.watermark import Position
+
+UNKNOWN = -1
+"""In place of the term of the entry before, where damage lies between the two."""
+
+Piece = tuple[bytes, int, int, int]
+"""An entry's data, index and term, and the term of the entry before it."""
+
+
+class Assembled(NamedTuple):
+    """`entries` are in order. `wanted` is the highest index that is missing, or 0 if the log is whole."""
+
+    entries: list[Entry]
+    wanted: int
+
+
+class Pool:
+    def __init__(self) -> None:
+        self._by_index: dict[int, dict[int, tuple[bytes, int]]] = {}  # by term: data, and the term before
+        self._first_of_term: dict[int, int] = {}  # the lowest index that each term is known to have
+
+    def add(self, data: bytes, index: int, term: int, previous_term: int) -> bool:
+        """Add a piece, and report whether it says something new."""
+        known = self._by_index.setdefault(index, {})
+        if term in known and (previous_term == UNKNOWN or known[term][1] != UNKNOWN):
+            return False
+        known[term] = data, previous_term
+        self.note((term, index))
+        if previous_term != UNKNOWN:
+            self.note((previous_term, index - 1))
+        return True
+
+    def note(self, position: Position) -> None:
+        """Note that there is an entry at this position, whose data may be unknown."""
+        term, index = position
+        self._first_of_term[term] = min(index, self._first_of_term.get(term, index))
+
+    def down_from(self, last: int) -> Iterator[Piece]:
+        """Yield the pieces up to an index, the highest first."""
+        for index in sorted((each for each in self._by_index if each <= last), reverse=True):
+            for term, (data, previous_term) in self._by_index[index].items():
+                yield data, index, term, previous_term
+
+    def assemble(self, base: Position, end: Position) -> Assembled:
+        """Put together the log that ends at `end`, as far as it lies behind a snapshot at `base`."""
+        self.note(base)
+        entries: list[Entry] = []
+        term, index = end
+        while index > base[1]:
+            if term not in self._by_index.get(index, ()):
+                return Assembled([], index)
+            data, previous_term = self._by_index[index][term]
+            entries.append((data, index, term))
+            if previous_term == UNKNOWN:
+                # A leader's entries follow one another, and begin with one that does nothing.
+                if data[0] == Kind.NO_OP and self._first_of_term[term] == index:
+                    return Assembled([], index)
+                previous_term = term
+            term, index = previous_term, index - 1
+        # A log that does not lead to the snapshot, which is committed, has nothing behind it that ever can be.
+        return Assembled(entries[::-1] if (term, index) == base else [], 0)
+
+    def longest(self, base: Position, end: Position) -> list[Entry]:
+        """Put together as much of that log as lies before its first missing entry."""
+        while (found := self.assemble(base, end)).wanted:
+            before = max(self.down_from(found.wanted - 1), key=lambda each: each[1:3], default=None)
+            end = base if before is None else (before[2], before[1])
+        return found.entries

@@ -1,0 +1,193 @@
+"""The repair of one member's directory, without sockets: it yields requests, and is sent their answers.
+
+The goal is an intact snapshot, and behind it a log that is at least as up to date (Raft §5.4.1) as the member's
+was. Such a log has every committed entry that the member has acknowledged. Its own log is one, and so is that of
+any member that is no further behind, which helps when the damage has hit an entry that was never committed.
+
+The files change only once the goal is reached, and the damaged ones are kept in `member/damaged` until the next
+repair. A crash at any step leaves a directory that can be repaired again.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Generator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import msgpack
+
+from store.component import logs
+from store.raft import identity
+from store.raft.codec import Message
+from store.raft.config import RaftConfig
+from store.raft.disk import Disk
+from store.raft.errors import Corrupted, NewerFormat
+from store.raft.log import FIRST
+from store.raft.membership import Membership
+from store.raft.repair import answers, salvage
+from store.raft.repair.pool import Assembled
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.wal import Wal, WalState, segment_numbers, segment_path
+from store.raft.watermark import Position
+
+KEPT = "damaged"
+
+Asking = Generator[tuple[str, Message], Message | None, bool]
+"""It yields a member's name with a request, and is sent the answer, or None if there is none."""
+
+_log = logs.get("store.raft")
+
+
+class _Base(NamedTuple):
+    """An intact snapshot; or, without a file, the empty state with which every log begins."""
+
+    position: Position
+    path: Path | None = None
+
+
+class Repairer:
+    def __init__(self, config: RaftConfig, disk: Disk) -> None:
+        """Read what is intact. Raises Corrupted if no other member could make the rest good."""
+        self._config, self._disk, self._directory = config, disk, config.data_dir / "member"
+        identity.read(disk, self._directory)
+        self._found = salvage.read(disk, self._directory / "wal")
+        assert self._found.end is not None
+        self._own_end = self._found.end
+        self.cluster_id, self._member_id, _, members = msgpack.unpackb(self._found.metadata)
+        self._membership = Membership.unpack(members)
+        self._snapshots = SnapshotStore(disk, self._directory / "snap")
+        self._fetched = SnapshotStore(disk, self._directory / "fetched")
+        self._base = self._newest_intact()
+        self._ends: dict[str, Position] = {}  # of the members that have answered
+        self._refused: set[tuple[str, int]] = set()  # their snapshots that are of no use
+        self._whole: Assembled | None = None
+
+    @property
+    def peers(self) -> dict[str, Sequence[str]]:
+        """The URLs of the other members by name, as far as the flags and the intact files know them."""
+        stored = {each.name: each.peer_urls for each in self._membership.members.values() if each.name}
+        known = {**stored, **self._config.initial_members}
+        return {name: urls for name, urls in known.items() if name != self._config.name}
+
+    @property
+    def silent(self) -> list[str]:
+        """The members that have never answered."""
+        return sorted(self.peers.keys() - self._ends.keys())
+
+    def missing(self) -> str:
+        """Say what the repair lacks."""
+        wanted = self._found.pool.assemble(self._base.position, self._own_end).wanted
+        return f"entry {wanted}, or a snapshot that includes it"
+
+    def answer(self, request: Message) -> Message:
+        """Answer another member that is being repaired."""
+        pieces = self._found.pool.down_from(request["last"])
+        return answers.reply(request, self._own_end, pieces, self._snapshots, self._base.path)
+
+    def attempt(self) -> Asking:
+        """Ask the others for as long as that brings something new, and report whether the goal is reached."""
+        while self._whole is None:
+            ends = [self._own_end, *sorted({end for end in self._ends.values() if end > self._own_end})]
+            tried = [self._found.pool.assemble(self._base.position, end) for end in ends]
+            self._whole = next((each for each in tried if not each.wanted), None)
+            if self._whole is None and not (yield from self._fetch([each.wanted for each in tried])):
+                return False
+        return True
+
+    def finish(self) -> None:
+        """Replace the damaged files, once `attempt` has succeeded. Raises OSError."""
+        found, wal = self._found, self._directory / "wal"
+        assert self._whole is not None
+        assert found.promises is not None
+        (term, index), kept = self._base.position, self._directory / KEPT
+        entries = [(b"", index, term), *self._whole.entries]
+        state = WalState(found.metadata, *found.promises, min(found.commit, entries[-1][1]), entries)
+        old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
+        self._empty(kept)
+        self._move([each for each in self._snapshots.all() if each != self._base.path], kept)
+        self._move(
+            [each for each in self._fetched.all() if each == self._base.path], self._directory / "snap"
+        )
+        self._empty(self._directory / "fetched")
+        Wal.rewrite(self._disk, wal, state, max(found.floor, self._own_end), found.last_batch + 1)
+        self._move(old, kept)
+        _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
+
+    def _newest_intact(self) -> _Base:
+        for path in reversed(self._snapshots.all()):
+            if (meta := self._checked(self._snapshots, path)) is not None:
+                return _Base((meta.term, meta.index), path)
+        return _Base((FIRST[2], FIRST[1]))
+
+    def _checked(self, store: SnapshotStore, path: Path) -> SnapshotMeta | None:
+        """Read a whole snapshot, and return its head if it is intact. Raises NewerFormat."""
+        try:
+            meta = store.read_meta(path)
+            if store is self._snapshots:
+                self._membership = meta.membership
+                self._found.commit = max(self._found.commit, meta.index)
+            deque(store.chunks(path), maxlen=0)
+        except NewerFormat:
+            raise
+        except Corrupted:
+            return None
+        return meta
+
+    def _fetch(self, wanted: list[int]) -> Asking:
+        """Ask each member for the entries at these indexes, and else for a snapshot that includes one of them.
+        Report whether anything was new."""
+        before, is_new, offers = dict(self._ends), False, []
+        for name in self.peers:
+            for last in dict.fromkeys(wanted):
+                if (reply := (yield name, self._request(last))) is None:
+                    break
+                self._ends[name] = reply["end_term"], reply["end_index"]
+                is_new |= any([self._found.pool.add(*each) for each in reply["pieces"]])  # noqa: C419 - all of them
+                offers.append((reply["snapshot"], name))
+        if is_new:
+            return True
+        for index, name in sorted(set(offers), reverse=True):
+            # The entry before a wanted one counts too: the snapshot tells its term.
+            is_useful = index >= min(wanted) - 1 and index > self._base.position[1]
+            if is_useful and (name, index) not in self._refused and (yield from self._download(name, index)):
+                return True
+        # A member's log that has only now got beyond ours is a new goal.
+        return any(before.get(name, self._own_end) <= self._own_end < end for name, end in self._ends.items())
+
+    def _download(self, name: str, index: int) -> Asking:
+        """Fetch a member's snapshot, and make it the base if it is intact."""
+        incoming = self._fetched.receive(index, 0)
+        while (reply := (yield name, self._request(0, index, incoming.offset))) and reply["data"]:
+            incoming.write(incoming.offset, reply["data"])
+        if reply is None or reply["snapshot"] != index:
+            incoming.abort()
+            return False
+        incoming.finish()
+        meta = None
+        with suppress(NewerFormat):
+            meta = self._checked(self._fetched, incoming.path)
+        # With a snapshot from before it joined, this member would take itself for removed.
+        if meta is None or meta.index != index or self._member_id not in meta.membership.members:
+            self._refused.add((name, index))
+            self._fetched.remove(incoming.path)
+            return False
+        self._disk.rename(incoming.path, path := self._fetched.path(index, meta.term))
+        self._base = _Base((meta.term, index), path)
+        return True
+
+    def _request(self, last: int, snapshot: int = 0, offset: int = 0) -> Message:
+        fields = {"cluster_id": self.cluster_id, "last": last, "snapshot": snapshot, "offset": offset}
+        return {"type": "repair_request", **fields}
+
+    def _move(self, paths: list[Path], directory: Path) -> None:
+        for path in paths:
+            self._disk.rename(path, directory / path.name)
+            self._disk.sync_dir(directory)
+            self._disk.sync_dir(path.parent)
+
+    def _empty(self, directory: Path) -> None:
+        self._disk.make_dir(directory)
+        for name in self._disk.list(directory):
+            self._disk.remove(directory / name)

@@ -1,0 +1,149 @@
+"""Read every intact record of a damaged WAL, and work out what the member has promised. Nothing is changed.
+
+A gap may have held any records. So behind one, the member's term and vote and the end of its log are unknown until
+a later record or the mark (`watermark`) states them again. If they are still unknown at the end, the member cannot
+tell what it has promised, and its log is beyond repair.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+import msgpack
+
+from store.raft import watermark
+from store.raft.disk import Disk
+from store.raft.errors import Corrupted
+from store.raft.record import FRAME_BYTES, Found, Gap, Kind, check_version, intact_records
+from store.raft.repair.pool import UNKNOWN, Pool
+from store.raft.wal import segment_numbers, segment_path
+from store.raft.watermark import CLOSED, NOWHERE, Mark, Position
+
+_PAIR = struct.Struct("<QQ")
+_CHANGING_BYTES = FRAME_BYTES + _PAIR.size  # a smaller gap has no room for a record that changes the log
+
+
+class _Promises(NamedTuple):
+    term: int
+    vote: int | None
+
+
+@dataclass(slots=True)
+class Salvage:
+    """`end` is that of the log before the damage. `last_batch` is the highest number that any batch has had."""
+
+    metadata: bytes = b""
+    promises: _Promises | None = None
+    end: Position | None = None
+    floor: Position = NOWHERE
+    commit: int = 0
+    last_batch: int = 0
+    pool: Pool = field(default_factory=Pool)
+
+
+def read(disk: Disk, directory: Path) -> Salvage:
+    """Return what can be read of a log. Raises Corrupted if that does not tell what the member has promised."""
+    mark = watermark.read(disk, directory)
+    is_exact = mark is not None and mark.boot_id in (disk.boot_id(), CLOSED)
+    items = list(_items(disk, directory))
+    found = Salvage(floor=mark.floor if mark else NOWHERE)
+    found.last_batch = max(
+        [mark.batch if mark else 0, *(each.batch for each in items if isinstance(each, Found))]
+    )
+    records = (each.record for each in items if isinstance(each, Found))
+    found.metadata = next((payload for kind, payload in records if kind is Kind.METADATA), b"")
+    synced, tail = _split_tail(items, mark.batch if mark else -1)
+    if not is_exact and any(isinstance(each, Gap) and each.is_garbled for each in tail):
+        synced = items
+    for item in _with_mark(synced, mark, is_exact):
+        _replay(found, item)
+    if not found.metadata or found.promises is None or found.end is None:
+        what = "whose log it is" if not found.metadata else "what the member has promised"
+        raise Corrupted(directory, 0, f"no intact record says {what}")
+    return found
+
+
+def _items(disk: Disk, directory: Path) -> Iterator[Found | Gap]:
+    """Yield the intact records of all segments, with a gap wherever something is missing between them."""
+    before: Found | None = None
+    for number in segment_numbers(disk, directory):
+        data = disk.read(path := segment_path(directory, number))
+        check_version(path, data)
+        is_after_gap = False
+        for item in intact_records(data):
+            if isinstance(item, Found):
+                if before is not None and not is_after_gap and not item.follows(before):
+                    yield Gap(_CHANGING_BYTES, is_garbled=False)  # a segment is missing, or cut short
+                before = item
+            is_after_gap = isinstance(item, Gap)
+            yield item
+
+
+def _split_tail(items: list[Found | Gap], marked_batch: int) -> tuple[list[Found | Gap], list[Found | Gap]]:
+    """Split off the last write if it is behind the mark and not whole: a crash may have torn it."""
+    records = [(at, each) for at, each in enumerate(items) if isinstance(each, Found)]
+    if not records:
+        return items, []
+    last_at, last = records[-1]
+    earlier = ((at, each) for at, each in reversed(records) if each.batch < last.batch)
+    before, previous = next(earlier, (None, last))
+    # Unless the mark describes the write before, its end must be intact: else the damage may be anywhere.
+    if last.batch - 1 != marked_batch and (previous.batch, previous.remaining) != (last.batch - 1, 0):
+        before = None
+    has_gap = any(isinstance(each, Gap) for each in items[before:last_at])
+    if before is not None and last.batch > marked_batch and (last.remaining or has_gap):
+        return items[: before + 1], items[before + 1 :]
+    is_complete = not last.remaining and last.batch >= marked_batch
+    return (items[: last_at + 1], items[last_at + 1 :]) if is_complete else (items, [])
+
+
+def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> list[Found | Gap | Mark]:
+    """Put the mark among the records, behind the batch that it describes."""
+    if mark is None:
+        return [*items]
+    later = (at for at, each in enumerate(items) if isinstance(each, Found) and each.batch > mark.batch)
+    place = next(later, None)
+    if place is None:
+        last = items[-1] if items else None
+        is_reached = isinstance(last, Found) and (last.batch, last.remaining) == (mark.batch, 0)
+        # An old mark is no proof that nothing was promised after it.
+        return [*items, mark] if is_exact or is_reached else [*items, Gap(_CHANGING_BYTES, is_garbled=False)]
+    while place and isinstance(items[place - 1], Gap):  # a gap here may reach beyond the mark
+        place -= 1
+    last = items[place - 1] if place else None
+    if isinstance(last, Found) and (last.batch, last.remaining) != (mark.batch, 0):
+        return [*items[:place], Gap(_CHANGING_BYTES, is_garbled=False), mark, *items[place:]]
+    return [*items[:place], mark, *items[place:]]
+
+
+def _replay(found: Salvage, item: Found | Gap | Mark) -> None:
+    if isinstance(item, Mark):
+        found.promises, found.end = _Promises(item.term, item.vote), item.last
+    elif isinstance(item, Gap):
+        found.promises = None
+        found.end = found.end if item.size_bytes < _CHANGING_BYTES else None
+    else:
+        _replay_record(found, *item.record)
+    if found.end is not None:
+        found.pool.note(found.end)
+
+
+def _replay_record(found: Salvage, kind: Kind, payload: bytes) -> None:
+    if kind is Kind.METADATA:
+        found.metadata = payload
+    elif kind is Kind.HARD_STATE:
+        found.promises = _Promises(*msgpack.unpackb(payload))
+    elif kind is Kind.COMMIT:
+        found.commit = max(found.commit, int.from_bytes(payload, "little"))
+    else:
+        index, term = _PAIR.unpack_from(payload)
+        if kind is Kind.ENTRY:
+            is_next = found.end is not None and found.end[1] == index - 1
+            found.pool.add(
+                payload[_PAIR.size :], index, term, found.end[0] if found.end and is_next else UNKNOWN
+            )
+        found.end = (term, index - 1 if kind is Kind.TRUNCATE else index)

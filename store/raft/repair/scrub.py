@@ -1,0 +1,36 @@
+"""Find damage while a member runs, when its memory can still make it good with a new snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+from pathlib import Path
+
+from store.raft.disk import Disk
+from store.raft.errors import Corrupted
+from store.raft.record import FRAME_BYTES, HEADER_BYTES, Found, check_header, intact_records
+from store.raft.storage import Storage
+
+STEP_BYTES = 64 * 1024
+
+
+def steps(disk: Disk, storage: Storage) -> Iterator[int]:
+    """Check the newest snapshot and the log as far as it is written now, and yield the bytes that each step has
+    read. The steps may run in a thread, as long as no file is removed meanwhile. Raises Corrupted, OSError."""
+    segments = [_segment(disk, *each) for each in storage.log.wal.written()]
+    newest = storage.snapshots.latest()
+    return chain(map(len, storage.snapshots.chunks(newest)) if newest else (), *segments)
+
+
+def _segment(disk: Disk, number: int, path: Path, size_bytes: int) -> Iterator[int]:
+    check_header(path, data := disk.read(path)[:size_bytes], number)
+    offset = reported = HEADER_BYTES
+    for item in intact_records(data):
+        if not isinstance(item, Found):
+            break
+        offset += FRAME_BYTES + len(item.record.payload)
+        if offset - reported >= STEP_BYTES:
+            yield offset - reported
+            reported = offset
+    if offset != size_bytes:
+        raise Corrupted(path, offset, "a record does not match its checksum")

@@ -1,0 +1,383 @@
+"""Damage to any record or piece of a snapshot, on any members, repaired without a person.
+
+Each seed writes through changes of leaders, truncated tails and snapshots, stops all members and damages their
+files. BALSA_SEEDS=A:B chooses other seeds.
+"""
+
+from __future__ import annotations
+
+import random
+from collections import deque
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from store.raft import Corrupted, offline, record, watermark
+from store.raft.codec import LENGTH, decode, encode
+from store.raft.errors import NewerFormat
+from store.raft.repair import answers
+from store.raft.repair.repairer import Repairer
+from store.raft.storage import open_storage
+from tests.peers.seeds import seeds
+from tests.store.raft.memory_disk import PowerLoss
+from tests.store.raft.simulated import SimulatedCluster, small
+
+NO_OP = b"\x01"
+LIMITS = replace(small(), segment_bytes=1500)
+
+
+class Store:
+    """A simulated cluster whose members are stopped, damaged, and then started as the engine starts them."""
+
+    def __init__(self, names: str = "ABC", seed: int = 1) -> None:
+        self.cluster = SimulatedCluster(names, seed, limits=LIMITS, catch_up_entries=3)
+        self.configs = {name: each.config for name, each in self.cluster.members.items()}
+        self.disks = {name: each.disk for name, each in self.cluster.members.items()}
+        self.repairers: dict[str, Repairer] = {}
+        self.acknowledged: list[bytes] = []
+        self.cluster.elect(names[0])
+
+    def write(self, count: int) -> None:
+        for _ in range(count):
+            outcome = self.cluster.leader.propose(command := b"<write %d>" % len(self.acknowledged))
+            self.cluster.run(2, until=lambda outcome=outcome: outcome.succeeded)
+            self.acknowledged.append(command)
+        self.cluster.run(0.2)
+
+    def stop(self, *names: str) -> None:
+        for name in names or list(self.cluster.members):
+            self.cluster.kill(name, power_off=False)
+
+    def files(self, name: str, folder: str) -> list[Path]:
+        directory = Path("/", name, "member", folder)
+        return [directory / each for each in self.disks[name].list(directory)]
+
+    def damage(self, name: str, number: int, folder: str = "wal") -> None:
+        """Flip a byte of a write's command."""
+        disk, command = self.disks[name], self.acknowledged[number]
+        [path] = [each for each in self.files(name, folder) if command in disk.read(each)]
+        disk.corrupt(path, disk.read(path).index(command))
+
+    def start(self, *names: str) -> None:
+        """Start members, and let time pass until no repair gets any further."""
+        for name in names or self.disks:
+            try:
+                storage = open_storage(self.configs[name], self.disks[name], may_lose_end=False)
+                deque(storage.snapshots.chunks(storage.snapshot) if storage.snapshot else (), maxlen=0)
+                self.cluster.boot(name, self.disks[name])
+            except Corrupted:
+                self.repairers[name] = Repairer(self.configs[name], self.disks[name])
+        for _ in range(3):
+            for name in [each for each in self.repairers if self.attempt(self.repairers[each])]:
+                self.repairers.pop(name).finish()
+                self.cluster.boot(name, self.disks[name])
+            self.cluster.run(3 if self.repairers else 0)
+
+    def attempt(self, repairer: Repairer) -> bool:
+        steps, reply = repairer.attempt(), None
+        try:
+            while True:
+                name, request = steps.send(reply)
+                reply = self._answer(name, request)
+                reply = reply and decode(encode(reply)[LENGTH.size :])
+        except StopIteration as ended:
+            return ended.value
+
+    def _answer(self, name: str, request: dict) -> dict | None:
+        if name in self.cluster.members:
+            return answers.of_running(self.cluster.members[name].storage, request)
+        return self.repairers[name].answer(request) if name in self.repairers else None
+
+    def assert_whole(self) -> None:
+        """Every running member has all writes, and has them on its disk too."""
+        assert not self.repairers, {name: each.missing() for name, each in self.repairers.items()}
+
+        def have_all() -> bool:
+            first, *others = (each.machine.commands for each in members.values())
+            assert all(first[: len(each)] == each[: len(first)] for each in others), "the members differ"
+            written = ([each for each in one if each != b"lost"] for one in (first, *others))
+            return all(each == self.acknowledged for each in written)
+
+        members = self.cluster.members
+        self.cluster.run(10, until=have_all)
+        for name in list(members):
+            self.cluster.boot(name, self.cluster.kill(name))
+        self.cluster.run(10, until=have_all)
+
+
+@pytest.fixture
+def store() -> Store:
+    (made := Store()).write(30)
+    return made
+
+
+def test_damage_that_a_snapshot_covers_is_dropped_without_any_other_member() -> None:
+    (store := Store("A")).write(30)
+    store.cluster.members["A"].write_snapshot()
+    store.write(3)
+    store.stop()
+    store.damage("A", 5)
+    store.start()
+    store.assert_whole()
+    assert store.files("A", "damaged"), "the old files are kept"
+
+
+def test_a_damaged_snapshot_is_dropped_while_the_log_is_whole() -> None:
+    (store := Store("A")).write(10)
+    store.cluster.members["A"].write_snapshot()
+    store.stop()
+    store.damage("A", 5, "snap")
+    store.start()
+    store.assert_whole()
+
+
+@pytest.mark.parametrize(
+    ("damaged", "last"),
+    [({"wal": (5,)}, 32), ({"snap": (5,)}, 32), ({"wal": (5, 31)}, 30), ({"wal": (20,), "snap": (5,)}, 19)],
+)
+def test_a_stopped_members_data_is_saved_up_to_the_first_entry_that_is_lost(damaged: dict, last: int) -> None:
+    (store := Store("A")).write(30)
+    store.cluster.members["A"].write_snapshot()
+    store.write(3)
+    store.stop()
+    for folder, numbers in damaged.items():
+        for number in numbers:
+            store.damage("A", number, folder)
+    remains = offline.read(store.disks["A"], Path("/A"), up_to_damage=True)
+    assert store.acknowledged[last] in remains.state.entries[-1][0]
+    assert (remains.damage is None, remains.snapshot is None) == (last == 32, "snap" in damaged)
+
+
+def test_members_that_are_all_damaged_repair_each_other(store: Store) -> None:
+    store.stop()
+    for name, numbers in {"A": (3, 10, 29), "B": (3, 17, 29), "C": (10, 17, 28)}.items():
+        for number in numbers:
+            store.damage(name, number)
+    store.start()
+    store.assert_whole()
+
+
+def test_the_only_intact_snapshot_is_that_of_a_member_that_lags(store: Store) -> None:
+    store.cluster.members["C"].take_snapshot()
+    store.stop("C")
+    store.write(2)
+    for name in "AB":
+        store.cluster.members[name].take_snapshot()
+    store.stop()
+    for name in "AB":
+        store.damage(name, 5, "snap")
+    store.start()
+    store.assert_whole()
+
+
+def test_an_entry_that_no_member_has_intact_is_named_and_nothing_changes(store: Store) -> None:
+    store.stop()
+    for name in "ABC":
+        store.damage(name, 10)
+    before = [store.disks["A"].read(each) for each in store.files("A", "wal")]
+    store.start()
+    assert {each.missing() for each in store.repairers.values()} == {
+        "entry 13, or a snapshot that includes it"
+    }
+    assert (store.cluster.members, len(store.repairers), store.repairers["A"].silent) == ({}, 3, [])
+    assert [store.disks["A"].read(each) for each in store.files("A", "wal")] == before
+
+
+def test_a_member_that_lags_cannot_stand_in_for_the_one_that_has_the_entry(store: Store) -> None:
+    store.stop("C")
+    store.write(3)
+    store.stop()
+    store.damage("B", 31)
+    store.start("B", "C")
+    assert (store.repairers["B"].silent, store.cluster.leader) == (["A"], None)
+    store.start("A")
+    store.assert_whole()
+
+
+def diverge(store: Store) -> str:
+    """Leave the leader with entries that nobody else gets, and have the others go on. Return its name."""
+    cluster, old = store.cluster, store.cluster.leader
+    cluster.isolate(old.name)
+    for _ in range(3):
+        old.propose(b"lost")
+        cluster.run(0.04)
+    cluster.run(10, until=lambda: cluster.leader not in (None, old))
+    store.write(3)
+    return old.name
+
+
+def test_a_damaged_entry_that_was_never_committed_is_replaced_by_the_log_of_another(store: Store) -> None:
+    name = diverge(store)
+    store.stop()
+    store.cluster.heal()
+    disk, last = store.disks[name], store.files(name, "wal")[-1]
+    disk.corrupt(last, disk.read(last).rindex(b"lost"))
+    store.start()
+    store.assert_whole()
+
+
+def test_entries_that_were_overwritten_do_not_come_back_when_the_truncation_is_damaged(store: Store) -> None:
+    name = diverge(store)
+    store.cluster.heal()
+    store.write(5)
+    store.stop()
+    for path in store.files(name, "wal"):
+        for start, end, found in places(store.disks[name].read(path)):
+            is_successor = any(each in found.payload for each in store.acknowledged[30:32])
+            if found.kind is record.Kind.TRUNCATE or is_successor or found.payload[16:] == NO_OP:
+                store.disks[name].zero(path, start, end - start)
+    store.start()
+    store.assert_whole()
+
+
+def test_a_record_inside_a_value_is_not_taken_for_one() -> None:
+    forged = record.pack_batch(2, [record.Record(record.Kind.COMMIT, bytes(8))])
+    kinds = [
+        record.Record(record.Kind.START, bytes(16)),
+        record.Record(record.Kind.ENTRY, b"x" * 20 + forged),
+    ]
+    data = bytearray(record.pack_header(0) + record.pack_batch(1, [*kinds, kinds[0]]))
+    data[data.index(b"xxx")] ^= 1
+    found = [
+        each.record.kind for each in record.intact_records(bytes(data)) if isinstance(each, record.Found)
+    ]
+    assert found == [record.Kind.START] * 2
+
+
+@pytest.mark.parametrize("mark", ["old", "missing"])
+def test_a_member_that_cannot_tell_its_vote_is_not_repaired(store: Store, mark: str) -> None:
+    disk, path = store.disks["B"], watermark.path_of(Path("/B/member/wal"))
+    store.stop()
+    disk.crash() if mark == "old" else disk.remove(path)
+    last = store.files("B", "wal")[-1]
+    disk.corrupt(last, places(disk.read(last))[-2][0])
+    with pytest.raises(Corrupted, match="what the member has promised"):
+        Repairer(store.configs["B"], disk)
+
+
+@pytest.mark.parametrize("lacks_a_segment", [False, True])
+def test_without_a_known_end_what_precedes_the_damage_is_saved(store: Store, lacks_a_segment: bool) -> None:
+    store.write(25)
+    store.stop()
+    (disk := store.disks["B"]).remove(watermark.path_of(Path("/B/member/wal")))
+    _, second, *_, last = store.files("B", "wal")
+    disk.corrupt(last, places(disk.read(last))[-3][0])
+    if lacks_a_segment:
+        disk.remove(second)
+    remains = offline.read(disk, Path("/B"), up_to_damage=True)
+    assert remains.damage.path == (second if lacks_a_segment else last)
+    assert any(store.acknowledged[3] in data for data, *_ in remains.state.entries)
+
+
+def test_an_answer_is_bounded(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(answers, "BYTES_AT_ONCE", 1)
+    request = {"last": 20, "snapshot": 0, "offset": 0}
+    assert len(answers.of_running(store.cluster.leader.storage, request)["pieces"]) == 1
+
+
+def test_the_files_of_a_later_release_are_not_repaired(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
+    store.stop()
+    monkeypatch.setattr(record, "VERSION", record.VERSION - 1)
+    with pytest.raises(NewerFormat):
+        Repairer(store.configs["A"], store.disks["A"])
+
+
+def test_files_that_a_user_has_copied_are_no_part_of_the_log(store: Store) -> None:
+    store.stop()
+    for name in ("wal/copy.wal", "snap/copy.snap"):
+        store.disks["A"].create(Path("/A/member", name)).write(b"x")
+    store.start()
+    store.assert_whole()
+
+
+def test_a_power_loss_at_any_step_of_a_repair_loses_nothing() -> None:
+    for step in range(1, 100):
+        (store := Store()).write(12)
+        store.cluster.members["B"].take_snapshot()
+        store.write(3)
+        store.cluster.members["C"].take_snapshot()
+        store.write(3)
+        store.cluster.members["B"].replica.close()
+        store.stop("B")
+        store.damage("B", 5, "snap")
+        store.damage("B", 16)
+        repairer = Repairer(store.configs["B"], disk := store.disks["B"])
+        assert store.attempt(repairer)
+        disk.before, disk.operations = lambda number, _, step=step: number == step and _lose_power(), 0
+        with suppress(PowerLoss):
+            repairer.finish()
+            break
+        disk.crash()
+        store.start("B")
+        store.stop("A")
+        store.assert_whole()
+    assert 10 < step < 99
+
+
+def _lose_power() -> None:
+    raise PowerLoss
+
+
+def places(data: bytes) -> list[tuple[int, int, record.Record]]:
+    """List where the records of an undamaged segment begin and end."""
+    found, offset = [], record.HEADER_BYTES
+    for each in record.intact_records(data):
+        found.append((offset, offset := offset + record.FRAME_BYTES + len(each.record.payload), each.record))
+    return found
+
+
+@pytest.mark.parametrize("seed", seeds(range(12)))
+def test_nothing_is_lost_while_one_member_has_each_entry_intact(seed: int) -> None:
+    rng = random.Random(seed)
+    store = Store(rng.choice(["ABC", "ABC", "ABCDE"]), seed)
+    for _ in range(rng.randrange(2, 6)):
+        store.write(rng.randrange(1, 10))
+        if rng.random() < 0.4:
+            diverge(store)
+            store.cluster.heal()
+            store.write(1)
+        member = rng.choice(list(store.cluster.members.values()))
+        rng.choice([member.take_snapshot, member.write_snapshot, lambda: None])()
+    store.write(20 if len(store.files("A", "wal")) < 2 else 1)
+    has_everything = store.cluster.leader.name
+    store.stop()
+    damage_all(store, rng, has_everything)
+    store.start()
+    store.assert_whole()
+
+
+def damage_all(store: Store, rng: random.Random, keeper: str) -> None:
+    """Damage snapshots, and records of every kind. One copy of each entry stays. So do the keeper's snapshot, and
+    its records from a leader's last entry to the next leader's first, which alone prove that the two belong
+    together."""
+    copies: dict[bytes, int] = {}
+    found = [
+        (name, path, *place)
+        for name, disk in store.disks.items()
+        for path in store.files(name, "wal")
+        for place in places(disk.read(path))
+    ]
+    for *_, each in found:
+        copies[each.payload] = copies.get(each.payload, 0) + 1
+    spared, since = set(), []
+    for _, path, start, _, each in (row for row in found if row[0] == keeper):
+        since.append((path, start))
+        if each.kind is record.Kind.ENTRY:
+            spared.update(since if each.payload[16:] == NO_OP else ())
+            since = since[-1:]
+    found = [row for row in found if row[1:3] not in spared]
+    share, whose = rng.choice([0.02, 0.1, 0.4]), set()
+    for name, path, start, end, each in rng.sample(found, len(found)):
+        if each.kind is record.Kind.METADATA and name not in whose:
+            whose.add(name)
+        elif rng.random() < share and (each.kind is not record.Kind.ENTRY or copies[each.payload] > 1):
+            copies[each.payload] -= 1
+            if rng.random() < 0.7:
+                store.disks[name].corrupt(path, rng.randrange(start, end))
+            else:
+                store.disks[name].zero(path, start, end - start)
+    for name in sorted(store.disks.keys() - {keeper}):
+        for path in store.files(name, "snap") if rng.random() < 0.5 else ():
+            store.disks[name].corrupt(path, rng.randrange(10, store.disks[name].size(path)))

@@ -1,0 +1,110 @@
+"""Repair and scrub with real connections and files."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+
+import pytest
+
+from certs.tls import client_context
+from store.raft import Corrupted, background
+from store.raft.repair import exchange
+from store.raft.snapshot import SnapshotWriter
+from tests.store.raft.cluster import Cluster, write_identity
+from tests.waiting import eventually
+
+WRITES = [b"<write %d>" % number for number in range(6)]
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(exchange, "PAUSE_S", 0.01)
+    monkeypatch.setattr("store.raft.engine.DRAIN_S", 0.1)
+
+
+async def fill(cluster: Cluster, *names: str) -> None:
+    cluster.urls = {name: cluster.urls[name] for name in names or cluster.urls}
+    await cluster.start()
+    leader = await cluster.leader()
+    for command in WRITES:
+        await leader.propose(command)
+    await cluster.converged()
+
+
+def damage(cluster: Cluster, name: str, number: int) -> None:
+    with max((cluster.directory / name / "member" / "wal").iterdir()).open("r+b") as file:
+        file.seek(file.read().index(WRITES[number]))
+        file.write(b"!")
+
+
+async def is_whole(cluster: Cluster) -> None:
+    await eventually(lambda: all(cluster.machines[name].commands == WRITES for name in cluster.urls))
+
+
+async def test_only_a_member_of_the_cluster_gets_the_log(cluster: Cluster, caplog) -> None:
+    """From one that runs, and from one that is being repaired."""
+    await fill(cluster, "a", "b")
+    cluster_id = cluster.nodes["a"].status().cluster_id
+
+    async def answers_to(name: str, cluster_id: int = cluster_id) -> bool:
+        ca, cert, key = write_identity(cluster.directory / "pki", cluster.authority, name)
+        request = {"type": "repair_request", "cluster_id": cluster_id, "last": 9, "snapshot": 0, "offset": 0}
+        tls = client_context(ca, cert, key, min_tls13=True)
+        return await exchange._ask(cluster.urls["a"], tls, request) is not None
+
+    async def check() -> None:
+        assert [await answers_to("b"), await answers_to("client"), await answers_to("b", 1)] == [1, 0, 0]
+
+    await check()
+    await cluster.stop()
+    damage(cluster, "a", 2)
+    repairing = asyncio.create_task(cluster.start("a"))
+    await eventually(lambda: "the repair waits for other members" in caplog.text)
+    await check()
+    await cluster.start("b")
+    await repairing
+    await is_whole(cluster)
+
+
+async def test_an_entry_that_is_damaged_everywhere_stops_the_store_and_is_named(cluster: Cluster) -> None:
+    await fill(cluster, "a", "b")
+    await cluster.stop()
+    for name in "ab":
+        damage(cluster, name, 2)
+    ends = await asyncio.gather(cluster.start("a"), cluster.start("b"), return_exceptions=True)
+    cluster.nodes.clear()
+    for end in ends:
+        assert isinstance(end, Corrupted)
+        assert "which no member has intact" in str(end)
+
+
+async def test_the_scrub_makes_damage_good_before_a_restart_meets_it(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await fill(cluster, "a")
+    monkeypatch.setattr(background, "SCRUB_INTERVAL_S", 0.0)
+    monkeypatch.setattr("store.raft.repair.scrub.STEP_BYTES", 100)
+    node = cluster.nodes["a"]
+    began = node._background._scrubbed_at
+    await eventually(lambda: node._background._scrubbed_at > began)
+    assert node.status().snapshot_index == 0, "intact files need no snapshot"
+    damage(cluster, "a", 2)
+    await eventually(lambda: node.status().snapshot_index)
+    await cluster.stop()
+    await cluster.start()
+    await is_whole(cluster)
+
+
+async def test_a_snapshot_that_does_not_fit_is_put_off(cluster: Cluster, monkeypatch, caplog) -> None:
+    def no_room(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    cluster.settings["snapshot_count"] = 3
+    monkeypatch.setattr(background, "NO_ROOM_PAUSE_S", 0.05)
+    with monkeypatch.context() as full:
+        full.setattr(SnapshotWriter, "finish", no_room)
+        await fill(cluster, "a")
+        await eventually(lambda: "no room for a snapshot" in caplog.text)
+        await cluster.nodes["a"].propose(b"still works")
+    await eventually(lambda: cluster.nodes["a"].status().snapshot_index)
