@@ -4,6 +4,7 @@ encoded.
     POST /v3/…    one row of `UNARY`: (request type, handler, encoder) POST /v3/watch,
     /v3/maintenance/snapshot, /v3/lease/keepalive with more than one line: streams (`json_streams`) GET
     /version /health /livez /readyz /metrics
+    POST /balsa/1/raft    this member's Raft state (`store.raft.view`); it needs no leader
 
 An error is etcd's body {"error", "code", "message"} with the HTTP status that grpc-gateway gives the code.
 """
@@ -26,7 +27,7 @@ from store.api.json_names import decode
 from store.api.methods import METHODS, YIELD_RECORDS, Encoder, Row, full_name
 from store.api.probes import Probes
 from store.api.service import StoreService
-from store.client.channel_frames import SESSION_PATH, WRITE_PATH
+from store.client.channel_frames import RAFT_PATH, SESSION_PATH, WRITE_PATH
 from store.component import logs
 from store.mvcc import messages as kv
 from store.mvcc.errors import Code, RequestError
@@ -96,6 +97,7 @@ for _alias, _path in (
     UNARY[_alias], NAMES[_alias] = UNARY[_path], NAMES[_path]
 
 _OWN_PATHS = (SESSION_PATH.encode(), WRITE_PATH.encode())
+_RAFT_PATH = RAFT_PATH.encode()
 
 StreamHandler = Callable[[HttpRequest, Stream], Awaitable[None]]
 
@@ -123,6 +125,8 @@ class JsonGateway:
         try:
             row = UNARY.get(request.path)
             if row is None:
+                if request.path == _RAFT_PATH:
+                    return self._raft_view(request)
                 is_own = request.method == b"POST" and request.path in _OWN_PATHS
                 return await (self._own(request) if is_own else self._probe(request))
             if request.method != b"POST":
@@ -179,6 +183,12 @@ class JsonGateway:
             return Response(200, body, "application/msgpack")
         finally:
             self._in_flight -= 1
+
+    def _raft_view(self, request: HttpRequest) -> Response:
+        if request.method != b"POST":
+            return self.error(405, "Method Not Allowed")
+        json_auth.caller(self._service, self._tokens, request.headers).auth.require_user()
+        return Response(200, orjson.dumps(self._service.engine.view()))
 
     async def _probe(self, request: HttpRequest) -> Response:
         probe = self._probes.find(request.path)

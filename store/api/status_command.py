@@ -1,6 +1,7 @@
 """`balsa store status`: every member as it sees itself, as `etcdctl endpoint status` shows it.
 
-A member that does not answer is named on standard error, and the exit code is 1; the others are shown.
+A member that does not answer is named on standard error, and the exit code is 1; the others are shown. The
+leader's name goes to standard error too, so that the table stays that of etcdctl.
 """
 
 from __future__ import annotations
@@ -57,6 +58,7 @@ async def _run(args: argparse.Namespace) -> int:
         if not args.no_cluster:
             await client.sync()
         found = await asyncio.gather(*(_ask(client, url) for url in client.endpoints))
+        leader = "" if args.output in output.FOR_PROGRAMS else await _leader(client, found)
     for each in found:
         if each.status is None:
             print(f"{each.url} does not answer: {each.failure}", file=sys.stderr)
@@ -64,7 +66,9 @@ async def _run(args: argparse.Namespace) -> int:
     if args.output in output.FOR_PROGRAMS:
         output.print_document([_document(*each) for each in answered], args.output, is_record=True)
     else:
-        print(table(COLUMNS, [_row(*each) for each in answered]))
+        print(table(COLUMNS, [_row(*each) for each in answered]), flush=True)
+    if leader:
+        print(leader, file=sys.stderr)
     return int(len(answered) < len(found))
 
 
@@ -73,6 +77,16 @@ async def _ask(client: StoreClient, url: str) -> Found:
         return Found(url, await client.status(url))
     except StoreError as error:
         return Found(url, failure=str(error))
+
+
+async def _leader(client: StoreClient, found: Sequence[Found]) -> str:
+    """Say who leads in the latest term. Members of etcd and of earlier releases do not tell."""
+    led = [(each.status.raft_term, each.url) for each in found if each.status and each.status.leader]
+    try:
+        view = await client.raft_view(max(led)[1]) if led else {}
+    except StoreError:
+        return ""
+    return f"{view['leader']} leads in term {view['term']}" if view.get("leader") else ""
 
 
 def _row(url: str, status: StatusResponse) -> list[str]:

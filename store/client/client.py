@@ -19,6 +19,7 @@ from typing import Any
 from store.client import channel_codec, codec, public_status
 from store.client import types as t
 from store.client.channel_codec import Done, WriteOp
+from store.client.channel_frames import RAFT_PATH
 from store.client.endpoints import Endpoint
 from store.client.errors import LeaseNotFound, PermissionDenied, StoreError
 from store.client.lease import LeaseKeeper
@@ -266,6 +267,14 @@ class StoreClient:
             except StoreError as error:
                 failure = error
         raise failure or ValueError(f"{endpoint} is no endpoint of this client")
+
+    async def raft_view(self, endpoint: str, timeout_s: float = 2.0) -> dict[str, Any]:
+        """Return one member's role, last entries and recent votes. It needs no leader. Members of etcd and of
+        earlier releases have no such view, and a StoreError is raised."""
+        for candidate in self._transport.endpoints.all:
+            if candidate.url == endpoint:
+                return codec.decode(dict[str, Any], await self._ask(candidate, RAFT_PATH, {}, timeout_s))
+        raise ValueError(f"{endpoint} is no endpoint of this client")
 
     async def hash_kv(self, endpoint: str, revision: int = 0) -> tuple[int, int]:
         """(hash, compact revision) of one member's data at `revision`; equal on all members. The gateway of etcd

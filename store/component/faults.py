@@ -15,6 +15,7 @@ import os
 import resource
 import signal
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +26,8 @@ CUT_INTERVAL_S = 0.05
 
 class Faults:
     """`deaf`: nothing arrives. `mute`: nothing leaves. `delay_s`: what arrives is so late. `dns`: "fail" or
-    "silent". `full_disk`: the kernel refuses every write to a file."""
+    "silent". `full_disk`: the kernel refuses every write to a file. `cut_peers`: the members of the store with
+    which this one exchanges no messages."""
 
     def __init__(
         self,
@@ -37,6 +39,7 @@ class Faults:
         clock_ahead_s: float = 0.0,
         dns: str = "",
         full_disk: bool = False,
+        cut_peers: Iterable[str] = (),
     ) -> None:
         self.deaf = deaf
         self.mute = mute
@@ -46,7 +49,14 @@ class Faults:
         self.clock_ahead_s = clock_ahead_s
         self.dns = dns
         self.full_disk = full_disk
-        self.network = deaf or mute or delay_s > 0
+        self.cut_peers = frozenset(cut_peers)
+        self.network = deaf or mute or delay_s > 0 or bool(self.cut_peers)
+
+    def is_deaf_to(self, peer: str) -> bool:
+        return self.deaf or peer in self.cut_peers
+
+    def is_mute_to(self, peer: str) -> bool:
+        return self.mute or peer in self.cut_peers
 
 
 now = Faults()

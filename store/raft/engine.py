@@ -35,6 +35,7 @@ from store.raft.interface import (
     OutcomeUnknown,
     RaftError,
     RaftStatus,
+    RaftView,
     StateMachine,
     Stopped,
 )
@@ -232,6 +233,9 @@ class RaftNode:
 
     def status(self) -> RaftStatus:
         return self._replica.status()
+
+    def view(self) -> RaftView:
+        return self._replica.view()
 
     def common_version(self) -> int:
         transport = self.transport

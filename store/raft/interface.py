@@ -174,6 +174,9 @@ class Engine(Protocol):
 
     def status(self) -> RaftStatus: ...
 
+    def view(self) -> RaftView:
+        """Describe the end of the log and the recent elections, without any entry's data."""
+
     def common_version(self) -> int:
         """Return the latest version of the protocol that every member is known to read."""
 

@@ -171,7 +171,7 @@ class _Link(asyncio.Protocol):
             self._on_pong(message["number"])
         elif not (faults.now.network or self._late.waiting):
             self.owner._deliver(self.peer, message)
-        elif not faults.now.deaf:
+        elif not faults.now.is_deaf_to(self.peer.name):
             self._late.add(message, faults.now.delay_s)
 
     def _deliver_late(self, message: Message) -> None:
@@ -295,7 +295,8 @@ class PeerTransport:
             if peer in self.stats:
                 self.stats[peer].failures += 1
             return False
-        if faults.now.mute or link.peer.name in self.faults.dropped_to:
+        is_mute = faults.now.network and faults.now.is_mute_to(link.peer.name)
+        if is_mute or link.peer.name in self.faults.dropped_to:
             return True
         if self._last_frame is not None and self._last_frame[0] is message:
             frame = self._last_frame[1]

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import astuple
 
-from store.client import StoreClient, channel_codec
+from store.client import StoreClient, StoreError, channel_codec
 from store.client import types as t
 from store.client.transport import Transport
 from store.lease.table import LeaseTable
@@ -24,6 +24,7 @@ class MemoryStore:
         self.statuses: dict[str, t.StatusResponse | Exception] = {"": status()}
         monkeypatch.setattr(Transport, "_route", lambda _, operation, needs_leader: self._operate(operation))
         monkeypatch.setattr(StoreClient, "status", lambda _, endpoint="": self._status(endpoint))
+        monkeypatch.setattr(StoreClient, "raft_view", _no_view)
 
     def put(self, values: dict[str, str]) -> None:
         for key, value in values.items():
@@ -45,6 +46,10 @@ class MemoryStore:
         if isinstance(found := self.statuses[endpoint], Exception):
             raise found
         return found
+
+
+async def _no_view(*_: object) -> None:
+    raise StoreError("Not Found")
 
 
 def status(**changes: Any) -> t.StatusResponse:

@@ -211,6 +211,16 @@ async def test_an_anonymous_client_is_refused(tls: TlsFiles, tmp_path: Path, pat
         assert "user" not in str(await gateway.post(f"/v3/{path}", body, await gateway.token("root", "pw")))
 
 
+async def test_the_raft_view_is_for_users_and_has_no_data(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        await _prepare(gateway := Gateway(cluster.urls[0], tls))
+        assert "user name is empty" in (await gateway.post("/balsa/1/raft", {}))["message"]
+        assert "invalid auth token" in (await gateway.post("/balsa/1/raft", {}, "forged"))["message"]
+        view = await gateway.post("/balsa/1/raft", {}, await gateway.token("alice", "a"))
+    assert (view["role"], view["vote"], view["leader"]) == ("leader", view["name"], view["name"])
+    assert view["entries"][-1] == {"index": view["commit_index"], "term": view["term"], "committed": True}
+
+
 async def test_the_member_compacts_by_itself_while_authentication_is_on(
     tls: TlsFiles, tmp_path: Path
 ) -> None:

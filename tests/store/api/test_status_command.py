@@ -156,3 +156,11 @@ async def test_one_member_names_the_others(
         await asyncio.sleep(1)
         assert await asyncio.to_thread(main.main, [*flags(tls, cluster.urls[:1]), "-o", "json"]) == 0
     assert {each["Endpoint"] for each in orjson.loads(capsys.readouterr().out)} == set(cluster.urls)
+
+
+@pytest.mark.usefixtures("in_process")
+async def test_the_leader_is_named(tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    async with running_cluster(tmp_path, tls, 2) as cluster:
+        leader = (await cluster.leader()).engine.status()
+        assert await asyncio.to_thread(main.main, [*flags(tls, cluster.urls), "--no-cluster"]) == 0
+    assert f"{leader.name} leads in term {leader.term}" in capsys.readouterr().err.splitlines()

@@ -219,6 +219,16 @@ async def test_a_partition_loses_messages_and_keeps_the_connection(pair) -> None
     assert (low.heard, high.heard) == (["+2000", 1], ["+1000", 1])
 
 
+@pytest.mark.parametrize(("cut", "heard"), [("m2", []), ("m1", []), ("m3", [1])])
+async def test_a_cut_link_loses_only_its_own_messages(pair, cut: str, heard: list[int]) -> None:
+    """Both members obey the same faults here: the sender drops what is for m2, the receiver what is from m1."""
+    await pair.start()
+    faults.now = faults.Faults(cut_peers=[cut])
+    pair.low.transport.send(2000, stale(1))
+    await asyncio.sleep(0.01)
+    assert pair.high.heard[1:] == heard
+
+
 async def test_a_slow_network_keeps_the_order(pair) -> None:
     await pair.start()
     seen = []
