@@ -1,27 +1,32 @@
-"""`balsa store status`: every member as it sees itself, as `etcdctl endpoint status` shows it.
+"""`balsa store status`: every member as it sees itself, as `etcdctl endpoint status` shows it, and its name.
 
 A member that does not answer is named on standard error, and the exit code is 1; the others are shown. The
-leader's name goes to standard error too, so that the table stays that of etcdctl.
+leader's name goes to standard error too. Each member is asked by itself and at once, so that silent ones use up
+none of its time, and nothing needs a quorum.
 """
 
 from __future__ import annotations
 
 import argparse
 import asyncio
+import ssl
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from certs.errors import CertsError
 from store.api import credentials
-from store.client import StatusResponse, StoreClient, StoreError
+from store.client import MemberInfo, StatusResponse, StoreClient, StoreError
 from store.component import output
+from store.component.overload import stretched
 from store.component.process import FatalError
 
 COLUMNS = (
     *("ENDPOINT", "ID", "VERSION", "DB SIZE", "IS LEADER", "IS LEARNER"),
     *("RAFT TERM", "RAFT INDEX", "RAFT APPLIED INDEX", "ERRORS"),
 )
+_TIMEOUT_S = 2.0  # for each member, and longer on a busy machine
 UNITS = ("B", "kB", "MB", "GB", "TB")
 
 _TEXT = """\
@@ -51,42 +56,63 @@ class Found:
     url: str
     status: StatusResponse | None = None
     failure: str = ""
+    members: Sequence[MemberInfo] = ()  # as it knows them
 
 
 async def _run(args: argparse.Namespace) -> int:
-    async with StoreClient(credentials.endpoints(args), credentials.context(args)) as client:
-        if not args.no_cluster:
-            await client.sync()
-        found = await asyncio.gather(*(_ask(client, url) for url in client.endpoints))
-        leader = "" if args.output in output.FOR_PROGRAMS else await _leader(client, found)
-    for each in found:
-        if each.status is None:
-            print(f"{each.url} does not answer: {each.failure}", file=sys.stderr)
+    found = await _survey(args)
+    members = [member for each in found for member in each.members]
+    names = {each.id: each.name for each in members}
+    at_url = {url: each.name for each in members for url in each.client_urls}
+    silent = [each for each in found if each.status is None]
+    for each in silent:
+        who = f"{at_url[each.url]} at " if each.url in at_url else ""
+        print(
+            f"{who}{each.url} does not answer: {each.failure.removeprefix(f'{each.url}: ')}", file=sys.stderr
+        )
     answered = [(each.url, each.status) for each in found if each.status is not None]
     if args.output in output.FOR_PROGRAMS:
         output.print_document([_document(*each) for each in answered], args.output, is_record=True)
     else:
-        print(table(COLUMNS, [_row(*each) for each in answered]), flush=True)
-    if leader:
-        print(leader, file=sys.stderr)
+        rows = [[*_row(url, status), names.get(status.member_id, "")] for url, status in answered]
+        print(
+            table((*COLUMNS, "NAME"), rows), flush=True
+        )  # last, so that the others stay in etcdctl's places
+        term, leader = max(((each.raft_term, each.leader) for _, each in answered), default=(0, 0))
+        if leader in names and all(at_url.get(each.url) != names[leader] for each in silent):
+            print(f"{names[leader]} leads in term {term}", file=sys.stderr)
     return int(len(answered) < len(found))
 
 
-async def _ask(client: StoreClient, url: str) -> Found:
-    try:
-        return Found(url, await client.status(url))
-    except StoreError as error:
-        return Found(url, failure=str(error))
+async def _survey(args: argparse.Namespace) -> list[Found]:
+    """Ask the endpoints, and then the members that these name. Raises FatalError, CertsError, ValueError."""
+    if not (given := credentials.endpoints(args)):
+        raise FatalError("--endpoints names no member")
+    is_plain = not args.cacert and all(url.startswith("http://") for url in given)
+    ask = partial(_ask, None if is_plain else credentials.context(args))
+    found = {each.url: each for each in await asyncio.gather(*map(ask, given))}
+    named = [url for member in max(found.values(), key=_progress).members for url in member.client_urls]
+    if args.no_cluster or not named:
+        return list(found.values())
+    others = await asyncio.gather(*(ask(url) for url in named if url not in found))
+    found |= {each.url: each for each in others}
+    return [found[url] for url in named]
 
 
-async def _leader(client: StoreClient, found: Sequence[Found]) -> str:
-    """Say who leads in the latest term. Members of etcd and of earlier releases do not tell."""
-    led = [(each.status.raft_term, each.url) for each in found if each.status and each.status.leader]
-    try:
-        view = await client.raft_view(max(led)[1]) if led else {}
-    except StoreError:
-        return ""
-    return f"{view['leader']} leads in term {view['term']}" if view.get("leader") else ""
+def _progress(found: Found) -> int:
+    """Rank a member's list of members: one that was cut off may know an older one."""
+    return found.status.raft_applied_index if found.status and found.members else -1
+
+
+async def _ask(tls: ssl.SSLContext | None, url: str) -> Found:
+    found, timeout_s = Found(url), stretched(_TIMEOUT_S)
+    async with StoreClient([url], tls, timeout_s) as client:
+        try:
+            found.status = await client.status(url, timeout_s)
+            found.members = await client.members(url)
+        except StoreError as error:
+            found.failure = str(error)
+    return found
 
 
 def _row(url: str, status: StatusResponse) -> list[str]:

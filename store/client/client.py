@@ -200,9 +200,14 @@ class StoreClient:
 
     # -- cluster and maintenance --
 
-    async def members(self) -> list[t.MemberInfo]:
-        body = codec.decode(codec.MembersBody, await self._read("/v3/cluster/member/list", {}))
-        return [member.public() for member in body.members]
+    async def members(self, endpoint: str = "") -> list[t.MemberInfo]:
+        """List the members. A named endpoint answers as it knows them, also without a leader."""
+        path = "/v3/cluster/member/list"
+        named = [each for each in self._transport.endpoints.all if each.url == endpoint]
+        if endpoint and not named:
+            raise ValueError(f"{endpoint} is no endpoint of this client")
+        answer = await (self._ask(named[0], path, {}) if named else self._read(path, {}))
+        return [member.public() for member in codec.decode(codec.MembersBody, answer).members]
 
     async def member_add(self, peer_urls: Sequence[str], is_learner: bool = False) -> t.MemberInfo:
         request = {"peerURLs": list(peer_urls), "isLearner": is_learner}

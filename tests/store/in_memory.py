@@ -23,7 +23,7 @@ class MemoryStore:
         self.refusals: dict[bytes, Exception] = {}
         self.statuses: dict[str, t.StatusResponse | Exception] = {"": status()}
         monkeypatch.setattr(Transport, "_route", lambda _, operation, needs_leader: self._operate(operation))
-        monkeypatch.setattr(StoreClient, "status", lambda _, endpoint="": self._status(endpoint))
+        monkeypatch.setattr(StoreClient, "status", lambda _, endpoint="", timeout_s=0: self._status(endpoint))
         monkeypatch.setattr(StoreClient, "raft_view", _no_view)
 
     def put(self, values: dict[str, str]) -> None:

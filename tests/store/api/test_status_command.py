@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import socket
+from contextlib import ExitStack
 from pathlib import Path
 
 import orjson
 import pytest
 
-from store.api import main
+from store.api import main, status_command
 from store.api.status_command import size
-from store.client import Unavailable
+from store.client import MemberInfo, StoreClient, Unavailable
 from tests.store.in_memory import MemoryStore, status
 from tests.store.members import running_cluster
 from tests.waiting import eventually
@@ -49,7 +51,8 @@ async def test_every_member_in_a_table_and_as_json(
             code, mine, _ = await run()
             theirs = await etcdctls("-w", "table")
             whole = (code, mine.count("https://")) == (0, 3)
-            return whole and sorted(mine.splitlines()) == sorted(theirs.splitlines())
+            without_names = [line[: theirs.index("\n")] for line in mine.splitlines()]
+            return whole and sorted(without_names) == sorted(theirs.splitlines())
 
         await eventually(same_table)
         mine, theirs = orjson.loads((await run("-o", "json"))[1]), orjson.loads(await etcdctls("-w", "json"))
@@ -99,6 +102,10 @@ USUAL = {
 
 @pytest.fixture
 def three(monkeypatch: pytest.MonkeyPatch, tls: TlsFiles) -> list[str]:
+    async def members(*_: object) -> list[MemberInfo]:
+        return [MemberInfo(id_, url[8], [], [url]) for id_, url in zip((0xAB, 0xC, 0xD), URLS, strict=True)]
+
+    monkeypatch.setattr(StoreClient, "members", members)
     MemoryStore(monkeypatch).statuses = {
         URLS[0]: status(**USUAL, member_id=0xAB, db_size_bytes=20480, is_learner=False, errors=[]),
         URLS[1]: status(**USUAL, member_id=0xC, db_size_in_use_bytes=3, is_learner=True, errors=["x", "y"]),
@@ -107,21 +114,21 @@ def three(monkeypatch: pytest.MonkeyPatch, tls: TlsFiles) -> list[str]:
     return [*flags(tls, URLS), "--no-cluster"]
 
 
-def test_the_table_is_etcdctls(three: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_table_is_etcdctls_with_names(three: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main.main(three) == 1
     rule = "+-------------+----+---------+---------+-----------+------------+-----------+------------+"
-    rule += "--------------------+--------+"
+    rule += "--------------------+--------+------+"
     out, err = capsys.readouterr()
-    assert err == "https://c:3 does not answer: refused\n"
+    assert err == "c at https://c:3 does not answer: refused\na leads in term 2\n"
     assert out.splitlines() == [
         rule,
         "|  ENDPOINT   | ID | VERSION | DB SIZE | IS LEADER | IS LEARNER | RAFT TERM | RAFT INDEX |"
-        " RAFT APPLIED INDEX | ERRORS |",
+        " RAFT APPLIED INDEX | ERRORS | NAME |",
         rule,
         "| https://a:1 | ab |   3.6.0 |   20 kB |      true |      false |         2 |          9 |"
-        "                  8 |        |",
+        "                  8 |        |    a |",
         "| https://b:2 |  c |   3.6.0 |     0 B |     false |       true |         2 |          9 |"
-        "                  8 |   x, y |",
+        "                  8 |   x, y |    b |",
         rule,
     ]
 
@@ -164,3 +171,20 @@ async def test_the_leader_is_named(tls: TlsFiles, tmp_path: Path, capsys: pytest
         leader = (await cluster.leader()).engine.status()
         assert await asyncio.to_thread(main.main, [*flags(tls, cluster.urls), "--no-cluster"]) == 0
     assert f"{leader.name} leads in term {leader.term}" in capsys.readouterr().err.splitlines()
+
+
+@pytest.mark.usefixtures("in_process")
+async def test_the_last_member_is_shown_and_the_silent_ones_are_named(
+    tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with running_cluster(tmp_path, tls, 3) as cluster:
+        await asyncio.sleep(1)
+        with ExitStack() as silent:
+            for member in cluster.members[:2]:
+                await member.kill()
+                silent.enter_context(socket.create_server(("127.0.0.1", member.port)))
+            args = status_command._parser().parse_args(flags(tls, cluster.urls)[1:])
+            assert await status_command._run(args) == 1
+    out, err = capsys.readouterr()
+    assert [line.split()[-2] for line in out.splitlines() if "https://" in line] == ["m3"]
+    assert [line.split()[0] for line in err.splitlines() if "does not answer" in line] == ["m1", "m2"]
