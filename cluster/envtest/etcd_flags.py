@@ -68,9 +68,8 @@ LACKING = (
     Lacking("tls-min-version", "Balsa's store always needs TLS 1.3", ("", "tls1.2", "tls1.3")),
     Lacking("cors host-whitelist", "Balsa does not restrict origins or host names", ("", "*")),
     Lacking("auth-token", "Balsa has only simple tokens", ("simple",)),
-    Lacking("listen-metrics-urls listen-client-http-urls", "Balsa serves HTTP at --listen-client-urls only"),
-    Lacking("force-new-cluster", "restore a snapshot instead: see `balsa store snapshot --help`", FALSE),
-    Lacking("config-file", "Balsa does not read etcd's configuration file; pass flags"),
+    Lacking("listen-client-http-urls", "Balsa serves its API at --listen-client-urls only"),
+    Lacking("config-file", "it would replace the flags that envtest passes"),
     Lacking("version", "this is Balsa, and `balsa --version` shows which", FALSE),
 )
 TABLE = Table(TUNING, LACKING)

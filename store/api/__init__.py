@@ -1,12 +1,12 @@
 """The etcd v3 API of one member.
 
-the process     main, flags, join, rejoin, lone_member, housekeeping, endings
+the process     main, flags, config_file, join, rejoin, lone_member, new_cluster, housekeeping, endings
 the listener    http1 and http1_parser; behind them grpc/, channel (for our own clients), probes (health and
                 version), and json_gateway with json_auth, json_encode, json_messages, json_names, json_streams
 the service     methods, service, messages, errors; watch_session, leases, keep_alive, leader_check, cluster
                 (membership), auth and auth_messages, concurrency (locks and elections), downgrade, named_writes
 the state       commands (entries of the Raft log), machine, sessions, recovery
 snapshots       snapshot_file; etcd_buckets and etcd_restore for etcd's own format
-metrics         metrics, calls
+metrics         metrics, metrics_listener, calls
 `balsa store`   status_command, snapshot_command, verify_command, certs_command, credentials
 """

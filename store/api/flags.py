@@ -19,6 +19,7 @@ from store.raft.disk import OsDisk
 from store.raft.storage import has_log
 
 _LOG_LEVELS = ("debug", "info", "warn", "error", "panic", "fatal")
+_CLIENT_URL = "https://127.0.0.1:2379"
 _TEXT = """\
 Run one member of a key-value store that has etcd's v3 API and is replicated by Raft. All members of a cluster need
 the same --initial-cluster and --initial-cluster-token. The --name is the common name of the peer certificate.
@@ -46,6 +47,22 @@ def of_environment(environment: Mapping[str, str]) -> list[str]:
 
 def _other_flags_of_etcd(parser: Parser) -> None:
     add = parser.add_argument
+    add(
+        "--config-file",
+        metavar="FILE",
+        help="etcd's YAML file; all other flags and variables are then ignored",
+    )
+    add(
+        "--listen-metrics-urls",
+        default="",
+        metavar="URL,…",
+        help="further URLs that serve only /metrics and the health checks; http:// needs no certificate",
+    )
+    parser.add_bool(
+        "--force-new-cluster",
+        False,
+        "make this member the only one of a new cluster with its data; the previous directory is kept",
+    )
     add(
         "--auth-token-ttl",
         type=int,
@@ -80,9 +97,10 @@ def _member_flags(parser: Parser) -> None:
     add("--data-dir", help="directory of the log and the snapshots; default <name>.balsa")
     add(
         "--listen-client-urls",
-        default="https://127.0.0.1:2379",
+        default="",
         metavar="URL,…",
-        help="URLs on which this member listens for clients",
+        help=f"URLs on which this member listens for clients; default: {_CLIENT_URL}, with http:// if no "
+        "certificate is given",
     )
     add(
         "--listen-client-fd",
@@ -237,7 +255,12 @@ def listen_addresses(urls: str, flag: str) -> list[ListenAddress]:
     return [_address(url, flag) for url in split(urls)]
 
 
-def _address(url: str, flag: str) -> ListenAddress:
+def metrics_addresses(args: argparse.Namespace) -> list[ListenAddress]:
+    """Parse --listen-metrics-urls. They serve no data, and so need no TLS anywhere. Raises FatalError."""
+    return [_address(url, "--listen-metrics-urls", is_public=True) for url in split(args.listen_metrics_urls)]
+
+
+def _address(url: str, flag: str, is_public: bool = False) -> ListenAddress:
     parts = urlsplit(url)
     try:
         port = parts.port
@@ -245,7 +268,7 @@ def _address(url: str, flag: str) -> ListenAddress:
         port = None
     if parts.scheme not in ("https", "http") or not parts.hostname or port is None:
         raise FatalError(f"{flag}: {url!r} is not https://HOST:PORT")
-    if parts.scheme == "http" and parts.hostname not in LOOPBACK:
+    if parts.scheme == "http" and parts.hostname not in LOOPBACK and not is_public:
         raise FatalError(f"{flag}: {url!r}: without TLS a member listens on {' or '.join(LOOPBACK)} only")
     return ListenAddress(parts.hostname, port, parts.scheme == "https")
 
@@ -280,8 +303,16 @@ def retention(args: argparse.Namespace) -> Retention:
     return Retention(period_s=period_s or None)
 
 
+def _complete(args: argparse.Namespace) -> None:
+    """Set the default that depends on other flags: a member without certificates serves this machine by HTTP."""
+    given = (args.cert_file, args.key_file, args.trusted_ca_file)
+    if not args.listen_client_urls:
+        args.listen_client_urls = _CLIENT_URL if any(given) else _CLIENT_URL.replace("https", "http")
+
+
 def check(args: argparse.Namespace) -> None:
-    """What the types of the flags cannot say."""
+    """Complete the flags, and check what their types cannot say. Raises FatalError."""
+    _complete(args)
     if joins(args) and not args.join_endpoints and len(initial_cluster(args)) == 1:
         raise FatalError(
             "--initial-cluster-state=existing needs to know whom to ask: name the other members in "
@@ -290,9 +321,9 @@ def check(args: argparse.Namespace) -> None:
     if not args.client_cert_auth or not args.peer_client_cert_auth:
         raise FatalError("client certificates cannot be turned off")
     retention(args)
-    if has_tls_clients(args):
+    if any(each.has_tls for each in metrics_addresses(args)) or has_tls_clients(args):
         _check_files(args, "", "clients")
-    if not is_alone(args):
+    if not (is_alone(args) or has_plain_peers(args)):
         _check_files(args, "peer_", "other members")
 
 
@@ -311,8 +342,20 @@ def has_tls_clients(args: argparse.Namespace) -> bool:
 
 def is_alone(args: argparse.Namespace) -> bool:
     """A store with one member needs no certificates for others."""
-    given = (args.peer_cert_file, args.peer_key_file, args.peer_trusted_ca_file)
-    return not any(given) and args.initial_cluster_state == "new" and len(initial_cluster(args)) == 1
+    is_one = args.initial_cluster_state == "new" and len(initial_cluster(args)) == 1
+    return is_one and not _has_peer_files(args)
+
+
+def has_plain_peers(args: argparse.Namespace) -> bool:
+    """Say whether all members are at `http://` URLs of this machine, and were given no certificates."""
+    urls = [urlsplit(url) for each in initial_cluster(args).values() for url in each]
+    is_local = all(each.scheme == "http" and each.hostname in LOOPBACK for each in urls)
+    listens = (urlsplit(each).hostname in LOOPBACK for each in split(args.listen_peer_urls))
+    return is_local and all(listens) and not _has_peer_files(args)
+
+
+def _has_peer_files(args: argparse.Namespace) -> bool:
+    return any((args.peer_cert_file, args.peer_key_file, args.peer_trusted_ca_file))
 
 
 def joins(args: argparse.Namespace) -> bool:

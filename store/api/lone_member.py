@@ -1,12 +1,21 @@
-"""Certificates between members for a store that has one member and was given none: `balsa store` by itself, for
-development. They are made at each start, and nobody else has their authority, so that no other member can join."""
+"""Certificates between members that were given none, for development. They are made at each start.
+
+A store of one member has an authority that nobody else has, so that no other member can join. Members with
+`http://` peer URLs on loopback share one authority of their user: they speak mutual TLS all the same, and no other
+user of the machine can pass for one.
+"""
 
 from __future__ import annotations
 
 import argparse
+import fcntl
+from pathlib import Path
 
-from certs.ca import CertificateAuthority
+from certs.ca import CA_LIFETIME, CertificateAuthority
+from certs.errors import CertsError
+from certs.files import PUBLIC_MODE, write_atomic
 from store.api import flags
+from store.component import user_directories
 from store.component.process import FatalError
 
 DIRECTORY = "peer-tls"
@@ -14,13 +23,34 @@ ADDRESSES = ("127.0.0.1", "::1", "localhost")
 
 
 def make_certificates(args: argparse.Namespace) -> None:
-    directory = flags.data_dir(args) / DIRECTORY
-    authority = CertificateAuthority.create("a store with one member")
+    """Write this member's certificates, and name them in its flags. Raises FatalError."""
+    directory, is_shared = flags.data_dir(args) / DIRECTORY, flags.has_plain_peers(args)
     args.peer_cert_file, args.peer_key_file = str(directory / "peer.crt"), str(directory / "peer.key")
     args.peer_trusted_ca_file = str(directory / "ca.crt")
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        authority.write(directory / "ca.crt", directory / "ca.key")
-        authority.issue_peer(args.name, ADDRESSES).write(directory / "peer.crt", directory / "peer.key")
+        authority = (
+            _authority_of_user(user_directories.data() / DIRECTORY)
+            if is_shared
+            else CertificateAuthority.create("a store with one member")
+        )
+        write_atomic(directory / "ca.crt", authority.cert_pem, PUBLIC_MODE)
+        leaf = authority.issue_peer(args.name, ADDRESSES, lifetime=CA_LIFETIME)  # nothing would renew it
+        leaf.write(directory / "peer.crt", directory / "peer.key")
     except OSError as error:
-        raise FatalError(f"cannot write to {directory}: {error.strerror or error}") from error
+        raise FatalError(
+            f"cannot write to {error.filename or directory}: {error.strerror or error}"
+        ) from error
+    except CertsError as error:
+        raise FatalError(str(error)) from error
+
+
+def _authority_of_user(directory: Path) -> CertificateAuthority:
+    """Load the authority, or make it. Of members that start together, one does. Raises CertsError, OSError."""
+    certificate, key = directory / "ca.crt", directory / "ca.key"
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with (directory / "lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (certificate.exists() and key.exists()):
+            CertificateAuthority.create("the stores of one user").write(certificate, key)
+        return CertificateAuthority.load(certificate, key)

@@ -21,7 +21,16 @@ from typing import Any
 
 from certs.errors import CertsError
 from certs.tls import Reloader, client_context, server_context
-from store.api import flags, housekeeping, lone_member, named_writes, rejoin
+from store.api import (
+    config_file,
+    flags,
+    housekeeping,
+    lone_member,
+    metrics_listener,
+    named_writes,
+    new_cluster,
+    rejoin,
+)
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
 from store.api.channel import ChannelConnection
@@ -64,12 +73,13 @@ def main(argv: list[str]) -> int:
         return int(command.main(argv[1:]))
     if watchdog.VARIABLE not in os.environ:  # a cluster's members do not follow the shell that started it
         argv = [*flags.of_environment(os.environ), *argv]
-    return process.run("store", parser(), argv, serve, works_in_batches=True)
+    return process.run("store", parser(), config_file.expanded(argv), serve, works_in_batches=True)
 
 
 async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     flags.check(args)
-    if flags.is_alone(args):
+    new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
+    if flags.is_alone(args) or flags.has_plain_peers(args):
         lone_member.make_certificates(args)
     while not lifecycle.stopping.is_set():
         try:
@@ -117,7 +127,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     streams = JsonStreams(service, tokens)
     calls = Calls(timed=args.metrics == "extensive")
     metrics = Metrics(service, calls, disk, lambda: _peers(engine))
-    gateway = JsonGateway(service, tokens, Probes(service, metrics), streams.handlers(), calls)
+    probes = Probes(service, metrics)
+    gateway = JsonGateway(service, tokens, probes, streams.handlers(), calls)
     server = metrics.server = Server(gateway, args.max_concurrent_connections)
     server.keepalive_min_time_s = args.grpc_keepalive_min_time
     server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
@@ -125,6 +136,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     listeners: list[asyncio.Server] = []
     tasks = [asyncio.create_task(_until_failed(engine, args))]
     try:
+        if addresses := flags.metrics_addresses(args):
+            tasks.append(asyncio.create_task(metrics_listener.serve(args, addresses, _bind, probes)))
         await lifecycle.until_stopped(*tasks, asyncio.create_task(engine.begun()))
         for sock, has_tls in sockets if not lifecycle.stopping.is_set() else ():
             accept = _accepting(server, methods, client_tls if has_tls else None)

@@ -117,7 +117,10 @@ def test_admission_control_names_all_plugins_that_run():
 
 @pytest.mark.parametrize(
     ("program", "hidden"),
-    [("etcd", {"log-format", "client-cert-auth", "peer-client-cert-auth"}), ("kube-apiserver", set())],
+    [
+        ("etcd", {"log-format", "client-cert-auth", "peer-client-cert-auth", "config-file"}),
+        ("kube-apiserver", set()),
+    ],
 )
 def test_a_flag_has_one_class_and_leaves_the_table_when_balsa_gets_it(program, hidden):
     table, component = PROGRAMS[program]

@@ -1,0 +1,84 @@
+"""etcd's configuration file, `--config-file`, as flags. As in etcd, it replaces all other flags and variables.
+
+Most keys are named as flags. Of the others, those that only tune etcd are passed over with a warning, and those
+that decide where data lie or who gets in are refused unless they are empty.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from certs import yaml_text
+from store.api import flags
+
+_FLAG = "--config-file"
+_SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}  # with their flags' prefix
+_DURATIONS = ("grpc-keepalive-min-time", "watch-progress-notify-interval")  # in nanoseconds
+# With a trusted CA, which Balsa needs for TLS, etcd too asks for certificates whatever these say.
+_IMPLIED = ("client-cert-auth", "peer-client-cert-auth")
+_OF_TLS = ("auto-tls", "allowed-cn", "allowed-hostname", "client-cert-file", "client-key-file")
+_REFUSED = (
+    *("wal-dir", "discovery", "discovery-srv", "discovery-config", "listen-client-http-urls"),
+    *(prefix + each for prefix in _SECTIONS.values() for each in _OF_TLS),
+    *("config", "config-file", "help"),
+)
+
+
+def expanded(argv: Sequence[str]) -> list[str]:
+    """Return the flags of the file that `argv` names, or else `argv`. Exits with status 2 if the file is wrong."""
+    if not any(word.partition("=")[0] == _FLAG for word in argv):
+        return list(argv)
+    parser = flags.parser()
+    path = Path(parser.parse_known_args(argv)[0].config_file)
+    try:
+        words, passed_over = _translated(yaml_text.load_settings(path.read_bytes()) or {})
+    except (OSError, yaml.YAMLError, ValueError) as error:
+        parser.error(f"{path}: {' '.join(str(error).split())}")
+    if others := sorted({word.partition("=")[0] for word in argv if word.startswith("-")} - {_FLAG}):
+        print(f"warning: beside {_FLAG}, these are ignored: {', '.join(others)}", file=sys.stderr)
+    if passed_over:
+        print(f"warning: {path}: these have no effect: {', '.join(passed_over)}", file=sys.stderr)
+    return words
+
+
+def _translated(document: Any) -> tuple[list[str], list[str]]:
+    """Return the flags, and the keys that have no effect. Raises ValueError."""
+    known, words, passed_over = flags.parser().flag_names(), list[str](), list[str]()
+    for key, value in _settings(document):
+        if value in (None, "", [], {}) or key in _IMPLIED:
+            continue
+        meant = yaml_text.resolve(value) if isinstance(value, str) else value
+        if f"--{key}" in known and key not in _REFUSED:
+            words.append(f"--{key}={_spelled(key, value, meant)}")
+        elif meant and key in _REFUSED:
+            raise ValueError(f"Balsa's store has no {key}; remove that key")
+        elif meant:
+            passed_over.append(key)
+    return words, passed_over
+
+
+def _settings(document: Any, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield keys and values, those of the sections about TLS under their flags' names. Raises ValueError."""
+    if not isinstance(document, Mapping):
+        raise ValueError("expected a mapping of keys to values")
+    for key, value in document.items():
+        if key in _SECTIONS:
+            yield from _settings(value or {}, _SECTIONS[key])
+        else:
+            yield f"{prefix}{key}", value
+
+
+def _spelled(key: str, typed: Any, meant: Any) -> str:
+    """Spell a value as its flag takes it. Raises ValueError."""
+    if not isinstance(typed, str):
+        raise ValueError(f"{key} takes one value, with commas between several")
+    if key in _DURATIONS and typed.isdigit():
+        return f"{typed}ns"
+    if key == "log-format" and typed == "console":
+        return "text"
+    return str(meant).lower() if key == "force-new-cluster" else typed

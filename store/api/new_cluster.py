@@ -1,0 +1,102 @@
+"""`--force-new-cluster`: make a stopped member the only one of a new cluster that has its data.
+
+It saves a snapshot of the directory and restores that, as a person would with `balsa store snapshot`. The cluster
+gets a new ID, so the other members of the previous one cannot disturb it. Nothing is deleted:
+
+    new-cluster.part/   being written; the next attempt begins it again
+    new-cluster/        complete; it becomes member/ at any start that finds none
+    member.former-N/    what member/ was
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import secrets
+import shutil
+from pathlib import Path
+
+from store.api import recovery, snapshot_file
+from store.api.etcd_buckets import EtcdView
+from store.component import logs
+from store.component.process import FatalError
+from store.mvcc.snapshot import Damaged
+from store.raft.config import RaftConfig
+from store.raft.disk import OsDisk
+from store.raft.errors import StorageError
+from store.raft.membership import Membership
+from store.raft.storage import has_log, lock_directory, open_storage
+
+_DRAFT, _READY = "new-cluster.part", "new-cluster"
+
+_log = logs.get("store")
+
+
+def prepare(data_dir: Path, name: str, is_forced: bool) -> None:
+    """Make the new cluster if that is asked for, and finish one that a crash has left. Raises FatalError."""
+    try:
+        if is_forced and has_log(data_dir, OsDisk()):
+            _force(data_dir, name)
+        if (data_dir / _READY).is_dir():
+            _finish(data_dir)
+    except (StorageError, Damaged, snapshot_file.BadSnapshot, OSError) as error:
+        raise FatalError(f"--force-new-cluster: {error}") from error
+
+
+def _force(data_dir: Path, name: str) -> None:
+    """Write the new member's directory, and move the previous one out of its way. A member that is alone already
+    stays as it is, so the flag may be left in place."""
+    machine, status, _ = recovery.load(data_dir)
+    if status.name != name:
+        raise FatalError(f"{data_dir} belongs to member {status.name!r}, not to {name!r}")
+    own = next((each for each in status.members if each.id == status.member_id), None)
+    if own is None:
+        raise FatalError(f"--force-new-cluster: {name} is no member of its cluster; choose one that is")
+    if len(status.members) == 1:
+        return
+    lock = lock_directory(data_dir)
+    try:
+        config = RaftConfig(name, data_dir / _DRAFT, {name: own.peer_urls}, secrets.token_hex(8))
+        _write(config, EtcdView(machine, status))
+        places = (data_dir / f"member.former-{number}" for number in itertools.count(1))
+        former = (data_dir / "member").rename(next(each for each in places if not each.exists()))
+    finally:
+        os.close(lock)
+    _log.warning("made a new cluster of this member", revision=machine.store.revision, previous_data=former)
+
+
+def _write(config: RaftConfig, view: EtcdView) -> None:
+    """Restore a snapshot of the view, which leaves out what refers to the previous log, such as sessions."""
+    from store.api.snapshot_command import write_member  # no other start needs it
+
+    draft, data_dir = config.data_dir, config.data_dir.parent
+    for stale in (draft, data_dir / _READY):
+        shutil.rmtree(stale, ignore_errors=True)
+    draft.mkdir(mode=0o700)
+    snapshot = draft / "snapshot.db"
+    snapshot.touch(mode=0o600)
+    with snapshot.open("wb") as file:
+        file.writelines(piece for piece, _ in snapshot_file.pieces(view))
+    view.close()
+    membership = Membership.initial(config.initial_members, config.cluster_token)
+    write_member(draft, snapshot_file.load(snapshot), membership)
+    snapshot.unlink()
+    # A member without a log takes its identity from its flags, which name the previous cluster.
+    open_storage(config, OsDisk()).log.wal.close()
+    (draft / "member").rename(data_dir / _READY)
+    draft.rmdir()
+    OsDisk().sync_dir(data_dir)
+
+
+def _finish(data_dir: Path) -> None:
+    """Put the new directory in place. While the previous one is still there, nothing has happened yet, and the
+    member may go on with that: the new one would be out of date."""
+    lock = lock_directory(data_dir)
+    try:
+        if (data_dir / "member").exists():
+            shutil.rmtree(data_dir / _READY)
+        else:
+            (data_dir / _READY).rename(data_dir / "member")
+        OsDisk().sync_dir(data_dir)
+    finally:
+        os.close(lock)

@@ -1,0 +1,162 @@
+"""`balsa store` with what people start etcd with."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from store.api import config_file, flags, new_cluster
+from store.client import StoreClient
+from store.component.process import FatalError
+from tests.ports import free_port
+from tests.store.members import Cluster, client_context_of, running_cluster
+from tests.tables import outcome
+
+in_process = pytest.mark.usefixtures("in_process")
+FILE = """
+name: m1
+wal-dir:
+max-wals: 5
+enable-pprof: false
+initial-cluster:
+log-format: console
+force-new-cluster: no
+watch-progress-notify-interval: 5000000000
+client-transport-security: {cert-file: c, client-cert-auth: false, auto-tls: false}
+peer-transport-security: {key-file: k, allowed-cn: []}
+"""
+
+
+def checked(words: str):
+    flags.check(args := flags.parser().parse(words.split()))
+    return args
+
+
+def test_clients_need_tls_once_a_certificate_is_given() -> None:
+    assert checked("").listen_client_urls == "http://127.0.0.1:2379"
+    with_files = checked("--cert-file=c --key-file=k --trusted-ca-file=t")
+    assert with_files.listen_client_urls == "https://127.0.0.1:2379"
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [
+        ("--initial-cluster=default=http://localhost:1,b=http://192.0.2.1:1", "--peer-cert-file is needed"),
+        ("--initial-cluster=default=http://localhost:1,b=https://localhost:2", "--peer-cert-file is needed"),
+        (
+            "--initial-cluster=default=http://[::1]:1,b=http://[::1]:2 --listen-peer-urls=http://0.0.0.0:1",
+            "--peer-cert-file is needed",
+        ),
+        ("--listen-metrics-urls=https://127.0.0.1:1", "--cert-file is needed"),
+        ("--listen-metrics-urls=2381", "--listen-metrics-urls: '2381' is not"),
+    ],
+)
+def test_what_needs_certificates(words: str, expected: str) -> None:
+    assert outcome(FatalError, checked, words).startswith(expected)
+
+
+def test_the_file_replaces_all_flags(tmp_path: Path, capsys) -> None:
+    (path := tmp_path / "etcd.yml").write_text(FILE)
+    args = flags.parser().parse(config_file.expanded(["--data-dir=d", "--config-file", str(path)]))
+    expected = {
+        "name": "m1",
+        "data_dir": None,
+        "log_format": "text",
+        "force_new_cluster": False,
+        "watch_progress_notify_interval": 5,
+        "cert_file": "c",
+        "client_cert_auth": True,
+        "peer_key_file": "k",
+    }
+    assert {name: getattr(args, name) for name in expected} == expected
+    assert capsys.readouterr().err.splitlines() == [
+        "warning: beside --config-file, these are ignored: --data-dir",
+        f"warning: {path}: these have no effect: max-wals",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "complaint"),
+    [
+        ("wal-dir: /fast", "has no wal-dir"),
+        ("peer-transport-security: {allowed-cn: [a]}", "has no peer-allowed-cn"),
+        ("client-transport-security: {auto-tls: true}", "has no auto-tls"),
+        ("listen-client-urls: [a, b]", "takes one value"),
+        ("peer-transport-security: yes", "expected a mapping"),
+        ("name: [", "etcd.yml: "),
+    ],
+)
+def test_a_file_that_is_refused(tmp_path: Path, capsys, text: str, complaint: str) -> None:
+    (path := tmp_path / "etcd.yml").write_text(text)
+    with pytest.raises(SystemExit):
+        config_file.expanded([f"--config-file={path}"])
+    assert complaint in capsys.readouterr().err
+
+
+async def status_of(port: int, line: str, tls=None) -> int:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)
+    writer.write(f"{line} HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n".encode())
+    status = int((await reader.readline()).split()[1])
+    writer.transport.abort()
+    return status
+
+
+@in_process
+async def test_the_listeners_for_metrics_serve_no_data(tmp_path, tls) -> None:
+    plain, secure = free_port(), free_port()
+    flag = f"--listen-metrics-urls=http://127.0.0.1:{plain},https://127.0.0.1:{secure}"
+    expected = {"GET /metrics": 200, "GET /health": 200, "POST /metrics": 405, "POST /v3/kv/range": 404}
+    async with running_cluster(tmp_path, tls, 1, [flag]):
+        assert {line: await status_of(plain, line) for line in expected} == expected
+        assert await status_of(secure, "GET /readyz", client_context_of(tls)) == 200
+
+
+@in_process
+async def test_members_on_loopback_need_no_certificates(tmp_path, tls, monkeypatch) -> None:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "user"))
+    cluster = Cluster(tmp_path, tls, 2)
+    for member in cluster.members:
+        member.argv = [
+            each.replace("https:", "http:") for each in member.argv[: member.argv.index("--cert-file")]
+        ]
+    async with cluster.running(), StoreClient([cluster.urls[1].replace("https:", "http:")]) as client:
+        assert (await client.put(b"k", b"v")).revision == 2
+    assert (tmp_path / "user/balsa/peer-tls/ca.key").stat().st_mode & 0o077 == 0
+
+
+@in_process
+async def test_the_last_member_is_forced_into_a_new_cluster(tmp_path, tls) -> None:
+    async with running_cluster(tmp_path, tls, 3) as cluster:
+        last, (returning, _) = await cluster.leader(), await cluster.followers()
+        async with cluster.client() as client:
+            await client.put(b"k", b"before")
+            previous = (await client.status()).cluster_id
+        with pytest.raises(FatalError, match="another process uses"):
+            new_cluster.prepare(last.data_dir, last.name, True)
+        for member in (*await cluster.followers(), last):
+            await member.kill()
+        with pytest.raises(FatalError, match="belongs to member"):
+            new_cluster.prepare(last.data_dir, "another", True)
+        last.flags = ["--force-new-cluster"]
+        await returning.start()
+        for found, written in ((b"before", b"after"), (b"after", b"again")):
+            await last.start()
+            async with cluster.client(last.url) as client:
+                assert (await client.range(b"k")).kvs[0].value == found
+                await client.put(b"k", written)
+                assert [each.name for each in await client.members()] == [last.name]
+                assert (await client.status()).cluster_id != previous
+            await last.kill()
+    assert sorted(each.name for each in last.data_dir.iterdir()) == ["lock", "member", "member.former-1"]
+
+
+@pytest.mark.parametrize(
+    ("left", "expected"), [(["new-cluster"], "new-cluster"), (["new-cluster", "member"], "member")]
+)
+def test_a_start_after_a_crash_has_the_previous_cluster_or_the_new(tmp_path, left, expected) -> None:
+    for name in left:
+        (tmp_path / name / f"of-{name}").mkdir(parents=True)
+    new_cluster.prepare(tmp_path, "m1", False)
+    assert [str(each.relative_to(tmp_path)) for each in tmp_path.glob("*/*")] == [f"member/of-{expected}"]
