@@ -70,7 +70,10 @@ def _port(text: str) -> int:
 def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
     control.call(home, {"op": "status"})  # a cluster that is stopped has nothing to show
-    asyncio.run(_serve(home, spec, _config(home, args.kubeconfig), args))
+    if args.kubeconfig:
+        spec_file.require_api("--kubeconfig")
+    config = None if spec.is_store_only else _config(home, args.kubeconfig)
+    asyncio.run(_serve(home, spec, config, args))
     return 0
 
 
@@ -83,16 +86,17 @@ def _config(home: Home, path: str) -> KubeConfig:
         raise ClusterError(f"{error}{hint}") from error
 
 
-async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namespace) -> None:
+async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig | None, args: Namespace) -> None:
     board, sessions = Board(lambda: int(time.time() * 1000)), Sessions(time.monotonic)
     about = {
         "cluster": kubeconfigs.context_name(home, spec),
         "home": str(home.root),
         "user": "",
-        "namespace": config.namespace,
+        "namespace": config.namespace if config else "",
+        "isStoreOnly": config is None,
         "began": board.now_ms(),
     }
-    async with Client(config, user_agent="balsa-dashboard") as client:
+    async with Client(config, user_agent="balsa-dashboard") if config else contextlib.nullcontext() as client:
         server = Server(
             home,
             config,
@@ -112,14 +116,20 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig, args: Namesp
         pulse = Pulse()
         with_members = partial(members.following, home, spec, board)
         works = [
-            follow.run(client, board, config.namespace),
             with_members(lambda now: Machine(home, now, board, pulse=pulse).run()),
-            with_members(lambda now: probe.run(home, now, board, pulse, may_write=server.is_owner)),
-            usage.run(client, board),
-            _learn_user(client, about),
-            *([] if args.kubeconfig else [_learn_past(home, board)]),
+            with_members(
+                lambda now: probe.run(home, now, board, pulse, server.is_owner, server.raft.is_looked_at)
+            ),
+            with_members(server.raft.run),
             *([_renew(home, context)] if context else []),
         ]
+        if client and config:
+            works += [
+                follow.run(client, board, config.namespace),
+                usage.run(client, board),
+                _learn_user(client, about),
+            ]
+            works += [] if args.kubeconfig else [_learn_past(home, board)]
         tasks = [asyncio.create_task(each) for each in works]
         try:
             _show(sessions, f"{server.scheme}://{ADDRESS}:{port}", args.open, None if args.http else home)
@@ -152,8 +162,9 @@ async def _renew(home: Home, context: ssl.SSLContext) -> None:
 
 
 def _certificate(home: Home) -> tuple[Path, Path]:
-    """Return the API servers' certificate and key, which are valid for this address too."""
-    return home.pki / "apiserver.crt", home.pki / "apiserver.key"
+    """Return the API servers' certificate and key, or else a member's, which are valid for this address too."""
+    name = "store-1" if spec_file.is_store_only(home) else "apiserver"
+    return home.pki / f"{name}.crt", home.pki / f"{name}.key"
 
 
 async def _learn_user(client: Client, about: dict[str, Any]) -> None:

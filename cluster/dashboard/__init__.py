@@ -10,6 +10,7 @@ costs nothing before.
     follow.py     keeps the board equal to the API, by one watch for each kind
     machine.py    keeps it equal to the machine: processes, members of the store
     members.py    starts what asks the store again when that has other members
+    raft.py       each member's Raft state when a page asks; cuts and heals links between members
     probe.py      probes the store while a page is open
     pulse.py      throughput, latency and gaps, from the probe's answers; pure
     incidents.py  kills, pauses and elections, from one look at the processes to the next; pure

@@ -214,6 +214,8 @@ class Machine:
         return round(max(used_s - before[2], 0) / max(now_s - before[1], 0.001), 3)
 
     def _ask_leaders(self) -> None:
+        if self.spec.is_store_only:
+            return
         client = ClusterClient(self.home, self.spec)
         asked = [each for each in COMPONENTS.values() if each.leader and each.name != STORE]
         if self.spec.role.is_server:

@@ -2,7 +2,8 @@
 
 The probe deletes a key that does not exist. That takes the whole way of a write, through the leader and the
 disks of a majority, but makes no revision: no watch, journal or user sees it. Who may only look reads the key
-instead, which needs a leader and a majority as well.
+instead, which needs a leader and a majority as well. So does everybody while the Raft view is open, in which
+the log should stand still.
 """
 
 from __future__ import annotations
@@ -30,11 +31,22 @@ UNWATCHED_S = 1.0
 Probe = Callable[[bytes], Awaitable[DeleteRangeResponse | RangeResponse]]
 
 
-async def run(home: Home, spec: ClusterSpec, board: Board, pulse: Pulse, may_write: bool) -> None:
+async def run(
+    home: Home,
+    spec: ClusterSpec,
+    board: Board,
+    pulse: Pulse,
+    may_write: bool,
+    spares_log: Callable[[], bool] = lambda: False,
+) -> None:
     async with StoreAccess.of(home, spec).client(TIMEOUT_S) as store:
+
+        async def probe(key: bytes) -> DeleteRangeResponse | RangeResponse:
+            return await (store.delete_range(key) if may_write and not spares_log() else store.range(key))
+
         while True:
             if board.is_watched:
-                await while_watched(store.delete_range if may_write else store.range, board, pulse)
+                await while_watched(probe, board, pulse)
             await asyncio.sleep(UNWATCHED_S)
 
 

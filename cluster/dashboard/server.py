@@ -11,6 +11,8 @@
     GET  /rows, /past                  the journal: all rows as they were, and one object
     GET  /log/PROCESS                  the end of a process's log
     POST /machine/PROCESS/VERB         kill, pause, resume
+    GET  /raft                         the members' logs and votes, and the links between them
+    POST /raft/VERB                    cut, heal, write
 
 All but the first two need the cookie and the key. A WebSocket's first message has the key, since browsers let
 scripts set no header there.
@@ -24,7 +26,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import aiohttp
 import orjson
@@ -33,8 +35,9 @@ from aiohttp import web
 from certs.kubeconfig import KubeConfig
 from cluster.dashboard import applications, edits, feed, files, forward, guard, machine, past, peers, reach
 from cluster.dashboard.board import Board
+from cluster.dashboard.raft import Raft
 from cluster.dashboard.sessions import Sessions
-from cluster.errors import ClusterError
+from cluster.errors import NO_API, ClusterError
 from cluster.home import Home
 from cluster.log_view import attempts
 from cluster.past import journals
@@ -55,25 +58,29 @@ FIRST_MESSAGE_TIMEOUT_S = 10.0
 HEARTBEAT_S = 20.0
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+_Part = TypeVar("_Part")
 
 
 @dataclass(slots=True)
 class Server:
-    """`is_owner`: the page may signal processes and read the journal; else it does only what the API lets it."""
+    """`is_owner`: the page may signal processes and read the journal; else it does only what the API lets it.
+    A cluster of only a store has neither `config` nor `client`."""
 
     home: Home
-    config: KubeConfig
-    client: Client
+    config: KubeConfig | None
+    client: Client | None
     board: Board
     sessions: Sessions
     about: dict[str, Any]
     scheme: str = "https"
     is_owner: bool = True
     files: dict[str, files.File] = field(default_factory=files.load)
-    _edits: edits.Edits = field(init=False)
+    raft: Raft = field(init=False)
+    _edits: edits.Edits | None = field(init=False)
 
     def __post_init__(self) -> None:
-        self._edits = edits.Edits(self.client)
+        self.raft = Raft(self.home)
+        self._edits = edits.Edits(self.client) if self.client else None
 
     def application(self) -> web.Application:
         app = web.Application(middlewares=[self._guarded], client_max_size=MAX_REQUEST_BYTES)
@@ -93,6 +100,8 @@ class Server:
         app.router.add_get("/past", self._object_at)
         app.router.add_get("/log/{process}", self._log)
         app.router.add_post("/machine/{process}/{verb}", self._signal)
+        app.router.add_get("/raft", self._raft)
+        app.router.add_post("/raft/{verb}", self._act_on_raft)
         app.router.add_get("/{path:.*}", self._file)
         return app
 
@@ -190,12 +199,13 @@ class Server:
         return socket
 
     async def _terminal(self, request: web.Request) -> web.StreamResponse:
+        terminals = forward.Terminals(_of_api(self.config))
         socket, first = await self._open(request)
         if not first:
             return socket
         where = [str(first.get(name) or "") for name in ("ns", "pod", "container")]
         try:
-            await forward.Terminals(self.config).run(socket, *where)
+            await terminals.run(socket, *where)
         except aiohttp.ClientError as error:
             await socket.send_str(forward.refusal(error))
         await socket.close()
@@ -205,7 +215,7 @@ class Server:
         target_ = request.raw_path.removeprefix("/k8s")
         if not forward.is_readable(target_):
             raise web.HTTPForbidden(text="the dashboard does not read this")
-        return await forward.read(self.client, request, target_)
+        return await forward.read(_of_api(self.client), request, target_)
 
     async def _why(self, request: web.Request) -> web.Response:
         resource, name = target.parse([request.query.get("kind", ""), request.query.get("name", "")])
@@ -219,22 +229,24 @@ class Server:
         return _json(applications.document(await self._world(""), spec_file.load(self.home)))
 
     async def _world(self, namespace: str) -> World:
-        world = await why.fetch(self.home, self.config, namespace)
+        world = await why.fetch(self.home, _of_api(self.config), namespace)
         if self.is_owner:  # they are read from files, past RBAC
             world.last_lines = partial(attempts.last_lines, self.home)
         return world
 
     async def _reach(self, request: web.Request) -> web.Response:
-        return _json(await reach.ask(self.client, request.query.get("ns", ""), request.query.get("name", "")))
+        return _json(
+            await reach.ask(_of_api(self.client), request.query.get("ns", ""), request.query.get("name", ""))
+        )
 
     # Changes
 
     async def _propose(self, request: web.Request) -> web.Response:
         asked = await _document(request.clone(client_max_size=_MAX_EDIT_BYTES))
-        return _json(await self._edits.propose(asked))
+        return _json(await _of_api(self._edits).propose(asked))
 
     async def _carry_out(self, request: web.Request) -> web.Response:
-        return _json(await self._edits.carry_out(request.match_info["id"]))
+        return _json(await _of_api(self._edits).carry_out(request.match_info["id"]))
 
     # The past
 
@@ -280,6 +292,29 @@ class Server:
                 text="this dashboard was started with --kubeconfig, and shows processes only"
             )
         return _json(await asyncio.to_thread(machine.signal, self.home, process, verb))
+
+    async def _raft(self, _: web.Request) -> web.Response:
+        return _json(await self.raft.look())
+
+    async def _act_on_raft(self, request: web.Request) -> web.Response:
+        verbs = {"cut": self.raft.cut, "heal": self.raft.heal, "write": self.raft.write}
+        if (verb := request.match_info["verb"]) not in verbs:
+            raise web.HTTPNotFound(text=f"members cannot be told to {verb}")
+        if not self.is_owner:
+            raise web.HTTPForbidden(
+                text="this dashboard was started with --kubeconfig, and only shows the store"
+            )
+        names = (await _document(request)).get("members")
+        if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
+            raise web.HTTPBadRequest(text="members: this is no list of names")
+        return _json(await verbs[verb](names))
+
+
+def _of_api(part: _Part | None) -> _Part:
+    """Return a part that only a cluster with an API has. Raises ClusterError."""
+    if part is None:
+        raise ClusterError(f"this {NO_API}")
+    return part
 
 
 def _cookie(request: web.Request) -> str:

@@ -28,12 +28,17 @@ class Fault:
     offset_s: float = 0.0
     direction: str = "both"
     mode: str = "fail"
+    peer: str = ""  # a partition with one cuts a store member off from this member alone
 
     def hooks(self) -> dict[str, Any]:
         """Return what the process is told: arguments of `store.component.faults.Faults`."""
+        if self.peer:
+            return {"cut_peers": [self.peer]}
         return {name: value for name, value in KINDS[self.kind].hooks(self).items() if value}
 
     def __str__(self) -> str:
+        if self.peer:
+            return f"{self.kind} from {self.peer}"
         details = [
             f"{self.delay_s * 1000:.0f} ms" if self.delay_s else "",
             f"{self.offset_s:+.0f} s" if self.offset_s else "",

@@ -2,7 +2,8 @@
 it has ended, when somebody heals it, or with the cluster. So no fault depends on a command that can be killed.
 
 What is wrong with a process is worked out again from all its leases at each change, so they may end in any order. A
-process has at most one lease of each kind, which bounds their number.
+process has at most one lease of each kind, and one for its link to each member of the store, which bounds
+their number.
 """
 
 from __future__ import annotations
@@ -97,7 +98,9 @@ class Leases:
         return [str(lease.fault) for lease in self._on(process)]
 
     def is_cut_off(self, process: str) -> bool:
-        return any(lease.fault.kind.endswith("partition") for lease in self._on(process))
+        return any(
+            each.fault.kind.endswith("partition") and not each.fault.peer for each in self._on(process)
+        )
 
     def ids(self) -> list[int]:
         return list(self._held)
@@ -156,8 +159,15 @@ class Leases:
                 raise NoSuchProcess(f"{name} is not running")
             if KINDS[kind].component not in ("", MACHINE, child.process.component):
                 raise ClusterError(f"{kind} is a fault of a {KINDS[kind].component}, and {name} is none")
-            if any(lease.fault.kind == kind for lease in self._on(name)):
+            if asked.fault.peer:
+                self._check_link(asked.fault, name)
+            if any((each.fault.kind, each.fault.peer) == (kind, asked.fault.peer) for each in self._on(name)):
                 raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` ends it")
+
+    def _check_link(self, fault: Fault, name: str) -> None:
+        members = {each for each, child in self._children().items() if child.process.component == "store"}
+        if fault != Fault("partition", peer=fault.peer) or len({name, fault.peer} & members) != 2:
+            raise ClusterError("only a partition between two members of the store has a peer")
 
     def _strike(self, name: str, kind: str) -> None:
         process = self._children()[name].process
@@ -198,6 +208,8 @@ class Leases:
         """Make the process what its leases say. It may have left the cluster. Raises OSError, ClusterError."""
         leases, child = self._on(name), self._children().get(name)
         hooks = {key: value for lease in leases for key, value in lease.fault.hooks().items()}
+        if peers := [lease.fault.peer for lease in leases if lease.fault.peer]:
+            hooks["cut_peers"] = peers
         if child is not None:
             child.down_until = max(
                 (each.ends_at for each in leases if KINDS[each.fault.kind].kills), default=0.0

@@ -41,7 +41,8 @@ def view_of(status: RaftStatus, log: RaftLog, events: Events) -> RaftView:
 
 def _term_starts(log: RaftLog) -> list[int]:
     """Return the offsets at which the last terms begin, ascending."""
-    offsets, end = [], len(log.entries)
+    offsets: list[int] = []
+    end = len(log.entries)
     while end > 1 and len(offsets) < MAX_TERMS:
         end = bisect_left(log.entries, log.entries[end - 1][2], 1, end, key=itemgetter(2))
         offsets.append(end)

@@ -13,6 +13,7 @@ import { TimeBar } from "./timebar.js";
 import { ClusterView } from "./views/cluster.js";
 import { MachineView } from "./views/machine.js";
 import { OverviewView } from "./views/overview.js";
+import { RaftView } from "./views/raft.js";
 import { ResourcesView } from "./views/resources.js";
 import { ServicesView } from "./views/services.js";
 import { TimelineView } from "./views/timeline.js";
@@ -28,6 +29,7 @@ const VIEWS = {
   services: { title: "Services", icon: "network", key: "3", View: ServicesView },
   timeline: { title: "Timeline", icon: "clock", key: "4", View: TimelineView },
   resources: { title: "Resources", icon: "list", key: "5", View: ResourcesView },
+  raft: { title: "Raft", icon: "store", key: "6", View: RaftView },
 };
 const CONNECTION = {
   loading: "Connecting …",
@@ -99,6 +101,7 @@ function say(state) {
   setText(connection, CONNECTION[state] || trouble(world));
   if (state === "login") askForLink();
   if (state !== "live") return;
+  document.body.toggleAttribute("data-store-only", Boolean(world.about.isStoreOnly));
   setText(who, [world.about.cluster, world.about.user].filter(Boolean).join(" · "));
 }
 

@@ -8,6 +8,7 @@ const AGGREGATED = { headers: { Accept: "application/json;g=apidiscovery.k8s.io;
 const INTERVAL_MS = 10_000;
 
 export async function discover(world) {
+  if (world.about.isStoreOnly) return;
   try {
     if (!document.hidden || !world.catalog.size) {
       const documents = await Promise.all(["api", "apis"].map((root) => askJson(`k8s/${root}/`, AGGREGATED)));

@@ -65,6 +65,27 @@ def test_the_status_says_who_is_cut_off(supervisor: Supervisor, kind: str, is_cu
     assert [row["cut_off"] for row in supervisor._status()["processes"]] == [is_cut_off]
 
 
+def test_links_between_members_are_cut_and_healed_one_by_one(supervisor: Supervisor) -> None:
+    for name, component in (("store-2", "store"), ("store-3", "store"), ("node-1", "node")):
+        supervisor.children[name] = Child(Process(name, component, (), 0))
+
+    def cut(peer: str, kind: str = "partition") -> int:
+        return inject(supervisor, kind, fault={"kind": kind, "peer": peer})
+
+    def told() -> Any:
+        return json.loads((supervisor.home.faults / "store-1").read_text())
+
+    first, _ = cut("store-2"), cut("store-3")
+    assert told() == {"cut_peers": ["store-2", "store-3"]}
+    assert not supervisor._leases().is_cut_off("store-1")
+    for wrong in (("store-2",), ("store-1",), ("node-1",), ("nobody",), ("store-2", "pause")):
+        with pytest.raises(ClusterError, match=r"already|two members"):
+            cut(*wrong)
+    supervisor._handle({"op": "heal", "ids": [first]})
+    assert told() == {"cut_peers": ["store-3"]}
+    assert supervisor._leases().of("store-1") == ["partition from store-3"]
+
+
 def test_what_was_killed_stays_away_until_it_is_healed(supervisor: Supervisor) -> None:
     child = supervisor.children["store-1"]
     inject(supervisor, "kill")

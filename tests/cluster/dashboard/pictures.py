@@ -22,6 +22,7 @@ from tests.browser import Page
 PICTURES = Path(__file__).resolve().parents[3] / "docs" / "pictures"
 WIDTH, HEIGHT = 1440, 900
 LOAD = ("bench", "api-patch", "--kind=configmap", "--objects=20", "--rate=60", "--seconds=300")
+LESSON = ("--store-only", "--flag=store=--election-timeout=3000")
 BEFORE_S, AFTER_S = 16, 5  # what the charts show around the kill
 SERVE = """import time
 held = b"x" * ({} << 20)
@@ -48,9 +49,7 @@ def main() -> None:
             cluster.apply(deployment(name, replicas, SERVE.format(used_mib), cpu=cpu, memory=memory))
         for name, *_ in SHOP:
             cluster.wait(f"deployment/{name}", "Available", timeout_s=120)
-        with running(cluster, "dashboard", "--no-open", "--http") as dashboard:
-            assert dashboard.stdout
-            link = next(line.strip() for line in dashboard.stdout if "#login=" in line)
+        with dashboard(cluster) as link:
             page.call(
                 "Emulation.setDeviceMetricsOverride",
                 width=WIDTH,
@@ -60,6 +59,8 @@ def main() -> None:
             )
             take_election(cluster, page, link)
             take_failing_pod(cluster, page)
+        with Cluster(*LESSON, home=Path(directory) / "lesson") as store, dashboard(store) as link:
+            take_deposed_leader(page, link)
 
 
 def take_election(cluster: Cluster, page: Page, link: str) -> None:
@@ -82,6 +83,25 @@ def take_failing_pod(cluster: Cluster, page: Page) -> None:
     page.until(f"!document.querySelector('.content > .notice:not([hidden])') && ({row}?.click(), !!{row})")
     page.until("!!document.querySelector('.cause')")
     save(page, "dashboard-why.png")
+
+
+def take_deposed_leader(page: Page, link: str) -> None:
+    page.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "light"}])
+    page.open(f"{link}&view=raft")
+    row = "document.querySelector('.raft [data-tone=accent]')?.closest('tr')"
+    leader = page.until(f"{row}?.cells[0].textContent")
+    click(page, f"Cut off {leader}")
+    page.until(f"""!!document.querySelector('[aria-label="Heal the links of {leader}"]')""")
+    click(page, f"Write through {leader}")
+    page.until("!!document.querySelector('[data-uncommitted]')")
+    successor = page.until(f"(name => name !== '{leader}' && name)({row}?.cells[0].textContent)")
+    click(page, f"Write through {successor}")
+    watch(page, AFTER_S)
+    save(page, "dashboard-raft.png")
+
+
+def click(page: Page, label: str) -> None:
+    page.run(f"""document.querySelector('[aria-label="{label}"]').click()""")
 
 
 def save(page: Page, name: str) -> None:
@@ -109,6 +129,14 @@ def deployment(name: str, replicas: int, program: str, **requests: str) -> dict[
         "metadata": {"name": name},
         "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
     }
+
+
+@contextmanager
+def dashboard(cluster: Cluster) -> Iterator[str]:
+    """Run the dashboard, and yield its link."""
+    with running(cluster, "dashboard", "--no-open", "--http") as process:
+        assert process.stdout
+        yield next(line.strip() for line in process.stdout if "#login=" in line)
 
 
 @contextmanager

@@ -12,6 +12,7 @@ import pytest
 from aiohttp import web
 
 from cluster.dashboard.board import Board
+from cluster.dashboard.raft import Raft
 from control_plane.journal import Kind
 from control_plane.journal.encoder import Recorded
 from control_plane.journal.notes import Note
@@ -95,6 +96,40 @@ async def test_markup_in_names_is_text(tmp_path: Path) -> None:
         assert page.run("document.images.length") == 0
 
     await show(tmp_path, board, use)
+
+
+async def test_the_raft_view_shows_logs_and_votes_and_cuts_a_link(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    refusal = {
+        "what": "vote refused",
+        "details": {"candidate": "b", "term": 2, "why": MARKUP},
+        "age_s": 1,
+        "times": 3,
+    }
+    starts = [{"index": 2, "term": 1}, {"index": 4, "term": 2}]
+    view = {"role": "leader", "commit_index": 3, "last_index": 4, "term_starts": starts, "events": [refusal]}
+    link = {"ends": [MARKUP, "b"], "isCut": False}
+
+    async def look(_: Raft) -> object:
+        return {"members": [{"name": MARKUP, "view": view, "at": 5000}, {"name": "b"}], "links": [link]}
+
+    async def cut(_: Raft, names: list[str]) -> None:
+        link["isCut"] = names == link["ends"]
+
+    monkeypatch.setattr(Raft, "look", look)
+    monkeypatch.setattr(Raft, "cut", cut)
+
+    def use(page: Page) -> None:
+        page.until("!!document.querySelector('.raft-entry')")
+        entries = page.run("[...document.querySelectorAll('.raft-entry')].map((each) => each.textContent)")
+        assert entries == ["1", "1", "2 not committed"]
+        assert f"does not vote for b in term 2: {MARKUP} (3 times)" in page.text()
+        assert ("does not answer" in page.text(), page.run("document.images.length")) == (True, 0)
+        page.run("document.querySelector('.raft-links button').click()")
+        page.until("document.querySelector('.raft-links button').textContent === 'Heal'")
+
+    await show(tmp_path, a_board(1), use, "raft")
 
 
 async def test_a_moment_of_the_past_is_shown_in_every_view(tmp_path: Path) -> None:

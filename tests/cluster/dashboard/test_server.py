@@ -100,6 +100,7 @@ async def test_the_page_itself_is_open_and_may_load_nothing_foreign(browser: Bro
         "/log/store-1",
         "/changes",
         "/past",
+        "/raft",
         "/nothing",
     ],
 )
@@ -126,6 +127,23 @@ async def test_no_answer_is_a_page(server: Server, browser: Browser) -> None:
     assert (await browser.post(f"/k8s{POD}", headers=headers)).status == 405
 
 
+@pytest.mark.parametrize("verb", ["cut", "heal", "write"])
+async def test_links_are_for_the_owner_s_own_page(server: Server, browser: Browser, verb: str) -> None:
+    async def status(headers: dict[str, str], members: object = ("store-1",)) -> int:
+        return (await browser.post(f"/raft/{verb}", headers=headers, json={"members": members})).status
+
+    assert await status(origin(browser)) == 401
+    headers = await log_in(server, browser)
+    assert await status(origin(browser)) == 401
+    for stranger in ({"Origin": "http://127.0.0.1:1"}, {"Origin": "null"}, {"Host": "evil.example"}):
+        assert await status({**headers, **stranger}) == 403
+    assert [await status(headers, each) for each in ("store-1", [1], None)] == [400] * 3
+    assert await status(headers) == 409  # it would, but there is no cluster
+    assert (await browser.post(f"/raft/{verb}s", headers=headers)).status == 404
+    server.is_owner = False
+    assert await status(headers) == 403
+
+
 async def test_pages_of_others_change_nothing(server: Server, browser: Browser) -> None:
     headers = await log_in(server, browser)
     url = "/machine/store-1/kill"
@@ -141,6 +159,15 @@ async def test_who_came_with_another_kubeconfig_only_looks(server: Server, brows
     headers = await log_in(server, browser)
     assert (await browser.post("/machine/store-1/kill", headers=headers)).status == 403
     assert (await browser.get("/changes", headers=headers)).status == 403
+
+
+@pytest.mark.parametrize(
+    "path", [f"/k8s{POD}", "/why?kind=pod&name=x", "/reach", "/applications", "/terminal"]
+)
+async def test_a_store_alone_has_no_api_to_ask(server: Server, browser: Browser, path: str) -> None:
+    server.config = server.client = None
+    answer = await browser.get(path, headers=await log_in(server, browser))
+    assert (answer.status, "--store-only" in await answer.text()) == (409, True)
 
 
 async def test_the_feed_wants_the_key_first(server: Server, browser: Browser) -> None:

@@ -27,6 +27,7 @@ export class Applications {
   }
 
   tick() {
+    if (this.world.about.isStoreOnly) return void (this.node.hidden = true);
     const { problems = [], remarks = [], urls = [] } = (this.world.isLive && this.found) || {};
     this.wrong.hidden = !problems.length;
     this.links.hidden = !urls.length && !remarks.length;
