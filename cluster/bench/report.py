@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from cluster.bench import text, verdict
+from cluster.bench.plan import Step
 from cluster.bench.result import PERCENTILES, Outcome, Result
 from cluster.report import page as parts
-from cluster.report.chart import AREA, BARS, Band, Series, TimeAxis, duration, duration_tick, number
+from cluster.report.chart import (
+    AREA,
+    BARS,
+    Band,
+    Curve,
+    Series,
+    TimeAxis,
+    curves,
+    duration,
+    duration_tick,
+    number,
+)
 from cluster.report.markup import Markup, tag
+from cluster.wording import counted
 
 LOG_RANGE = 30  # latencies that differ by more than this factor get a logarithmic scale
 
 
 def page(outcome: Outcome, baseline: Outcome | None = None) -> str:
     cards = [_overview(outcome, baseline)] if len(outcome.results) > 1 else []
+    cards += _curves(outcome, baseline)
     for at, result in enumerate(outcome.results, 1):
         other = baseline.result_of(result.step) if baseline else None
         cards.append(parts.card(str(result.step), *_measurement(result, other), id=f"step-{at}"))
@@ -42,6 +57,32 @@ def _overview(outcome: Outcome, baseline: Outcome | None) -> Markup:
     return parts.card(
         "Overview", parts.table([*header, "Baseline", "Ratio", "p99 ratio"] if baseline else header, rows)
     )
+
+
+def _curves(outcome: Outcome, baseline: Outcome | None) -> Iterator[Markup]:
+    """Yield a card for each workload that was measured with several numbers of clients."""
+    alike: dict[Step, list[Result]] = {}
+    for each in sorted(outcome.results, key=lambda each: each.step.clients):
+        if each.succeeded:
+            alike.setdefault(replace(each.step, clients=0), []).append(each)
+    for step, results in alike.items():
+        if len(results) < 2:
+            continue
+        others = list(filter(None, (baseline.result_of(each.step) for each in results))) if baseline else []
+        drawn = [_curve("this run", "series-1", results)]
+        drawn += [_curve("baseline", "baseline", others)] if others else []
+        is_log = _needs_log([p99_ms for each in drawn for _, p99_ms, _ in each.points])
+        title = f"p99{', logarithmic,' if is_log else ''} against {results[0].unit} per second"
+        yield parts.card(f"{step.title}: throughput and latency", curves(title, drawn, is_log))
+
+
+def _curve(name: str, colour: str, results: Sequence[Result]) -> Curve:
+    points = [(each.per_s, each.latency_ms["p99"], counted(each.step.clients, "client")) for each in results]
+    return Curve(name, colour, points)
+
+
+def _needs_log(latencies_ms: Sequence[float]) -> bool:
+    return max(latencies_ms) > LOG_RANGE * min(latencies_ms)
 
 
 def _measurement(result: Result, other: Result | None) -> Iterator[Markup]:
@@ -123,9 +164,10 @@ def _charts(result: Result, other: Result | None) -> Markup:
         Series("p50", "series-2", [(each.from_s, each.to_s, each.p50_ms) for each in points]),
         Series("p99", "series-3", [(each.from_s, each.to_s, each.p99_ms) for each in points]),
     ]
-    values = [value for each in latencies for _, _, value in each.points if value] or [1.0]
-    is_log = max(values) > LOG_RANGE * min(values)
+    is_log = _needs_log([value for each in latencies for _, _, value in each.points if value] or [1.0])
     shades = [Band("shade", each.from_s, each.to_s, each.fault) for each in result.faults]
+    shades += [Band("election", each.at_s, each.at_s, str(each)) for each in result.elections]
+    elections = [Band("election", each.at_s, each.at_s, str(each), each.leader) for each in result.elections]
     pauses = [
         Band("outage", each.pause_from_s, each.pause_from_s + each.pause_s, duration(each.pause_s * 1e3))
         for each in result.faults
@@ -138,6 +180,7 @@ def _charts(result: Result, other: Result | None) -> Markup:
         "div",
         *lanes,
         *([axis.lane("stalled", map(axis.band, pauses))] if pauses else []),
+        *([axis.lane("elected", map(axis.band, elections))] if elections else []),
         axis.chart(f"{result.unit.capitalize()} per second", throughput, shades),
         axis.labels(),
         axis.chart("Latency, logarithmic" if is_log else "Latency", latencies, shades, duration_tick, is_log),

@@ -14,6 +14,7 @@ from cluster.bench.generator import Measured
 from cluster.bench.histogram import Histogram
 from cluster.bench.plan import BadUsage, Step
 from cluster.bench.tally import Tally
+from cluster.chaos.elections import Election
 from cluster.chaos.outcome import Blow
 
 FORMAT = 1
@@ -100,6 +101,7 @@ class Result(msgspec.Struct, kw_only=True):
     series: list[Point] = []
     objectives: list[Objective] = []
     processes: list[Usage] = []
+    elections: list[Election] = []
 
 
 class Outcome(msgspec.Struct, kw_only=True):

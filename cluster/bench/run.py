@@ -12,7 +12,7 @@ import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from time import monotonic
+from time import monotonic, time
 from typing import Any
 
 from cluster.bench import budget, key_space, loads, owner, places, result
@@ -27,6 +27,7 @@ from cluster.bench.places import Place
 from cluster.bench.plan import API, CREATE, DELETE, STORE, WORKLOADS, Step
 from cluster.bench.result import Outcome, Result
 from cluster.bench.targets import Target
+from cluster.chaos import elections
 from cluster.chaos.plan import Entry
 from cluster.errors import ClusterError
 from cluster.report.chart import number
@@ -184,6 +185,9 @@ class Run:
                 measured = await self._measure(load, pace, faults)
         self._budget.spent_bytes += measured.sent * load.write_bytes
         found = result.of(step, load.unit, measured, load.first_s, faults.blows if faults else ())
+        if own := self._target.own:
+            began = time() - (monotonic() - measured.tally.from_s)
+            found.elections = elections.during(own.home, began, found.seconds)
         self._outcome.results.append(found)
         self._measured(found)
         if measured.sent >= most:

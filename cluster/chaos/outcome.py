@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from statistics import median
 
+from cluster.chaos.elections import Election
 from cluster.errors import EXIT_INTERRUPTED
 
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
@@ -174,6 +175,7 @@ class Outcome:
     violations: list[str] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)  # why the run proves less than it should
     interrupted: bool = False
+    elections: list[Election] = field(default_factory=list)
 
     @property
     def status(self) -> int:

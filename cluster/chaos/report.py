@@ -83,6 +83,8 @@ def _check(record: Record, outcome: Outcome) -> list[str]:
 
 def _round(round_: Round, outcome: Outcome) -> list[object]:
     remarks = [tag("div", each, class_="muted") for each in round_.remarks]
+    elections = (each for each in outcome.elections if round_.from_s <= each.at_s < round_.to_s)
+    remarks += [tag("div", f"{clock(each.at_s)} {each}", class_="muted") for each in elections]
     if marks := [each for each in outcome.marks if round_.from_s <= each.at_s < round_.to_s]:
         lines = (tag("div", f"{clock(each.at_s)} {each.text}") for each in marks)
         remarks.append(

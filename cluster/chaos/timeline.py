@@ -25,6 +25,7 @@ class Timeline:
     def drawn(self) -> Markup:
         parts = [
             *self._faults(),
+            *self._elections(),
             *map(self._check, self._outcome.checks),
             *self._marks(),
             self._axis.labels(clock),
@@ -57,6 +58,10 @@ class Timeline:
                 for name in {"killed pods" if "/" in each else each for each in fault.struck}:
                     lanes[name].append(self._axis.band(band))
         return (self._axis.lane(name, bands) for name, bands in sorted(lanes.items()))
+
+    def _elections(self) -> Iterator[Markup]:
+        if bands := [Band("election", each.at_s, each.at_s, str(each)) for each in self._outcome.elections]:
+            yield self._axis.lane("elections of the store", map(self._axis.band, bands))
 
     def _marks(self) -> Iterator[Markup]:
         lanes = defaultdict(list)

@@ -15,7 +15,7 @@ import yaml
 
 from certs import yaml_text
 from cluster import control, other_servers
-from cluster.chaos import aim, report, schedule, strikes, words
+from cluster.chaos import aim, elections, report, schedule, strikes, words
 from cluster.chaos import plan as plans
 from cluster.chaos.outcome import EXIT_BAD_PLAN, EXIT_UNPROVEN, Outcome
 from cluster.chaos.plan import Plan, Settings
@@ -156,6 +156,7 @@ def _carry_out(args: Namespace, client: ClusterClient, plan: Plan, rounds: Sched
         say(f"It checks {'; '.join(each.name for each in plan.checks)}.")
     outcome = asyncio.run(Run(client, plan, say).run(rounds))
     outcome.marks = changes.marks(client.home, outcome.began)
+    outcome.elections = elections.during(client.home, outcome.began, outcome.seconds)
     return outcome
 
 

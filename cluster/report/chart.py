@@ -1,4 +1,4 @@
-"""Charts over time, with scales. Pure.
+"""Charts over time, and curves of one figure against another, with scales. Pure.
 
 Lines and bars are SVG that stretches to the page's width. Labels are HTML, so they keep their size on any screen.
 """
@@ -51,6 +51,15 @@ class Series:
 
 
 @dataclass(frozen=True, slots=True)
+class Curve:
+    """`points`: how far right, how high, and a label. They are joined in their order. `colour` is a CSS class."""
+
+    name: str
+    colour: str
+    points: Sequence[tuple[float, float, str]]
+
+
+@dataclass(frozen=True, slots=True)
 class Band:
     """A stretch of time, such as a fault or an outage. `kind` is a CSS class."""
 
@@ -100,21 +109,9 @@ class TimeAxis:
         is_log: bool = False,
     ) -> Markup:
         scale = Scale([value for each in series for _, _, value in each.points if value is not None], is_log)
-        grid = [
-            tag("div", tag("span", tick(each)), class_="grid", style=f"bottom:{scale.share(each):.2%}")
-            for each in scale.ticks
-        ]
-        paths = (path for each in series for path in self._paths(each, scale))
-        drawing = tag(
-            "svg",
-            *paths,
-            viewBox=f"0 0 {_SIZE} {_SIZE}",
-            preserveAspectRatio="none",
-            role="img",
-            aria_label=title,
-        )
+        drawing = _drawing(title, (path for each in series for path in self._paths(each, scale)))
         keys = legend((each.colour, each.name) for each in series if each.name and each.points)
-        plot = tag("div", *grid, *map(self.band, bands), drawing, class_="plot")
+        plot = tag("div", *_grid(scale, tick), *map(self.band, bands), drawing, class_="plot")
         return tag("figure", tag("figcaption", tag("b", title), keys), plot)
 
     def lane(self, name: str, things: Iterable[Markup]) -> Markup:
@@ -159,6 +156,47 @@ class TimeAxis:
                 if series.shape == AREA:
                     yield tag("path", d=f"{line}V{_SIZE}H{start}z", class_=f"area {series.colour}")
                 yield tag("path", d=line, class_=f"line {series.colour}")
+
+
+def curves(title: str, drawn: Sequence[Curve], is_log: bool) -> Markup:
+    """Draw durations in milliseconds against rates. The points of the first curve have their labels beside them."""
+    across = Scale([x for each in drawn for x, _, _ in each.points])
+    up = Scale([y for each in drawn for _, y, _ in each.points], is_log)
+
+    def line(curve: Curve) -> Markup:
+        places = (
+            f"{across.share(x) * _SIZE:.0f} {(1 - up.share(y)) * _SIZE:.0f}" for x, y, _ in curve.points
+        )
+        return tag("path", d="M" + "L".join(places), class_=f"line {curve.colour}")
+
+    dots = (
+        tag(
+            "i",
+            *([tag("span", label)] if each is drawn[0] else []),
+            class_=f"dot {each.colour}",
+            style=f"left:{across.share(x):.2%};bottom:{up.share(y):.2%}",
+            title=f"{label}: {number(x)} per second, {duration(y)}",
+        )
+        for each in drawn
+        for x, y, label in each.points
+    )
+    keys = legend((each.colour, each.name) for each in drawn if len(drawn) > 1)
+    plot = tag("div", *_grid(up, duration_tick), _drawing(title, map(line, drawn)), *dots, class_="plot")
+    ticks = (tag("span", number_tick(each), style=f"left:{across.share(each):.2%}") for each in across.ticks)
+    caption = tag("figcaption", tag("b", title), keys)
+    return tag("figure", caption, plot, tag("div", *ticks, class_="axis"), class_="curves")
+
+
+def _grid(scale: Scale, tick: Callable[[float], str]) -> list[Markup]:
+    return [
+        tag("div", tag("span", tick(each)), class_="grid", style=f"bottom:{scale.share(each):.2%}")
+        for each in scale.ticks
+    ]
+
+
+def _drawing(title: str, paths: Iterable[Markup]) -> Markup:
+    box = f"0 0 {_SIZE} {_SIZE}"
+    return tag("svg", *paths, viewBox=box, preserveAspectRatio="none", role="img", aria_label=title)
 
 
 def legend(keys: Iterable[tuple[str, str]]) -> Markup:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from cluster.bench.generator import Measured
 from cluster.bench.plan import BadUsage
 from cluster.bench.result import Outcome
 from cluster.bench.tally import Tally
+from cluster.chaos.elections import Election
 from cluster.chaos.outcome import Blow
 
 STEP = plan.step("api-create")
@@ -114,3 +116,27 @@ def test_a_busy_machine_takes_the_green_from_the_banner() -> None:
     outcome = outcome_of("...")
     outcome.load_average = 36
     assert verdict.of(outcome).tone == verdict.WARNING
+
+
+def test_several_numbers_of_clients_make_a_curve() -> None:
+    def with_clients(*seconds: str) -> Outcome:
+        outcome = outcome_of(".")
+        outcome.results = [outcome_of(each).results[0] for each in seconds]
+        for clients, each in zip((16, 1, 64), outcome.results, strict=False):
+            each.step = replace(STEP, clients=clients)
+        return outcome
+
+    page = report.page(with_clients(".", "-", "x"), with_clients("-"))
+    assert re.findall(r'class="dot ([\w-]+)" style="left:(.*?);.*?title="(.*?):', page) == [
+        ("series-1", "10.00%", "1 client"),
+        ("series-1", "100.00%", "16 clients"),
+        ("baseline", "10.00%", "16 clients"),
+    ]
+    assert 'class="dot' not in report.page(with_clients(".", "x"))
+
+
+def test_elections_are_marked_and_saved() -> None:
+    outcome = outcome_of("...xx.....", KILL)
+    outcome.results[0].elections = [Election(4.0, 2, "store-3")]
+    page = report.page(result.decode(result.encode(outcome), "saved"))
+    assert 'style="left:40.000%;width:0.000%" title="store-3 was elected in term 2"' in page

@@ -1,0 +1,49 @@
+"""The elections of the store during a run, from the logs of this machine's members. Reading them afterwards puts no
+load on what is measured, and a member that was killed has left its log."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+from cluster.home import Home
+
+_MAX_ELECTIONS = 2000
+_TEXT = re.compile(r"(\S+Z) INFO store\.raft leader term=(\d+) leader=(\S+)")
+_JSON = re.compile(r'\{"ts":"(\S+?Z)",.*"msg":"leader","term":(\d+),"leader":"(\S+?)"')
+_NOBODY = "none"  # as the leader, while an election goes on
+
+
+@dataclass(frozen=True, slots=True)
+class Election:
+    """`at_s`: when the first member knew the winner, in seconds of the run."""
+
+    at_s: float
+    term: int
+    leader: str
+
+    def __str__(self) -> str:
+        return f"{self.leader} was elected in term {self.term}"
+
+
+def during(home: Home, began: float, seconds: float) -> list[Election]:
+    """List the elections in so many seconds from `began`, which counts from the epoch. A member that comes back
+    learns of an earlier one, which is no news."""
+    first: dict[int, Election] = {}
+    found = (each for log in home.logs.glob("store-*.log*") for each in _of_log(log, began))
+    for each in sorted(found, key=lambda each: each.at_s):
+        first.setdefault(each.term, each)
+    return [each for each in first.values() if 0 <= each.at_s <= seconds][:_MAX_ELECTIONS]
+
+
+def _of_log(path: Path, began: float) -> Iterator[Election]:
+    """Yield what a log says of leaders. No verdict depends on it, so one that cannot be read gives fewer."""
+    with suppress(OSError, ValueError), path.open(errors="replace") as lines:
+        for line in (each for each in lines if "leader" in each):
+            if (found := _TEXT.match(line) or _JSON.match(line)) and found[3] != _NOBODY:
+                at_s = datetime.fromisoformat(found[1]).timestamp() - began
+                yield Election(round(at_s, 3), int(found[2]), found[3])
