@@ -12,7 +12,7 @@ from typing import NoReturn
 from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home
 from cluster.stop import stop as stop_cluster
-from cluster.supervisor import main
+from cluster.supervisor import main, titles
 from node import forks
 
 INTERRUPT_GRACE_S = 2.0
@@ -35,6 +35,7 @@ def _become_supervisor(home: Home, lock: int, supervise: Callable[[], int]) -> i
     for number in ENDINGS - {signal.SIGINT}:
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDINGS)
+    titles.show("supervisor")
     home.note_pid(lock)
     return supervise()
 

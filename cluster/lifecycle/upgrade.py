@@ -18,7 +18,7 @@ from cluster.lifecycle import crash_loop, rollout
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.state import pki, spec_file
-from cluster.supervisor import main, record, rolling
+from cluster.supervisor import main, record, rolling, titles
 from store.component import logs
 
 _BOOT = """\
@@ -69,6 +69,7 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
 def resume(descriptor: int) -> int:
     """Go on as the supervisor whose record this is, and return the exit status."""
     logs.setup(2, "text")
+    titles.show(control.SUPERVISOR)
     try:
         previous = record.read(descriptor)
         if Home(Path(previous.home)).role() is Role.WORKER:

@@ -10,6 +10,7 @@ watchdog       find the processes that hang
 rolling        replace processes one at a time, as its client; `restart_lock` makes machines take turns
 spawn          start a process that any supervisor can hold
 fork, heap     start a component as a fork that shares the supervisor's imported code
+titles         the command line that `ps` shows of each process
 autoscale      the number of API servers, by their CPU load
 renewal        renew certificates before they expire
 owner          delete a cluster when the process that owns it exits

@@ -22,12 +22,11 @@ from typing import Any, NoReturn
 from certs import tls
 from cluster import components, source
 from cluster.errors import ClusterError
-from cluster.supervisor import heap, reserves
+from cluster.supervisor import heap, reserves, titles
 from node import forks, linux
 from store.component import shortage
 
 PR_SET_PDEATHSIG = 1
-PR_SET_NAME = 15
 PR_SET_CHILD_SUBREAPER = 36
 EXIT_CRASHED = forks.EXIT_CRASHED
 INHERITED = Path("/dev/stderr")  # as a log; it cannot always be opened by that name
@@ -152,7 +151,7 @@ def _child(
     """Set the forked child up, run a component in it, and return the exit status."""
     try:
         attach()
-        _libc.prctl(PR_SET_NAME, title.encode()[:15], 0, 0, 0)
+        titles.show(title)
         reset_signals()
         reserves.yield_memory_first()
         close_others([*inherit, *reserves.claim_slot()])

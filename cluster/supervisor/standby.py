@@ -18,7 +18,7 @@ import signal
 from contextlib import suppress
 from dataclasses import dataclass
 
-from cluster.supervisor import fork, process_table, reserves
+from cluster.supervisor import fork, process_table, reserves, titles
 from cluster.supervisor.watchdog import LOOK_INTERVAL_S, Silence
 from node import forks, linux
 
@@ -85,7 +85,7 @@ class Standby:
 
 def _stand_by(supervisor: int, pipe: int) -> None:
     """Return when the supervisor is dead. One that hangs is killed."""
-    linux.prctl_name("standby")
+    titles.show("standby")
     waiting, silence = select.poll(), Silence()
     waiting.register(pipe, select.POLLIN)
     while True:
@@ -97,5 +97,5 @@ def _stand_by(supervisor: int, pipe: int) -> None:
             silence = Silence()
         else:
             os.close(pipe)
-            linux.prctl_name("supervisor")
+            titles.show("supervisor")
             return

@@ -1,6 +1,7 @@
 """A cluster of only a store, with real processes, through the kit's fixtures."""
 
 import json
+from pathlib import Path
 
 from balsa_cluster.store import connect
 
@@ -15,7 +16,19 @@ def test_a_write_outlives_the_leader(balsa_store, balsa_store_cluster):
 
 def test_chaos_checks_the_history_of_a_store_that_was_emptied(balsa_store, balsa_store_cluster, tmp_path):
     assert balsa_store.list() == []
-    flags = ("--rounds=1", "--rest=0s", "--fault=kill store leader for=500ms", f"--report={tmp_path}/r.html")
+    flags = ("--rounds=1", "--rest=0s", "--fault=kill store leader for=2s", f"--report={tmp_path}/r.html")
     outcome = json.loads(balsa_store_cluster.balsa("chaos", "--output=json", *flags))
     assert outcome["linearizable_operations"] > 0
+    survivors = {"store-1", "store-2", "store-3"} - set(outcome["rounds"][0]["blows"][0]["struck"])
+    assert survivors & {each["leader"] for each in outcome["elections"]}
+    assert "was elected in term" in (tmp_path / "r.html").read_text()
     assert [(each["name"], each["tries"] > 0) for each in outcome["checks"]] == [("the store", True)]
+
+
+def test_ps_shows_which_process_is_which(balsa_store_cluster):
+    status = json.loads(balsa_store_cluster.balsa("status", "--output=json"))
+    pids = {"supervisor": status["supervisor_pid"], "standby": status["standby_pid"]}
+    for name, pid in (pids | {each["name"]: each["pid"] for each in status["processes"]}).items():
+        assert Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0 ").decode() == f"balsa: {name}"
+        assert Path(f"/proc/{pid}/comm").read_text() == f"{name}\n"
+        assert b"BALSA_HOME=" in Path(f"/proc/{pid}/environ").read_bytes()

@@ -109,7 +109,7 @@ def ssh(laptop: Laptop) -> None:
     laptop.root.until(f"sh -c 'loginctl show-user {USER} --property=State | grep closing'")
     laptop.log_in().run("balsa status", "node-1")
     _ask_service(shell)
-    shell.run("kill -KILL $(pgrep --oldest --full 'bin/balsa up')")
+    shell.run("kill -KILL $(pgrep --oldest --exact supervisor)")
     shell.run("balsa status", "replaced once")
     _ask_service(shell)
     shell.run("pkill -STOP --exact supervisor; pkill -KILL --exact standby; pkill -KILL --exact supervisor")

@@ -28,7 +28,7 @@ from cluster.components.plan import Process
 from cluster.home import Home
 from cluster.lifecycle import launch, upgrade
 from cluster.state import images, spec_file
-from cluster.supervisor import fork, joined, main, process_table, record, reserves, scope, spawn
+from cluster.supervisor import fork, joined, main, process_table, record, reserves, scope, spawn, titles
 from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.standby import Standby
 from node import linux
@@ -316,6 +316,7 @@ class SimulatedCluster(Servers, Network):
         for owner, name in (
             (fork, "become_subreaper"),
             (fork, "import_all"),
+            (titles, "show"),
             (Standby, "beat"),
             (Standby, "dismiss"),
         ):
