@@ -127,6 +127,8 @@ def run(args: Namespace) -> int:
 
         print(schema.text(), end="")
         return 0
+    if args.store_only == ON and args.cluster_reset:
+        raise ClusterError("--cluster-reset does not apply to a cluster made with --store-only")
     began = time.monotonic()
     # A cluster for a test, from a saved one or of only a store has nothing to do with the project around it.
     is_apart = args.file or args.saved or args.delete_after or args.store_only == ON

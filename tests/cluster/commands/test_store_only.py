@@ -61,7 +61,9 @@ def test_it_takes_only_the_settings_of_the_store(store):
     assert "--snapshot-count=5" in store.row("store-3")["argv"]
 
 
-@pytest.mark.parametrize("flags", ["--store-only --apiservers 1", "--nodes 2 --store-only"])
+@pytest.mark.parametrize(
+    "flags", ["--store-only --apiservers 1", "--nodes 2 --store-only", "--store-only --cluster-reset"]
+)
 def test_a_contradiction_makes_no_cluster(sim, flags):
     assert "does not apply to a cluster made with --store-only" in sim.balsa(f"up {flags}")
     assert sim.spec is None
