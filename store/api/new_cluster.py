@@ -59,10 +59,10 @@ def _force(data_dir: Path, name: str) -> None:
         config = RaftConfig(name, data_dir / _DRAFT, {name: own.peer_urls}, secrets.token_hex(8))
         _write(config, EtcdView(machine, status))
         places = (data_dir / f"member.former-{number}" for number in itertools.count(1))
-        former = (data_dir / "member").rename(next(each for each in places if not each.exists()))
+        kept = (data_dir / "member").rename(next(each for each in places if not each.exists()))
     finally:
         os.close(lock)
-    _log.warning("made a new cluster of this member", revision=machine.store.revision, previous_data=former)
+    _log.warning("made a new cluster of this member", revision=machine.store.revision, previous_data=kept)
 
 
 def _write(config: RaftConfig, view: EtcdView) -> None:

@@ -89,12 +89,12 @@ async def _survey(args: argparse.Namespace) -> list[Found]:
     if not (given := credentials.endpoints(args)):
         raise FatalError("--endpoints names no member")
     is_plain = not args.cacert and all(url.startswith("http://") for url in given)
-    ask = partial(_ask, None if is_plain else credentials.context(args))
-    found = {each.url: each for each in await asyncio.gather(*map(ask, given))}
+    query = partial(_ask, None if is_plain else credentials.context(args))
+    found = {each.url: each for each in await asyncio.gather(*map(query, given))}
     named = [url for member in max(found.values(), key=_progress).members for url in member.client_urls]
     if args.no_cluster or not named:
         return list(found.values())
-    others = await asyncio.gather(*(ask(url) for url in named if url not in found))
+    others = await asyncio.gather(*(query(url) for url in named if url not in found))
     found |= {each.url: each for each in others}
     return [found[url] for url in named]
 
