@@ -180,8 +180,26 @@ def _end_of_gap(data: bytes, start: int, used: int, last_batch: int | None) -> i
         batches = _FRAME.unpack_from(data, offset)[2] - (last_batch or 0)
         can_come = last_batch is None or 0 <= batches <= 1 + (offset - start) // FRAME_BYTES
         if can_come and _read(data, offset) is not None:
-            return offset
+            return _true_end(data, start, offset) if offset == start + FRAME_BYTES + length else offset
     return used
+
+
+def _true_end(data: bytes, start: int, end: int) -> int:
+    """Return the first intact record between these places if the checksum proves that one wrong byte of the
+    length has led past it, and else `end`."""
+    crc, length, *rest = _FRAME.unpack_from(data, start)
+    body = start + FRAME_BYTES
+    inside = [
+        at
+        for at in range(body, end - FRAME_BYTES)
+        if data[at + FRAME_BYTES - 1] in _KINDS and _read(data, at)
+    ]
+    others = (length & ~(0xFF << shift) | byte << shift for shift in (0, 8, 16) for byte in range(256))
+    for other in others if inside else ():
+        frame = _FRAME.pack(0, other, *rest)[_CRC_BYTES:]
+        if body + other <= inside[-1] and zlib.crc32(frame + data[body : body + other]) == crc:
+            return next(at for at in inside if at >= body + other)
+    return end
 
 
 def _lacks_a_sector(data: bytes, offset: int, used: int) -> bool:

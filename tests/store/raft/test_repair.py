@@ -328,7 +328,7 @@ def places(data: bytes) -> list[tuple[int, int, record.Record]]:
     return found
 
 
-@pytest.mark.parametrize("seed", seeds(range(12)))
+@pytest.mark.parametrize("seed", seeds([*range(10), 32, 950]))
 def test_nothing_is_lost_while_one_member_has_each_entry_intact(seed: int) -> None:
     rng = random.Random(seed)
     store = Store(rng.choice(["ABC", "ABC", "ABCDE"]), seed)
