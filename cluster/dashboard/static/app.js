@@ -28,8 +28,8 @@ const VIEWS = {
   machine: { title: "Machine", icon: "chip", key: "2", View: MachineView },
   services: { title: "Services", icon: "network", key: "3", View: ServicesView },
   timeline: { title: "Timeline", icon: "clock", key: "4", View: TimelineView },
-  resources: { title: "Resources", icon: "list", key: "5", View: ResourcesView },
   raft: { title: "Raft", icon: "store", key: "6", View: RaftView },
+  resources: { title: "Resources", icon: "list", key: "5", View: ResourcesView }, // last, since the kinds stand below it
 };
 const CONNECTION = {
   loading: "Connecting …",
