@@ -11,7 +11,7 @@ from typing import cast
 
 import msgspec
 
-from store.api import named_writes
+from store.api import long_answers, named_writes
 from store.api.calls import Calls
 from store.api.errors import BadRequest, TooManyRequests
 from store.api.http1 import Server
@@ -83,7 +83,10 @@ class ChannelConnection(asyncio.Protocol):
                 request = self._admitted(kind, payload)
                 name, handler = _METHODS[type(request)]
                 response = await self._calls.count(name, handler, self._service, request)
-                payload = codec.encode(codec.result(response))
+                if long_answers.is_long(response):
+                    payload = codec.encode(await self._service.paced(long_answers.as_result(response)))
+                else:
+                    payload = codec.encode(codec.result(response))
             kind = frames.RESULT
         except RequestError as error:
             kind, payload = frames.ERROR, codec.encode((int(error.code), str(error)))

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from http import HTTPStatus
@@ -26,6 +26,7 @@ from store.component.http_syntax import BadMessage
 SERVER = f"Balsa {PROTOCOL.decode()}"  # tells our own client what it may ask for
 IDLE_TIMEOUT_S = 300.0
 REQUEST_TIMEOUT_S = 30.0  # from the first byte of a request to its last
+_WRITE_BYTES = 1024 * 1024  # encrypted before others get their turn
 
 
 def head(status: int, content_type: str, length: int | None, keep_alive: bool = True) -> bytes:
@@ -55,6 +56,7 @@ class Response:
     status: int
     body: bytes
     content_type: str = "application/json"
+    rest: Sequence[bytes] = ()  # of a long body, which is written a piece at a time
 
 
 class Application(Protocol):
@@ -223,9 +225,15 @@ class HttpConnection(asyncio.Protocol):
         keep_alive = request.keep_alive and not self._server.stopping
         body = b"" if request.method == b"HEAD" else response.body
         self._server.sent_bytes += len(body)
-        self._transport.write(
-            head(response.status, response.content_type, len(response.body), keep_alive) + body
-        )
+        length = len(response.body) + sum(map(len, response.rest)) if response.rest else len(response.body)
+        self._transport.write(head(response.status, response.content_type, length, keep_alive) + body)
+        if response.rest:
+            with contextlib.suppress(ConnectionResetError):
+                for piece in response.rest:
+                    await self.write(piece)
+                    await asyncio.sleep(0)
+            if self._transport is None:
+                return
         if not keep_alive:
             self._transport.close()
             return
@@ -272,12 +280,20 @@ class HttpConnection(asyncio.Protocol):
     # -- for streams --
 
     async def write(self, data: bytes) -> None:
+        if len(data) > _WRITE_BYTES:
+            await self._write_long(data)
+            return
         if self._transport is None:
             raise ConnectionResetError("the client has gone")
         self._transport.write(data)
         self._server.sent_bytes += len(data)
         if not self._can_write.is_set():
             await self._can_write.wait()
+
+    async def _write_long(self, data: bytes) -> None:
+        for start in range(0, len(data), _WRITE_BYTES):
+            await self.write(data[start : start + _WRITE_BYTES])
+            await asyncio.sleep(0)
 
     # -- for the server --
 

@@ -105,7 +105,7 @@ def _encode_delete(header: bytes, response: DeleteRangeResponse) -> bytes:
     return b'{"header":' + header + rest + b"}"
 
 
-_OPERATION_NAMES: dict[type, bytes] = {
+OPERATION_NAMES: dict[type, bytes] = {
     RangeResponse: b"response_range",
     PutResponse: b"response_put",
     DeleteRangeResponse: b"response_delete_range",
@@ -117,14 +117,14 @@ def _encode_txn(header: bytes, response: TxnResponse) -> bytes:
     rest = b',"succeeded":true' if response.succeeded else b""
     if response.responses:
         parts = [
-            b'{"%b":%b}' % (_OPERATION_NAMES[type(each)], encode_kv(_inner_header(each), each))
+            b'{"%b":%b}' % (OPERATION_NAMES[type(each)], encode_kv(inner_header(each), each))
             for each in response.responses
         ]
         rest += b',"responses":[' + b",".join(parts) + b"]"
     return b'{"header":' + header + rest + b"}"
 
 
-def _inner_header(response: KvResponse) -> bytes:
+def inner_header(response: KvResponse) -> bytes:
     """Inside a transaction only the revision is told, and of nested transactions nothing, as etcd does."""
     return b"{}" if isinstance(response, TxnResponse) else b'{"revision":"%d"}' % response.revision
 
@@ -156,9 +156,13 @@ def encode_watch_lines(header: bytes, response: WatchResponse, fragment_bytes: i
     if batch is None or not response.may_fragment or len(encode_batch(batch)) <= fragment_bytes:
         return [encode_watch(header, response)]
     parts = fragments((encode_event(each, batch.prev_kv) for each in batch.events), fragment_bytes)
-    start = _watch_start(header, response)
-    lines = [start + b',"fragment":true,"events":[%b]}}\n' % b",".join(part) for part in parts[:-1]]
-    return [*lines, start + b',"events":[%b]}}\n' % b",".join(parts[-1])]
+    return [watch_line(header, response, part, part is not parts[-1]) for part in parts]
+
+
+def watch_line(header: bytes, response: WatchResponse, events: list[bytes], is_fragment: bool) -> bytes:
+    """Make a line of events that are encoded already."""
+    start = _watch_start(header, response) + (b',"fragment":true' if is_fragment else b"")
+    return b"".join([start, b',"events":[', b",".join(events), b"]}}\n"])
 
 
 def encode_watch(header: bytes, response: WatchResponse) -> bytes:

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import orjson
 
-from store.api import json_auth, named_writes
+from store.api import json_auth, long_answers, named_writes
 from store.api import json_encode as encode
 from store.api.auth import TokenKeeper
 from store.api.calls import Calls
@@ -24,12 +24,11 @@ from store.api.errors import TooManyRequests
 from store.api.http1 import Response, Stream
 from store.api.http1_parser import Request as HttpRequest
 from store.api.json_names import decode
-from store.api.methods import METHODS, YIELD_RECORDS, Encoder, Row, full_name
+from store.api.methods import METHODS, Encoder, Row, full_name
 from store.api.probes import Probes
 from store.api.service import StoreService
 from store.client.channel_frames import RAFT_PATH, SESSION_PATH, WRITE_PATH
 from store.component import logs
-from store.mvcc import messages as kv
 from store.mvcc.errors import Code, RequestError
 
 MAX_IN_FLIGHT = 4096  # requests being served; more are refused, so that overload does not end in timeouts
@@ -164,8 +163,8 @@ class JsonGateway:
             service = json_auth.caller(self._service, self._tokens, request.headers)
             response = await handler(service, message)
             header = encode.encode_header(self._service.header(getattr(response, "revision", None)))
-            if isinstance(response, kv.RangeResponse) and len(response.kvs) > YIELD_RECORDS:
-                return Response(200, await _encode_long_range(header, response))
+            if long_answers.is_long(response):
+                return Response(200, b"", rest=await service.paced(long_answers.as_json(header, response)))
             return Response(200, encoder(header, response))
         finally:
             self._in_flight -= 1
@@ -231,11 +230,3 @@ def error_line(error: RequestError) -> bytes:
 
 def _error_body(code: Code, message: str) -> bytes:
     return orjson.dumps({"error": message, "code": int(code), "message": message})
-
-
-async def _encode_long_range(header: bytes, response: kv.RangeResponse) -> bytes:
-    pieces: list[bytes] = []
-    for start in range(0, len(response.kvs), YIELD_RECORDS):
-        pieces.append(b",".join(map(encode.encode_record, response.kvs[start : start + YIELD_RECORDS])))
-        await asyncio.sleep(0)
-    return encode.range_json(header, b",".join(pieces), response)

@@ -27,7 +27,8 @@ from store.api.service import StoreService
 from store.api.snapshot_file import blobs
 from store.api.watch_session import FRAGMENT_BYTES, MAX_WATCH_STREAMS, WatchSession
 from store.mvcc.errors import RequestError
-from store.watch.stream import WatchResponse
+from store.mvcc.slices import Steps
+from store.watch.stream import Batch, WatchResponse
 
 MAX_MESSAGE_BYTES = 64 * 1024
 MAX_MESSAGES_WAITING = 1000  # messages of one stream that are not served yet
@@ -160,6 +161,11 @@ class JsonWatch(WatchSession):
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
         header = encode.encode_header(self._service.header(response.revision))
         return encode.encode_watch_lines(header, response, FRAGMENT_BYTES)
+
+    def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
+        groups = yield from self._grouping(response, batch, encode.encode_event, b",")
+        header = encode.encode_header(self._service.header(response.revision))
+        return (encode.watch_line(header, response, group, group is not groups[-1]) for group in groups)
 
     async def write(self, data: bytes) -> None:
         await self._stream.write(data)

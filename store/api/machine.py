@@ -4,6 +4,9 @@
 state alone. What it tells the outside, that a lease was renewed or is gone, that a token counts or a user's
 no longer do, goes through observers, and nothing comes back.
 
+`start` does the same, but leaves an entry that touches a range of keys to be applied in slices. Readers and
+watchers see each of its commands as a whole or not at all; a snapshot must wait while the machine `is_midway`.
+
     snapshot = (kind:u8 chunk)*      kinds: alarms, users, downgrade, version, sessions, leases, keys
 
 The chunks of version and sessions are left out until all members read them (see `named_writes`).
@@ -11,7 +14,9 @@ The chunks of version and sessions are left out until all members read them (see
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from contextlib import closing
+from types import GeneratorType
 from typing import Protocol
 
 import msgspec
@@ -25,7 +30,7 @@ from store.auth.errors import OldRevision, UserEmpty
 from store.auth.table import AuthTable
 from store.client.channel_codec import Refusal
 from store.lease.table import Lease, LeaseTable
-from store.mvcc import snapshot
+from store.mvcc import slices, snapshot
 from store.mvcc.errors import NoSpace, RequestError
 from store.mvcc.messages import (
     CompactionRequest,
@@ -34,7 +39,9 @@ from store.mvcc.messages import (
     Response,
     TxnRequest,
 )
+from store.mvcc.slices import Steps
 from store.mvcc.store import MvccStore
+from store.mvcc.txn import has_ranges
 from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.interface import Loading
 from store.watch.hub import WatchHub
@@ -84,6 +91,7 @@ class StoreMachine:
         self.auth = AuthTable()
         self.version = PROTOCOL_VERSION  # that every member must read
         self.sessions = SessionTable()
+        self.is_midway = False  # between two slices of an entry
         self._retired: list[MvccStore] = []  # replaced by snapshots; large ones are freed in steps
         self._observer = observer
         self._auth_observer = auth_observer
@@ -91,11 +99,22 @@ class StoreMachine:
     # -- StateMachine --
 
     def apply(self, index: int, commands: Sequence[bytes]) -> Sequence[Result]:
-        results = [*map(self._apply, map(c.decode, commands))]
+        results = self.start(index, commands)
+        return results if isinstance(results, list) else slices.finished(results)
+
+    def start(self, index: int, commands: Sequence[bytes]) -> list[Result] | Steps[list[Result]]:
+        """Apply an entry, or return the work that does. Its first slice must follow at once."""
+        results: list[Result] = []
+        for data in commands:
+            result = self._apply(c.decode(data))
+            if type(result) is GeneratorType:
+                return self._applying(results, result, commands[len(results) + 1 :])
+            results.append(result)  # type: ignore[arg-type]  # `isinstance` would narrow it, but is slower
         self.hub.notify(self.store.take_events())
         return results
 
     def snapshot(self) -> MachineView:
+        assert not self.is_midway, "a snapshot of a part of an entry"
         return MachineView(self)
 
     def restore(self, chunks: Iterable[bytes]) -> None:
@@ -116,6 +135,7 @@ class StoreMachine:
             self.auth = AuthTable(head.users)
             self.downgrade = head.downgrade
             self.version, self.sessions = head.version, SessionTable(head.session_clock, head.sessions)
+            self.is_midway = False
             self.hub.reset(store)
             self._observer.replaced(table)
 
@@ -123,7 +143,7 @@ class StoreMachine:
 
     def release_some(self, limit: int) -> bool:
         """Free about `limit` changes that nobody can read any more; False when there is nothing (more) to do."""
-        if not self._retired or self._retired[-1].pins:  # a snapshot is being made of it
+        if not self._retired or self._retired[-1].is_in_use:
             return self.store.release_some(limit)
         if not self._retired[-1].dismantle(limit):
             self._retired.pop()
@@ -134,7 +154,41 @@ class StoreMachine:
     def has_alarm(self, kind: c.AlarmType) -> bool:
         return any(alarm == kind for _, alarm in self.alarms)
 
-    def _apply(self, command: c.Command) -> Result:
+    def _applying(
+        self, results: list[Result], work: Steps[Result], rest: Sequence[bytes]
+    ) -> Steps[list[Result]]:
+        """Finish an entry: first the command whose `work` this is, then the rest."""
+        self.is_midway = True
+        results.append((yield from self._publishing(work)))
+        for data in rest:
+            result = self._apply(c.decode(data))
+            if isinstance(result, Generator):
+                result = yield from self._publishing(result)
+            results.append(result)
+        self.hub.notify(self.store.take_events())
+        self.is_midway = False
+        return results
+
+    def _publishing(self, work: Steps[Result]) -> Steps[Result]:
+        """Do the work of one command, and match its changes with the watchers as it goes."""
+        self.hub.notify(self.store.take_events())
+        result: Result
+        with closing(work):
+            try:
+                while True:
+                    next(work)
+                    self.hub.gather(self.store.take_events())
+                    yield
+            except StopIteration as end:
+                result = end.value
+            except RequestError as error:
+                result = error
+        self.hub.gather(self.store.take_events())
+        self.hub.publish()
+        yield  # many short ranges in one entry add up
+        return result
+
+    def _apply(self, command: c.Command) -> Result | Steps[Result]:
         try:
             if type(command) is c.Named:
                 return self._apply_once(command)
@@ -145,18 +199,30 @@ class StoreMachine:
             if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
                 return self.store.put(command)
             if isinstance(command, TxnRequest):
-                return self.store.txn(command)
+                store = self.store
+                return store.transacting(command) if has_ranges(command) else store.txn_of_keys(command)
             return self._execute(command)
         except RequestError as error:
             return error
 
-    def _apply_once(self, named: c.Named) -> Result:
+    def _apply_once(self, named: c.Named) -> Result | Steps[Result]:
         """An error is kept like any result: a repeat must not succeed after its client was told of a failure."""
         kept = self.sessions.recall(named.session, named.number, named.acknowledged)
         if kept is not None:
             repeated: Result = _decode_result(kept)
             return repeated
         result = self._apply(c.decode(named.command))
+        if type(result) is GeneratorType:
+            return self._recording(named, result)
+        return self._record(named, result)  # type: ignore[arg-type]  # as in `start`
+
+    def _recording(self, named: c.Named, work: Steps[Result]) -> Steps[Result]:
+        try:
+            return self._record(named, (yield from work))
+        except RequestError as error:
+            return self._record(named, error)
+
+    def _record(self, named: c.Named, result: Result) -> Result:
         if isinstance(result, RequestError):
             result = Refusal(int(result.code), str(result))
         self.sessions.record(named.session, named.number, _encode(result))
@@ -184,10 +250,10 @@ class StoreMachine:
             case _ if isinstance(command, auth.ManagementCommand):
                 self.auth.check_admin(user)
 
-    def _execute(self, command: c.Command) -> Result:
+    def _execute(self, command: c.Command) -> Result | Steps[Result]:
         match command:
             case DeleteRangeRequest():
-                return self.store.delete_range(command)
+                return self.store.deleting(command) if command.range_end else self.store.delete_range(command)
             case CompactionRequest():
                 return self.store.compact(command)
             case c.SetAlarm():
@@ -211,7 +277,7 @@ class StoreMachine:
             raise c.UnknownCommand(f"the cluster needs version {version}: this member is older")
         self.version = max(self.version, version)
 
-    def _lease(self, command: c.Command) -> Result:
+    def _lease(self, command: c.Command) -> Result | Steps[Result]:
         match command:
             case c.LeaseGrant():
                 return self._renewed(self.leases.grant(command.id, command.ttl_s))
@@ -231,11 +297,15 @@ class StoreMachine:
         self._observer.renewed(lease)
         return LeaseResult(self.store.revision, lease.id, lease.ttl_s)
 
-    def _revoke(self, id: int) -> LeaseResult:
-        lease = self.leases.remove(id)
+    def _revoke(self, id: int) -> LeaseResult | Steps[LeaseResult]:
+        keys = list(self.leases.remove(id).keys)
         self._observer.removed(id)
-        revision = self.store.delete_keys(list(lease.keys))
-        return LeaseResult(revision, id, 0)
+        if len(keys) > slices.SLICE_KEYS:
+            return self._revoking(id, keys)
+        return LeaseResult(self.store.delete_keys(keys), id, 0)
+
+    def _revoking(self, id: int, keys: list[bytes]) -> Steps[LeaseResult]:
+        return LeaseResult((yield from self.store.deleting_keys(keys)), id, 0)
 
     def _set_alarm(self, command: c.SetAlarm) -> AlarmResult:
         """Deactivating NONE clears all kinds, and member 0 stands for every member, as in etcd."""

@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from store.api import commands as c
+from store.api import long_answers
 from store.api.calls import Calls
 from store.api.errors import BadRequest, SessionExpired, Unimplemented
 from store.api.machine import LeaseResult
@@ -69,6 +70,8 @@ async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
         return codec.encode(codec.Done(result.revision, result.id, result.ttl_s))
     if isinstance(result, kv.CompactionResponse):
         return codec.encode(codec.Done(result.revision))
+    if long_answers.is_long(result):
+        return codec.encode(await service.paced(long_answers.as_result(result)))
     return codec.encode(result if isinstance(result, codec.Refusal) else codec.result(result))
 
 

@@ -5,6 +5,8 @@ local state machine, serializable ones at once. Requests are checked before they
 malformed one costs no log entry. Every failure is a `RequestError`. Leases' time is kept in `leases`,
 membership in `cluster`, users in `auth`.
 
+A range is read in slices, as of the moment of the first (see `paced`).
+
 A write with a `name` is applied once (see `sessions`). If the state machine refuses it, the result is a `Refusal`.
 
 While authentication is on, a request is allowed what its `caller` is: a transport serves it by
@@ -19,8 +21,9 @@ import secrets
 import time
 import zlib
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar
 
 from store.api import commands as c
 from store.api.auth import MAX_PASSWORD_CHECKS, AuthService
@@ -64,7 +67,8 @@ from store.mvcc.messages import (
     TxnResponse,
 )
 from store.mvcc.query import check_range
-from store.mvcc.txn import MAX_TXN_OPS, check_delete, check_put, check_txn, is_read_only
+from store.mvcc.slices import Steps
+from store.mvcc.txn import MAX_TXN_OPS, check_delete, check_put, check_txn, has_ranges, is_read_only
 from store.raft.interface import Engine, RaftError, RaftStatus, Role
 
 VERSION = "3.6.0"  # the etcd API that this store presents
@@ -73,6 +77,9 @@ MAX_REQUEST_BYTES = 3 * 512 * 1024  # 1.5 MiB, etcd's
 QUOTA_BYTES = 2 * 1024**3  # etcd's default
 STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # as etcd says it
+_MIDWAY_POLL_S = 0.01
+
+_T = TypeVar("_T")
 
 
 @dataclass(slots=True)
@@ -118,6 +125,7 @@ class StoreService:
         self.password_checks = asyncio.Semaphore(MAX_PASSWORD_CHECKS)
         self.cluster = ClusterService(engine, self.auth.require_admin)
         self._now = now
+        self._slice_turn = asyncio.Lock()  # at most one waiter for each call in flight
         self._raft_status: RaftStatus | None = None
         self._raft_status_at = 0.0
 
@@ -188,6 +196,8 @@ class StoreService:
             await self.linearize()
         if self.machine.auth.enabled:
             self._authorize(request)
+        if request.range_end:
+            return await self.paced(self.machine.store.reading(request))
         return self.machine.store.range(request)
 
     def put(self, request: PutRequest, name: c.Name | None = None) -> Awaitable[PutResponse]:
@@ -211,7 +221,9 @@ class StoreService:
                 await self.linearize()
             if self.machine.auth.enabled:
                 self._authorize(request)
-            return self.machine.store.txn(request)
+            if self.machine.is_midway or has_ranges(request):
+                return await self.paced(self.machine.store.reading_txn(request))
+            return self.machine.store.txn_of_keys(request)
         response: TxnResponse = await self._write(request, name)
         return response
 
@@ -252,6 +264,7 @@ class StoreService:
 
     async def lease_time_to_live(self, id: int, keys: bool) -> LeaseTimeToLiveResponse:
         await self.linearize()
+        await self.between_entries()
         self.auth.require_user()
         lease = self.machine.leases.find(id)
         if lease is None:
@@ -334,6 +347,24 @@ class StoreService:
             await asyncio.sleep(0)
 
     # -- proposing and reading --
+
+    async def paced(self, work: Steps[_T]) -> _T:
+        """Do work in slices, the first at once. All callers take turns, one slice in a round of the event loop."""
+        with closing(work):
+            try:
+                next(work)
+                while True:
+                    async with self._slice_turn:
+                        await asyncio.sleep(0)
+                        next(work)
+            except StopIteration as end:
+                result: _T = end.value
+                return result
+
+    async def between_entries(self) -> None:
+        """Wait until no entry is applied in part. Only keys can be read meanwhile."""
+        while self.machine.is_midway:  # noqa: ASYNC110  # the state machine is pure, and has no event to wait for
+            await asyncio.sleep(_MIDWAY_POLL_S)
 
     def _write(self, command: c.Command, name: c.Name | None) -> Awaitable[Any]:
         """Propose something that may use space; at the quota raise the alarm instead, as etcd does."""

@@ -33,6 +33,7 @@ class BadSnapshot(Exception):
 
 async def blobs(service: StoreService) -> AsyncIterator[tuple[bytes, int]]:
     """(piece, bytes that remain) to the end of the file; others get their turn in between."""
+    await service.between_entries()
     view = EtcdView(service.machine, service.engine.status())
     try:
         for piece, remaining in pieces(view):

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from store.api import leader_check
 from store.api import messages as m
 from store.api.service import StoreService
-from store.watch.stream import Spec, WatchResponse, WatchStream
+from store.mvcc import slices
+from store.mvcc.messages import Event
+from store.mvcc.slices import Steps
+from store.watch.stream import Batch, Spec, WatchResponse, WatchStream
 
 MAX_WATCH_STREAMS = 10_000  # at one member, through both transports; more are refused
 LEADER_CHECK_S, LEADERLESS_S = leader_check.LEADER_CHECK_S, leader_check.LEADERLESS_S
@@ -45,6 +48,11 @@ class WatchSession(ABC):
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
         """One message, or several fragments."""
 
+    def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
+        """Encode a response with a long batch in slices. Unless a transport knows how, it is one slice."""
+        yield
+        return self.encode(response)
+
     @abstractmethod
     async def write(self, data: bytes) -> None:
         """Waits while the client is slow."""
@@ -72,17 +80,36 @@ class WatchSession(ABC):
             pieces: list[bytes] = []
             size = 0
             for response in self._watch.take():
-                for piece in self.encode(response):
+                batch = response.batch
+                if batch is not None and len(batch.events) > slices.SLICE_KEYS:
+                    encoded = await self._service.paced(self.encoding(response, batch))
+                else:
+                    encoded = self.encode(response)
+                for piece in encoded:
                     pieces.append(piece)
                     size += len(piece)
-                if size >= WRITE_BYTES:
-                    await self.write(b"".join(pieces))
-                    pieces, size = [], 0
+                    if size >= WRITE_BYTES:
+                        await self.write(b"".join(pieces))
+                        pieces, size = [], 0
+                        await asyncio.sleep(0)
             if pieces:
                 await self.write(b"".join(pieces))
             more = self._hub.sync(self._watch) or not self._watch.is_idle
             if more:
                 await asyncio.sleep(0)
+
+    def _grouping(
+        self, response: WatchResponse, batch: Batch, encode: Callable[[Event, bool], bytes], separator: bytes
+    ) -> Steps[list[list[bytes]]]:
+        """Return pieces of encoded events for each message of a response. Watchers of one batch share the work."""
+        batch.slices = batch.slices or {}
+        done = batch.slices.setdefault(type(self), [])
+        while (start := len(done) * slices.SLICE_KEYS) < len(batch.events):
+            events = batch.events[start : start + slices.SLICE_KEYS]
+            done.append([*map(separator.join, fragments(encode(each, batch.prev_kv) for each in events))])
+            yield
+        pieces = [piece for each in done for piece in each]
+        return fragments(pieces) if response.may_fragment else [pieces]
 
     def _on_message(self, message: m.WatchRequest) -> None:
         if message.create_request is not None:

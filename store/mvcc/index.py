@@ -105,6 +105,18 @@ class KeyIndex:
             return iter((key,) if key in self else ())
         return merge(_irange(self._live, key, end), _irange(self._dead, key, end))
 
+    def slice(
+        self, key: bytes, end: bytes, limit: int, with_deleted: bool = False
+    ) -> tuple[list[bytes], bytes | None]:
+        """Return the first `limit` keys of a range, and the one that follows them, if any."""
+        if not end:
+            return [key], None
+        keys = list(islice(_irange(self._live, key, end), limit + 1))
+        if with_deleted:
+            keys += islice(_irange(self._dead, key, end), limit + 1)
+            keys.sort()
+        return (keys[:limit], keys[limit]) if len(keys) > limit else (keys, None)
+
     def count_live(self, key: bytes, end: bytes) -> int:
         if not end:
             return 1 if self.current(key) is not None else 0

@@ -33,6 +33,11 @@ class RevisionLog:
         """The hash before the first kept change."""
         return self._base_hash
 
+    @property
+    def last_revision(self) -> int:
+        """The revision of the newest kept change, which may be unfinished; 0 without any."""
+        return self._records[-1].mod_revision if self._records else 0
+
     def append(self, record: Record, kept: KeptRecord | None = None) -> None:
         """`kept` is the form in which the record is held, if that is another one."""
         numbers = _numbers.pack(record.mod_revision, record.create_revision, record.version, record.lease)
@@ -44,12 +49,15 @@ class RevisionLog:
         """The position of the first change at or after `revision`."""
         return bisect_left(self._records, revision, key=_mod_revision)
 
+    def revision_at(self, position: int) -> int:
+        return self._records[position].mod_revision
+
     def slice(self, start: int, limit: int) -> list[KeptRecord]:
         return self._records[start : start + limit]
 
-    def whole_revisions(self, start: int, limit: int) -> list[KeptRecord]:
-        """About `limit` changes from a position on, never a part of a revision."""
-        end = min(start + limit, len(self._records))
+    def whole_revisions(self, start: int, limit: int, before: int | None = None) -> list[KeptRecord]:
+        """About `limit` changes from a position on, never a part of a revision. `before` is where one begins."""
+        end = min(start + limit, len(self._records) if before is None else before)
         if start >= end:
             return []
         end = bisect_right(self._records, self._records[end - 1].mod_revision, key=_mod_revision)

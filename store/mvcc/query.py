@@ -3,24 +3,27 @@
 `count` is the number of keys in the range at that revision, whatever limit and filters leave out. It must
 not cost a walk over the range, since Kubernetes asks for it on every page of a list: at the current
 revision it is two binary searches, at a past one the changes since then are undone.
+
+A long range is read in slices. The store may change between them, but must keep the revision that is read.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from itertools import islice
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice, repeat
 from operator import attrgetter
 from typing import Any
 
+from store.mvcc import slices
 from store.mvcc.errors import Compacted, EmptyKey, FutureRevision
 from store.mvcc.index import TO_THE_END, KeyIndex
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import KeptRecord, RangeRequest, RangeResponse, Record
+from store.mvcc.slices import Steps
 
 UNDO_LIMIT = 20_000  # more changes than this since the revision: walk the range instead
 
 _SORT_KEYS: dict[str, Callable[[KeptRecord], Any]] = {
-    "KEY": attrgetter("key"),
     "VERSION": attrgetter("version"),
     "CREATE": attrgetter("create_revision"),
     "MOD": attrgetter("mod_revision"),
@@ -48,24 +51,63 @@ def read_revision(asked: int, current: int, compacted: int) -> int:
 def read_range(
     index: KeyIndex, log: RevisionLog, request: RangeRequest, revision: int, now: int
 ) -> RangeResponse:
-    """Answer `request` as of `revision`; `now` is the newest revision in the index."""
-    past = revision < now
+    """Answer `request` as of `revision`, at once; `now` is the revision that the answer names."""
+    if request.range_end:
+        return slices.finished(reading_range(index, log, request, revision, now))
+    record = index.current(request.key)
+    if record is None or record.mod_revision > revision:
+        record = index.at(request.key, revision)
+    return _read_key(record, request, now)
+
+
+def reading_range(
+    index: KeyIndex, log: RevisionLog, request: RangeRequest, revision: int, now: int
+) -> Steps[RangeResponse]:
+    """Do what `read_range` does, in slices."""
     key, end = request.key, request.range_end
     if not end:
-        return _read_key(index.at(key, revision) if past else index.current(key), request, now)
+        return _read_key(index.at(key, revision), request, now)
     if request.count_only:
-        return RangeResponse(now, [], count=_count(index, log, key, end, revision, past))
-    records = _records_at(index, key, end, revision) if past else _current_records(index, key, end)
+        return RangeResponse(now, [], count=(yield from _counting(index, log, key, end, revision)))
     sought = None if request.limit <= 0 or _needs_all(request) else request.limit + 1
-    found = list(islice(records, sought))
+    found: list[KeptRecord] = []
+    for records, goes_on in walk(index, log, key, end, revision, sought):
+        found += islice(records, None if sought is None else sought - len(found))
+        if len(found) == sought:
+            break
+        if goes_on:
+            yield
     count = len(found)
     if count == sought:
-        count = _count(index, log, key, end, revision, past)
-    kept = _selected(request, found)
+        count = yield from _counting(index, log, key, end, revision)
+    kept = yield from _selecting(request, found)
     more = 0 < request.limit < len(kept)
     kvs = kept[: request.limit] if more else kept
-    shown = list(map(_without_value, kvs)) if request.keys_only else [record.plain() for record in kvs]
+    shown = yield from slices.mapping(_without_values if request.keys_only else plain, kvs)
     return RangeResponse(now, shown, more, count)
+
+
+def walk(
+    index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int, wanted: int | None = None
+) -> Iterator[tuple[Iterator[KeptRecord], bool]]:
+    """Yield the records of a range at a revision in slices, each with whether another one follows.
+
+    A slice is looked up as it is iterated, which must be before the store changes. The first is short if few
+    records are `wanted`.
+    """
+    limit = min(wanted or slices.SLICE_KEYS, slices.SLICE_KEYS)
+    while True:
+        past = revision < log.last_revision
+        keys, following = index.slice(key, end, limit, with_deleted=past)
+        records = map(index.at, keys, repeat(revision)) if past else map(index.current, keys)
+        yield filter(None, records), following is not None
+        if following is None:
+            return
+        key, limit = following, slices.SLICE_KEYS
+
+
+def plain(records: Sequence[KeptRecord]) -> list[Record]:
+    return [record.plain() for record in records]
 
 
 def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> RangeResponse:
@@ -77,27 +119,24 @@ def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> Ran
     return RangeResponse(now, [_without_value(record) if request.keys_only else record.plain()], count=1)
 
 
-def _current_records(index: KeyIndex, key: bytes, end: bytes) -> Iterator[KeptRecord]:
-    for each in index.live_keys(key, end):
-        record = index.current(each)
-        if record is not None:
-            yield record
-
-
-def _records_at(index: KeyIndex, key: bytes, end: bytes, revision: int) -> Iterator[KeptRecord]:
-    for each in index.known_keys(key, end):
-        record = index.at(each, revision)
-        if record is not None:
-            yield record
-
-
-def _count(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int, past: bool) -> int:
-    count = index.count_live(key, end)
-    if not past:
-        return count
+def _counting(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int) -> Steps[int]:
+    if revision >= log.last_revision:
+        return index.count_live(key, end)
     start = log.position(revision + 1)
-    if len(log) - start > UNDO_LIMIT:
-        return sum(1 for _ in _records_at(index, key, end, revision))
+    if len(log) - start <= UNDO_LIMIT:
+        return _count_by_undoing(index, log, key, end, revision, start)
+    count = 0
+    for records, goes_on in walk(index, log, key, end, revision):
+        count += len(list(records))
+        if goes_on:
+            yield
+    return count
+
+
+def _count_by_undoing(
+    index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int, start: int
+) -> int:
+    count = index.count_live(key, end)
     for changed in {record.key for record in log.slice(start, UNDO_LIMIT) if in_range(record.key, key, end)}:
         count += (index.at(changed, revision) is not None) - (index.current(changed) is not None)
     return count
@@ -132,12 +171,20 @@ def _passes(request: RangeRequest, record: KeptRecord) -> bool:
     )
 
 
-def _selected(request: RangeRequest, records: list[KeptRecord]) -> list[KeptRecord]:
+def _selecting(request: RangeRequest, records: list[KeptRecord]) -> Steps[list[KeptRecord]]:
+    """Filter and sort records that are in key order."""
     if _has_filters(request):
-        records = [record for record in records if _passes(request, record)]
-    if request.sort_order == "NONE" and request.sort_target == "KEY":
-        return records
-    return sorted(records, key=_SORT_KEYS[request.sort_target], reverse=request.sort_order == "DESCEND")
+        records = yield from slices.mapping(lambda part: [r for r in part if _passes(request, r)], records)
+    descends = request.sort_order == "DESCEND"
+    if request.sort_target != "KEY":
+        return (yield from slices.sorting(records, _SORT_KEYS[request.sort_target], descends))
+    if descends:
+        records.reverse()
+    return records
+
+
+def _without_values(records: Sequence[KeptRecord]) -> list[Record]:
+    return list(map(_without_value, records))
 
 
 def _without_value(record: KeptRecord) -> Record:

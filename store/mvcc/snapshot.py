@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from store.mvcc import slices
 from store.mvcc.index import record_size_bytes
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import KeptRecord, Record
@@ -136,16 +137,7 @@ def _pieces(records: list[KeptRecord]) -> Iterator[list[Record]]:
 
 
 T = TypeVar("T")
-
-
-def finished(work: Generator[None, None, T]) -> T:
-    """What work that is done in pieces comes to, in one go."""
-    while True:
-        try:
-            next(work)
-        except StopIteration as end:
-            result: T = end.value
-            return result
+finished = slices.finished
 
 
 def loading(chunks: Iterable[bytes], leases: Leases) -> Generator[None, None, MvccStore]:

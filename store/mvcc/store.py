@@ -8,12 +8,19 @@ Methods raise `RequestError`s; the state is then unchanged. Invariants: the revi
 create revision never exceeds its mod revision; what was live at a revision that is not compacted can be
 read.
 
+A request for a range of keys can be done in slices (`reading`, `deleting`, `transacting`). Between the slices of a
+read anything may happen. Between those of a write there may be reads, but no other write and no new snapshot view.
+`revision` moves with its last slice, and no read sees a change beyond `revision`.
+
 Compaction has two parts. `compact` moves the limit of what may be read, at once. `release_some` then frees
 memory in small steps, whenever the shell finds time; it changes nothing that can be observed.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from store.mvcc import slices
 from store.mvcc.compression import Compression
 from store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
 from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
@@ -33,7 +40,8 @@ from store.mvcc.messages import (
     TxnRequest,
     TxnResponse,
 )
-from store.mvcc.query import check_range, read_range, read_revision
+from store.mvcc.query import check_range, plain, read_range, read_revision, reading_range
+from store.mvcc.slices import Steps, finished
 from store.mvcc.txn import (
     Leases,
     Plan,
@@ -42,6 +50,9 @@ from store.mvcc.txn import (
     check_put,
     check_put_possible,
     check_txn,
+    has_ranges,
+    is_read_only,
+    planning,
 )
 
 FIRST_REVISION = 1  # of an empty store, as etcd's
@@ -58,6 +69,13 @@ class MvccStore:
         self.leases = leases
         self.pins = 0  # snapshot views in progress: nothing is released meanwhile
         self._events: list[Event] = []
+        self._read_floors: list[int] = []  # for each read in slices, the compact revision when it began
+        self._released = 0  # changes at the start of the log whose keys are compacted already
+
+    @property
+    def is_in_use(self) -> bool:
+        """Whether a snapshot view or a read in slices is in progress."""
+        return bool(self.pins or self._read_floors)
 
     def take_events(self) -> list[Event]:
         """The changes since the last call, in order; whoever applies requests collects them."""
@@ -83,13 +101,15 @@ class MvccStore:
         return response
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
-        check_delete(request)
-        response = self._delete(request, self.revision + 1)
-        self._commit()
-        response.revision = self.revision
-        return response
+        return finished(self.deleting(request))
 
     def txn(self, request: TxnRequest) -> TxnResponse:
+        if has_ranges(request):
+            return finished(self.transacting(request))
+        return self.txn_of_keys(request)
+
+    def txn_of_keys(self, request: TxnRequest) -> TxnResponse:
+        """Carry out a transaction without ranges, the short way. No write in slices may be under way."""
         check_txn(request)
         plan = Plan(self.index, request)
         check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
@@ -99,10 +119,7 @@ class MvccStore:
 
     def delete_keys(self, keys: list[bytes]) -> int:
         """Delete these keys in one revision, if any of them is live: the end of a lease."""
-        for key in sorted(keys):
-            self._delete_key(key, self.revision + 1)
-        self._commit()
-        return self.revision
+        return finished(self.deleting_keys(keys))
 
     def compact(self, request: CompactionRequest) -> CompactionResponse:
         if request.revision <= self.compact_revision:
@@ -111,6 +128,52 @@ class MvccStore:
             raise FutureRevision
         self.compact_revision = request.revision
         return CompactionResponse(self.revision)
+
+    # -- requests in slices --
+
+    def reading(self, request: RangeRequest) -> Steps[RangeResponse]:
+        """Answer as of the first slice. A read that is given up must be closed."""
+        check_range(request)
+        now, floor = self.revision, self.compact_revision
+        revision = read_revision(request.revision, now, floor)
+        self._read_floors.append(floor)
+        try:
+            return (yield from reading_range(self.index, self.log, request, revision, now))
+        finally:
+            self._read_floors.remove(floor)
+
+    def reading_txn(self, request: TxnRequest) -> Steps[TxnResponse]:
+        """Answer a transaction that writes nothing, as `reading` does a range."""
+        check_txn(request)
+        assert is_read_only(request)
+        now, floor = self.revision, self.compact_revision
+        self._read_floors.append(floor)
+        try:
+            plan = yield from planning(self.index, self.log, request, now)
+            check_operations(self.index, self.leases, plan, now, floor)
+            return (yield from self._reading_plan(plan, now, floor))
+        finally:
+            self._read_floors.remove(floor)
+
+    def deleting(self, request: DeleteRangeRequest) -> Steps[DeleteRangeResponse]:
+        check_delete(request)
+        response = yield from self._deleting(request, self.revision + 1)
+        self._commit()
+        return response
+
+    def deleting_keys(self, keys: list[bytes]) -> Steps[int]:
+        ordered = yield from slices.sorting(keys, bytes)
+        yield from slices.mapping(lambda part: self._delete_keys(part, self.revision + 1), ordered)
+        self._commit()
+        return self.revision
+
+    def transacting(self, request: TxnRequest) -> Steps[TxnResponse]:
+        check_txn(request)
+        plan = yield from planning(self.index, self.log, request, self.revision)
+        check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
+        response = yield from self._executing(plan, self.revision + 1)
+        self._commit()
+        return response
 
     # -- history --
 
@@ -125,8 +188,10 @@ class MvccStore:
         if (
             key is not None and start_revision > self.compact_revision
         ):  # only the log has a deletion at that one
-            return self.index.since(key, start_revision, limit)
-        return self.log.whole_revisions(self.log.position(start_revision), limit)
+            changes = self.index.since(key, start_revision, limit)
+            return changes[:-1] if changes and changes[-1].mod_revision > self.revision else changes
+        unfinished = self.log.position(self.revision + 1) if self.log.last_revision > self.revision else None
+        return self.log.whole_revisions(self.log.position(start_revision), limit, unfinished)
 
     def previous(self, record: Record) -> Record | None:
         """What was live just before a change; None also when that is compacted."""
@@ -142,19 +207,23 @@ class MvccStore:
     # -- memory --
 
     def release_some(self, limit: int) -> bool:
-        """Free about `limit` compacted changes, whole revisions; False when there is nothing (more) to do.
+        """Free about `limit` compacted changes; False when there is nothing (more) to do.
 
         The changes of the compact revision itself stay in the log: a watch may start there.
         """
-        if self.pins:
+        if self.pins or any(floor < self.compact_revision for floor in self._read_floors):
             return False
         end = self.log.position(self.compact_revision)
         if end == 0:
             return False
-        batch = self.log.slice(0, end) if end <= limit else self.log.whole_revisions(0, limit)
+        batch = self.log.slice(self._released, min(limit, end - self._released))
         for key in {record.key for record in batch}:
             self.size_bytes -= self.index.compact(key, self.compact_revision)
-        self.log.drop_first(len(batch))
+        self._released += len(batch)
+        # The log begins with a whole revision, as a snapshot needs it.
+        whole = end if self._released == end else self.log.position(self.log.revision_at(self._released))
+        self.log.drop_first(whole)
+        self._released -= whole
         return True
 
     def dismantle(self, limit: int) -> bool:
@@ -165,7 +234,7 @@ class MvccStore:
     # -- execution --
 
     def _commit(self) -> None:
-        if self._events and self._events[-1].record.mod_revision > self.revision:
+        if self.log.last_revision > self.revision:
             self.revision += 1
 
     def _execute(self, plan: Plan, revision: int) -> TxnResponse:
@@ -182,10 +251,39 @@ class MvccStore:
                     responses.append(self._execute(step, revision))
         return TxnResponse(self._written(revision), plan.succeeded, responses)
 
+    def _executing(self, plan: Plan, revision: int) -> Steps[TxnResponse]:
+        responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse] = []
+        for step in plan.steps:
+            match step:
+                case PutRequest():
+                    responses.append(self._put(step, revision))
+                case RangeRequest():
+                    now = self._written(revision)
+                    at = read_revision(step.revision, now, self.compact_revision)
+                    responses.append((yield from reading_range(self.index, self.log, step, at, now)))
+                case DeleteRangeRequest():
+                    responses.append((yield from self._deleting(step, revision)))
+                case Plan():
+                    responses.append((yield from self._executing(step, revision)))
+            yield
+        return TxnResponse(self._written(revision), plan.succeeded, responses)
+
+    def _reading_plan(self, plan: Plan, now: int, compacted: int) -> Steps[TxnResponse]:
+        responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse] = []
+        for step in plan.steps:
+            if responses:
+                yield
+            if isinstance(step, Plan):
+                responses.append((yield from self._reading_plan(step, now, compacted)))
+            else:
+                assert isinstance(step, RangeRequest)
+                revision = read_revision(step.revision, now, compacted)
+                responses.append((yield from reading_range(self.index, self.log, step, revision, now)))
+        return TxnResponse(now, plan.succeeded, responses)
+
     def _written(self, revision: int) -> int:
         """The revision that a reader inside the running transaction sees: its own, once it wrote."""
-        wrote = self._events and self._events[-1].record.mod_revision == revision
-        return revision if wrote else self.revision
+        return revision if self.log.last_revision == revision else self.revision
 
     def _range(self, request: RangeRequest, now: int) -> RangeResponse:
         revision = read_revision(request.revision, now, self.compact_revision)
@@ -211,13 +309,29 @@ class MvccStore:
         return PutResponse(revision, before.plain() if request.prev_kv and before else None)
 
     def _delete(self, request: DeleteRangeRequest, revision: int) -> DeleteRangeResponse:
-        keys = list(self.index.live_keys(request.key, request.range_end))
-        deleted = [self._delete_key(key, revision) for key in keys]
-        previous = [record for record in deleted if record is not None]
-        response = DeleteRangeResponse(self._written(revision), len(previous))
-        if request.prev_kv:
-            response.prev_kvs = [record.plain() for record in previous]
-        return response
+        """Delete one key."""
+        before = self._delete_key(request.key, revision)
+        previous = [before.plain()] if before and request.prev_kv else []
+        return DeleteRangeResponse(self._written(revision), 1 if before else 0, previous)
+
+    def _deleting(self, request: DeleteRangeRequest, revision: int) -> Steps[DeleteRangeResponse]:
+        if not request.range_end:
+            return self._delete(request, revision)
+        response, key = DeleteRangeResponse(0), request.key
+        while True:
+            keys, following = self.index.slice(key, request.range_end, slices.SLICE_KEYS)
+            previous = self._delete_keys(keys, revision)
+            response.deleted += len(previous)
+            if request.prev_kv:
+                response.prev_kvs += plain(previous)
+            if following is None:
+                response.revision = self._written(revision)
+                return response
+            key = following
+            yield
+
+    def _delete_keys(self, keys: Sequence[bytes], revision: int) -> list[KeptRecord]:
+        return [before for key in keys if (before := self._delete_key(key, revision)) is not None]
 
     def _delete_key(self, key: bytes, revision: int) -> KeptRecord | None:
         before = self.index.current(key)

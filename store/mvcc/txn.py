@@ -22,6 +22,7 @@ from store.mvcc.errors import (
     ValueProvided,
 )
 from store.mvcc.index import KeyIndex
+from store.mvcc.log import RevisionLog
 from store.mvcc.messages import (
     Compare,
     DeleteRangeRequest,
@@ -32,7 +33,8 @@ from store.mvcc.messages import (
     RequestOp,
     TxnRequest,
 )
-from store.mvcc.query import check_range, in_range, read_revision
+from store.mvcc.query import check_range, in_range, read_revision, walk
+from store.mvcc.slices import Steps
 
 MAX_TXN_OPS = 128
 
@@ -137,6 +139,19 @@ def is_read_only(request: TxnRequest) -> bool:
     )
 
 
+def has_ranges(request: TxnRequest) -> bool:
+    """Tell whether a transaction may touch more keys than it names."""
+    for compare in request.compare:
+        if compare.range_end:
+            return True
+    for op in request.success + request.failure:
+        if op.request_put is None:
+            ranged = op.request_range or op.request_delete_range
+            if ranged.range_end if ranged else op.request_txn and has_ranges(op.request_txn):
+                return True
+    return False
+
+
 # -- choice ---------------------------------------------------------------------------------------------
 
 
@@ -153,6 +168,34 @@ class Plan:
 
 
 Step = RangeRequest | PutRequest | DeleteRangeRequest | Plan
+
+
+def planning(index: KeyIndex, log: RevisionLog, request: TxnRequest, revision: int) -> Steps[Plan]:
+    """Make the plan of a transaction in slices, with its compares decided as of `revision`."""
+    plan = Plan(index, TxnRequest())
+    for compare in request.compare:
+        if not (yield from _holding(index, log, compare, revision)):
+            plan.succeeded = False
+            break
+    for op in request.success if plan.succeeded else request.failure:
+        if isinstance(step := op.request, TxnRequest):
+            plan.steps.append((yield from planning(index, log, step, revision)))
+        elif step is not None:
+            plan.steps.append(step)
+    return plan
+
+
+def _holding(index: KeyIndex, log: RevisionLog, compare: Compare, revision: int) -> Steps[bool]:
+    """Do what `_holds` does, in slices."""
+    is_empty = True
+    for records, _ in walk(index, log, compare.key, compare.range_end, revision):
+        verdicts = [_relation(compare, record) for record in records]
+        if compare.range_end:
+            yield
+        if not all(verdicts):
+            return False
+        is_empty = is_empty and not verdicts
+    return not is_empty or (compare.target != "VALUE" and _relation(compare, None))
 
 
 def _step(index: KeyIndex, operation: Operation) -> Step:

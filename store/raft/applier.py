@@ -3,21 +3,33 @@
 A change of members waits until the member cannot forget that it is committed. Members follow a change when they
 apply it: the one that stays of two would otherwise, after a crash, need the vote of the one that left.
 
+A state machine may apply an entry in slices, over several turns (`SlicingMachine`). The entry counts as applied
+after the last one. No snapshot is taken meanwhile; if the leader's is installed, the rest of the work is dropped.
+
 An exception of the state machine goes up and ends the member before the entry counts as applied: nothing is retried
 here, and no replica goes on with a state of its own (stock defect B7).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator, Sequence
 from itertools import chain
-from typing import Any
+from types import GeneratorType
+from typing import Any, Protocol, runtime_checkable
 
 from store.raft.adapter import Clock, Core
-from store.raft.entry import Kind, unpack_change, unpack_commands
+from store.raft.entry import Group, Kind, unpack_change, unpack_commands
 from store.raft.interface import MembershipError, StateMachine
 from store.raft.membership import Change
 from store.raft.proposals import Proposals
+
+_Work = Generator[None, None, Sequence[Any]]
+
+
+@runtime_checkable
+class SlicingMachine(Protocol):
+    def start(self, index: int, commands: Sequence[bytes]) -> Sequence[Any] | _Work:
+        """Do what `apply` does, or return a generator that does, a slice at each `next`."""
 
 
 class Applier:
@@ -34,19 +46,31 @@ class Applier:
         self._proposals = proposals
         self._change_members = change_members
         self._clock = clock
+        self._slicing = machine if isinstance(machine, SlicingMachine) else None
+        self._unfinished: tuple[int, Sequence[Group], _Work] | None = None
+
+    @property
+    def is_midway(self) -> bool:
+        """Whether the state machine has a part of an entry."""
+        return self._unfinished is not None and self._unfinished[0] > self._core.applied
 
     def apply(self, last: int, until: float) -> None:
         """Apply what is committed up to `last`, until the clock says so; the rest comes next turn."""
         core = self._core
         index = core.applied
         last = min(last, core.commit)
+        if self._unfinished is not None and not self.is_midway:
+            self._unfinished = None
         while index < last:
             index += 1
-            data, _, term = core.log.entry(index)
-            if data[0] == Kind.CHANGE and not core.log.require_commit(index):
+            if self._unfinished is None:
+                data, _, term = core.log.entry(index)
+                if data[0] == Kind.CHANGE and not core.log.require_commit(index):
+                    break
+                self._proposals.applied_entry(term)
+                self._apply_entry(index, data)
+            if self._unfinished is not None and not self._go_on(*self._unfinished[1:], until):
                 break
-            self._proposals.applied_entry(term)
-            self._apply_entry(index, data)
             core.set_applied(index)
             if self._clock() > until:
                 break
@@ -63,13 +87,30 @@ class Applier:
     def _apply_commands(self, index: int, data: bytes) -> None:
         groups = unpack_commands(data)
         commands = [*chain.from_iterable([group.commands for group in groups])]
-        results = self._machine.apply(index, commands)
-        assert len(results) == len(commands), f"{len(results)} results of {len(commands)} commands"
+        results = (self._machine.apply if self._slicing is None else self._slicing.start)(index, commands)
+        if isinstance(results, GeneratorType):
+            self._unfinished = index, groups, results
+        else:
+            self._resolve(groups, results)  # type: ignore[arg-type]  # it is no generator
+
+    def _go_on(self, groups: Sequence[Group], work: _Work, until: float) -> bool:
+        """Do at least one slice of the unfinished entry, and return whether it is finished."""
+        try:
+            next(work)
+            while self._clock() <= until:
+                next(work)
+        except StopIteration as end:
+            self._unfinished = None
+            self._resolve(groups, end.value)
+        return self._unfinished is None
+
+    def _resolve(self, groups: Sequence[Group], results: Sequence[Any]) -> None:
         start = 0
         for group in groups:
             end = start + len(group.numbers)
             self._proposals.resolve(group.session, group.numbers, results[start:end])
             start = end
+        assert len(results) == start, f"{len(results)} results of {start} commands"
 
     def _apply_change(self, data: bytes) -> None:
         session, number, change = unpack_change(data)

@@ -309,7 +309,7 @@ class Replica:
 
     @property
     def snapshot_due(self) -> bool:
-        return self.compaction.due(self.core.applied)
+        return self.compaction.due(self.core.applied) and not self._applier.is_midway
 
     def snapshot_meta(self) -> SnapshotMeta:
         """Describe a snapshot of the state machine as it is now."""

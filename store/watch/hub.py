@@ -10,6 +10,8 @@ compacted meanwhile, they are cancelled with the compact revision.
 
 Watchers that want the same (range, filters, prev_kv) form a group: a change is matched once per group, and
 all of a group share one `Batch`, which a gateway encodes once.
+
+A revision that is written in slices is matched in slices (`gather`), and handed out when it is whole (`publish`).
 """
 
 from __future__ import annotations
@@ -21,7 +23,16 @@ from store.mvcc.errors import Compacted
 from store.mvcc.index import TO_THE_END
 from store.mvcc.messages import Event, KeptRecord, Record
 from store.watch.ranges import RangeIndex
-from store.watch.stream import Batch, Spec, Watcher, WatchResponse, WatchStream, make_batch
+from store.watch.stream import (
+    Backlog,
+    Batch,
+    Spec,
+    Watcher,
+    WatchResponse,
+    WatchStream,
+    extend_batch,
+    make_batch,
+)
 
 SYNC_CHANGES = 2000  # looked at for one watcher in one go
 SYNC_TURN_CHANGES = 8000  # looked at in one turn, for all watchers of a stream
@@ -55,6 +66,8 @@ class WatchHub:
         self._by_key: dict[bytes, list[Spec]] = {}  # groups that watch one key
         self._ranges = RangeIndex()  # groups that watch a range
         self._streams: dict[WatchStream, None] = {}
+        self._gathered: dict[Spec, Batch] | None = None  # of an unfinished revision
+        self._late: dict[Spec, None] = {}  # groups that were formed after a part of it was matched
 
     def __len__(self) -> int:
         return sum(len(stream.watchers) for stream in self._streams)
@@ -143,6 +156,33 @@ class WatchHub:
             for watcher in list(self._groups[spec]):
                 self._offer(watcher, batch, revision)
 
+    def gather(self, events: Sequence[Event]) -> None:
+        """Match the next changes of a revision that the store has not finished."""
+        if not events:
+            return
+        if self._gathered is None:
+            self._gathered = {}
+        for spec, wanted in self._match(events).items() if self._groups else ():
+            extend_batch(self._gathered.setdefault(spec, make_batch([], spec.prev_kv)), wanted)
+
+    def publish(self) -> None:
+        """Hand out what was gathered: the store has just finished that revision."""
+        gathered, late, revision = self._gathered or {}, self._late, self._store.revision
+        self._gathered, self._late = None, {}
+        behind = [watcher for spec in late for watcher in self._groups.get(spec, ())]
+        for watcher in behind:
+            self._fall_behind(watcher, max(watcher.next_revision, revision))
+        for spec, batch in gathered.items():
+            for watcher in list(self._groups.get(spec, ())):
+                self._offer(watcher, batch, revision)
+        for stream in dict.fromkeys(watcher.stream for watcher in behind):
+            stream.wake()
+
+    def _fall_behind(self, watcher: Watcher, next_revision: int) -> None:
+        self._remove_synced(watcher)
+        watcher.next_revision = next_revision
+        watcher.stream.unsynced[watcher] = None
+
     def _match(self, events: Sequence[Event]) -> dict[Spec, list[Event]]:
         matched: dict[Spec, list[Event]] = {}
         for event in events:
@@ -161,9 +201,7 @@ class WatchHub:
             batch = make_batch(events, batch.prev_kv)
             first = events[0].record.mod_revision
         if not watcher.stream.has_room:
-            self._remove_synced(watcher)
-            watcher.next_revision = first
-            watcher.stream.unsynced[watcher] = None
+            self._fall_behind(watcher, first)
             return
         watcher.next_revision = revision + 1
         watcher.notified = True
@@ -187,29 +225,38 @@ class WatchHub:
     def _catch_up(self, watcher: Watcher) -> int:
         """Give a watcher the next piece of history, and its place among the synced or at the end of the
         queue."""
-        spec = watcher.spec
-        # The watcher of a quiet key resumes from long ago, and must not cost a busy store all that happened since.
-        only_key = None if spec.range_end else spec.key
         try:
-            changes = self._store.kept_history(watcher.next_revision, SYNC_CHANGES, only_key)
+            if watcher.backlog is None or watcher.next_revision < self._store.compact_revision:
+                watcher.backlog = self._backlog(watcher)
         except Compacted:
             self._cancel_compacted(watcher)
             return 0
-        now = self._store.revision
-        reached = changes[-1].mod_revision if len(changes) >= SYNC_CHANGES else now
+        spec, backlog, batch = watcher.spec, watcher.backlog, watcher.backlog.batch
+        changes = backlog.changes[backlog.position : backlog.position + SYNC_TURN_CHANGES]
+        backlog.position += len(changes)
         wanted = [record.plain() for record in changes if spec.wants(record)]
-        if wanted:
-            prev_kv = spec.prev_kv
-            events = [Event(record, self._store.previous(record) if prev_kv else None) for record in wanted]
-            watcher.notified = True
-            batch = make_batch(events, prev_kv)
-            watcher.stream.put(WatchResponse(watcher.id, reached, batch, may_fragment=watcher.fragment))
-        watcher.next_revision = max(watcher.next_revision, reached + 1)
-        if reached == now:
+        extend_batch(batch, [Event(r, self._store.previous(r) if spec.prev_kv else None) for r in wanted])
+        if backlog.position == len(backlog.changes):
+            watcher.backlog = None
+            watcher.next_revision = max(watcher.next_revision, backlog.reached + 1)
+            if batch.events:
+                watcher.notified = True
+                response = WatchResponse(watcher.id, backlog.reached, batch, may_fragment=watcher.fragment)
+                watcher.stream.put(response)
+        if watcher.backlog is None and backlog.reached == self._store.revision:
             self._add_synced(watcher)
         else:
             watcher.stream.unsynced[watcher] = None
         return max(1, len(changes))
+
+    def _backlog(self, watcher: Watcher) -> Backlog:
+        """Fetch the next whole revisions for a watcher. Raises Compacted."""
+        spec = watcher.spec
+        # The watcher of a quiet key resumes from long ago, and must not cost a busy store all that happened since.
+        only_key = None if spec.range_end else spec.key
+        changes = self._store.kept_history(watcher.next_revision, SYNC_CHANGES, only_key)
+        reached = changes[-1].mod_revision if len(changes) >= SYNC_CHANGES else self._store.revision
+        return Backlog(changes, reached, make_batch([], spec.prev_kv))
 
     def _cancel_compacted(self, watcher: Watcher) -> None:
         self._remove(watcher.stream, watcher.id)
@@ -228,6 +275,7 @@ class WatchHub:
         history."""
         seen = self._store.revision
         self._store = store
+        self._gathered, self._late = None, {}
         for stream in self._streams:
             for watcher in stream.watchers.values():
                 if watcher.synced:
@@ -270,6 +318,8 @@ class WatchHub:
             group[watcher] = None
             return
         self._groups[spec] = {watcher: None}
+        if self._gathered is not None:
+            self._late[spec] = None
         if spec.range_end:
             self._ranges.add(spec)
         else:
@@ -285,6 +335,7 @@ class WatchHub:
         if group:
             return
         del self._groups[spec]
+        self._late.pop(spec, None)
         if spec.range_end:
             self._ranges.remove(spec)
         else:

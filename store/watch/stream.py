@@ -45,6 +45,9 @@ class Batch(msgspec.Struct, gc=False):
     size_bytes: int
     encoded: bytes | None = None  # as JSON
     encoded_protobuf: bytes | None = None
+    slices: dict[type, list[list[bytes]]] | None = (
+        None  # of a long batch, by transport, as far as they are encoded
+    )
 
 
 class WatchResponse(msgspec.Struct):
@@ -58,8 +61,27 @@ class WatchResponse(msgspec.Struct):
     may_fragment: bool = False  # the watcher takes a long batch in several messages
 
 
+class Backlog(msgspec.Struct):
+    """History up to the revision `reached`, of which a watcher's batch has the first `position` changes."""
+
+    changes: list[KeptRecord]
+    reached: int
+    batch: Batch
+    position: int = 0
+
+
 class Watcher:
-    __slots__ = ("fragment", "id", "next_revision", "notified", "progress_notify", "spec", "stream", "synced")
+    __slots__ = (
+        "backlog",
+        "fragment",
+        "id",
+        "next_revision",
+        "notified",
+        "progress_notify",
+        "spec",
+        "stream",
+        "synced",
+    )
 
     def __init__(
         self,
@@ -77,6 +99,7 @@ class Watcher:
         self.progress_notify = progress_notify
         self.fragment = fragment
         self.synced = False
+        self.backlog: Backlog | None = None
         self.notified = False  # was given something since the last round of progress notifications
 
 
@@ -110,6 +133,10 @@ class WatchStream:
         if len(self._outbox) == 1:
             self._on_ready()
 
+    def wake(self) -> None:
+        """Have the connection call `hub.sync`, though there may be nothing to take."""
+        self._on_ready()
+
     def take(self) -> list[WatchResponse]:
         """Everything in the outbox; the caller writes it out before it takes more, and then calls
         `hub.sync`."""
@@ -121,6 +148,11 @@ class WatchStream:
 
 def make_batch(events: list[Event], prev_kv: bool) -> Batch:
     return Batch(events, prev_kv, sum(_size_bytes(event, prev_kv) for event in events))
+
+
+def extend_batch(batch: Batch, events: list[Event]) -> None:
+    batch.events += events
+    batch.size_bytes += sum(_size_bytes(event, batch.prev_kv) for event in events)
 
 
 def _size_bytes(event: Event, prev_kv: bool) -> int:

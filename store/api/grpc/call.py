@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import asyncio
 from struct import Struct
-from typing import Protocol
+from typing import Protocol, cast
 
 from store.api.errors import MessageTooLarge, TextError
 from store.api.grpc.header_block import RESPONSE, TRAILERS_OK, Head, trailers
 from store.mvcc.errors import Code, RequestError
+from store.mvcc.slices import Steps
 
 _PREFIX = Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
@@ -19,7 +20,27 @@ MAX_MESSAGE_BYTES = 2 * 1024 * 1024  # etcd's: its largest request and 512 KiB o
 SEND_QUEUE_BYTES = 64 * 1024  # waiting in a stream before its sender waits too
 
 
+class _Framed(bytearray):
+    """A long message that has its prefix already."""
+
+
+def prefix(size_bytes: int) -> bytes:
+    return _PREFIX.pack(0, size_bytes)
+
+
+def joining(pieces: list[bytes]) -> Steps[bytes]:
+    """Make one message of these pieces, a piece in each slice. It is only good for `framed`, which copies none."""
+    message = _Framed(prefix(sum(map(len, pieces))))
+    pieces.reverse()
+    while pieces:
+        message += pieces.pop()
+        yield
+    return cast(bytes, message)
+
+
 def framed(message: bytes) -> bytes:
+    if isinstance(message, _Framed):
+        return message
     return _PREFIX.pack(0, len(message)) + message
 
 

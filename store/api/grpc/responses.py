@@ -65,6 +65,11 @@ def records(records: list[Record]) -> bytes:
     return b"".join([b"\x12" + varint(len(each)) + each for each in map(record, records)])
 
 
+def previous_records(records: list[Record]) -> bytes:
+    """Field 3 of a deletion's response, repeated."""
+    return b"".join([message_field(3, record(each)) for each in records])
+
+
 # -- keys and values --
 
 KvResponse = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse | CompactionResponse
@@ -77,8 +82,7 @@ def kv(header: bytes, response: KvResponse) -> bytes:
         case RangeResponse():
             return range_message(header, records(response.kvs), response)
         case DeleteRangeResponse():
-            previous = b"".join([message_field(3, record(each)) for each in response.prev_kvs])
-            return header + number_field(2, response.deleted) + previous
+            return header + number_field(2, response.deleted) + previous_records(response.prev_kvs)
         case TxnResponse():
             return _txn(header, response)
         case CompactionResponse():
@@ -90,18 +94,18 @@ def range_message(header: bytes, kvs: bytes, response: RangeResponse) -> bytes:
     return header + kvs + number_field(3, response.more) + number_field(4, response.count)
 
 
-_OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResponse: 3, TxnResponse: 4}
+OPERATIONS: dict[type, int] = {RangeResponse: 1, PutResponse: 2, DeleteRangeResponse: 3, TxnResponse: 4}
 
 
 def _txn(header: bytes, response: TxnResponse) -> bytes:
     parts = [
-        message_field(3, message_field(_OPERATIONS[type(each)], kv(_inner_header(each), each)))
+        message_field(3, message_field(OPERATIONS[type(each)], kv(inner_header(each), each)))
         for each in response.responses
     ]
     return header + number_field(2, response.succeeded) + b"".join(parts)
 
 
-def _inner_header(response: KvResponse) -> bytes:
+def inner_header(response: KvResponse) -> bytes:
     """Inside a transaction only the revision is told, and of nested transactions nothing, as etcd does."""
     inside = b"" if isinstance(response, TxnResponse) else b"\x18" + varint(response.revision)
     return message_field(1, inside)

@@ -43,6 +43,7 @@ async def range_stream(service: StoreService, call: Call) -> None:
     while len(response.kvs) - sent > YIELD_RECORDS:
         await call.send(message_field(1, encode.records(response.kvs[sent : sent + YIELD_RECORDS])))
         sent += YIELD_RECORDS
+        await asyncio.sleep(0)  # a client with wide windows never makes it wait
     header = encode.header_field(service.header(response.revision))
     last = encode.range_message(header, encode.records(response.kvs[sent:]), response)
     await call.send(message_field(1, last))

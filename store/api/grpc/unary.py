@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TypeVar
 
+from store.api import long_answers
 from store.api import messages as m
 from store.api.grpc import requests as _requests  # noqa: F401  (declares the field numbers)
 from store.api.grpc import responses as encode
 from store.api.grpc.auth_rows import response as auth_response
-from store.api.grpc.call import Call, MessageError, wants_leader
+from store.api.grpc.call import Call, MessageError, joining, wants_leader
 from store.api.grpc.header_block import Head
 from store.api.grpc.protobuf import read
-from store.api.methods import METHODS, YIELD_RECORDS, Encoder, Row, full_name
+from store.api.methods import METHODS, Encoder, Row, full_name
 from store.api.service import StoreService
 from store.component.protobuf import Malformed, number_field
 from store.mvcc import messages as kv
@@ -87,14 +87,7 @@ async def answer_to(service: StoreService, row: Row, head: Head, message: bytes)
     response = await handler(service, request)
     revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
     header = encode.header_field(service.header(revision))  # None is the current one; membership has none
-    if isinstance(response, kv.RangeResponse) and len(response.kvs) > YIELD_RECORDS:
-        return await _encode_long_range(header, response)
+    if long_answers.is_long(response):
+        pieces = await service.paced(long_answers.as_protobuf(header, response))
+        return await service.paced(joining(pieces))
     return encoder(header, response)
-
-
-async def _encode_long_range(header: bytes, response: kv.RangeResponse) -> bytes:
-    pieces: list[bytes] = []
-    for start in range(0, len(response.kvs), YIELD_RECORDS):
-        pieces.append(encode.records(response.kvs[start : start + YIELD_RECORDS]))
-        await asyncio.sleep(0)
-    return encode.range_message(header, b"".join(pieces), response)

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from store.api import messages as m
 from store.api.errors import TooManyRequests
 from store.api.grpc import responses as encode
-from store.api.grpc.call import Call, CallReset, framed
+from store.api.grpc.call import Call, CallReset, framed, prefix
 from store.api.grpc.unary import read_message
 from store.api.service import StoreService
 from store.api.watch_session import FRAGMENT_BYTES, MAX_WATCH_STREAMS, WatchSession, fragments
+from store.mvcc.slices import Steps
 from store.watch.stream import Batch, WatchResponse
 
 
@@ -31,6 +32,15 @@ class GrpcWatch(WatchSession):
     def encode(self, response: WatchResponse) -> Iterator[bytes]:
         header = encode.header_field(self._service.header(response.revision))
         return map(framed, watch_messages(header, response))
+
+    def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
+        groups = yield from self._grouping(response, batch, encode.event, b"")
+        start = encode.watch_start(encode.header_field(self._service.header(response.revision)), response)
+        pieces = []
+        for group in groups:
+            head = start if group is groups[-1] else start + encode.FRAGMENT
+            pieces += [prefix(len(head) + sum(map(len, group))), head, *group]
+        return pieces
 
     async def write(self, data: bytes) -> None:
         await self._call.send_framed(data)

@@ -103,7 +103,7 @@ class _Front:
         )
         self._expiry = hop.loop.spawn(named_writes.expire_sessions(service, hop.session_idle_s))
         if member.name in hop.old:
-            member.machine.apply = partial(self._apply_as_old, member.machine.apply)
+            member.machine.start = partial(self._apply_as_old, member.machine.start)
 
     def accept(self, client: asyncio.Protocol) -> None:
         near, far = (

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
 from store.mvcc.messages import Record
+from store.mvcc.slices import finished
 from store.raft.codec import Message
 from store.raft.entry import Kind, unpack_change, unpack_commands
 from store.raft.membership import Operation
@@ -105,7 +106,7 @@ class Invariants:
         if PROMISES:
             self._check_memory(member)
         self._seen[member.name] = _Seen(log.base_index, member.storage.applied)
-        append, truncate, apply = log.append, log.truncate, member.machine.apply
+        append, truncate, apply = log.append, log.truncate, member.machine.start
         promises = self._promises[member.name]
 
         def checked_append(entry: tuple[bytes, int, int]) -> None:
@@ -121,12 +122,13 @@ class Invariants:
         def checked_apply(index: int, commands: Sequence[bytes]) -> Sequence[Any]:
             before = member.machine.store.revision
             results = apply(index, commands)
+            results = results if isinstance(results, list) else finished(results)
             self._applied_entry(member, index, commands, before)
             return results
 
         log.append = checked_append  # type: ignore[method-assign]
         log.truncate = noted_truncate  # type: ignore[method-assign]
-        member.machine.apply = checked_apply  # type: ignore[method-assign]
+        member.machine.start = checked_apply  # type: ignore[method-assign]
 
     def died(self, member: SimMember) -> None:
         """Entries that were neither synced nor sent never were: those of one that is a quorum by itself."""

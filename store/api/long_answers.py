@@ -1,0 +1,125 @@
+"""Answers with many keys, encoded in slices to the same bytes as short ones are at once.
+
+For gRPC and JSON the result is a list of pieces, since even to copy a whole answer may take long.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeGuard
+
+import msgspec
+
+from store.api import json_encode
+from store.api.grpc import responses
+from store.api.methods import YIELD_RECORDS
+from store.client import channel_codec
+from store.client import types as t
+from store.component.protobuf import number_field, varint
+from store.mvcc.messages import DeleteRangeResponse, PutResponse, RangeResponse, Record, TxnResponse
+from store.mvcc.slices import Steps, mapping
+
+_Answer = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
+
+
+def is_long(response: object) -> TypeGuard[_Answer]:
+    return type(response) is not PutResponse and _count(response) > YIELD_RECORDS
+
+
+def _count(response: object) -> int:
+    if type(response) is RangeResponse:
+        return len(response.kvs)
+    if type(response) is DeleteRangeResponse:
+        return len(response.prev_kvs)
+    count = 0
+    if type(response) is TxnResponse:
+        for each in response.responses:
+            if type(each) is not PutResponse:
+                count += _count(each)
+    return count
+
+
+def _pieces(encode: Callable[[list[Record]], bytes], records: list[Record]) -> Steps[list[bytes]]:
+    pieces = []
+    for start in range(0, len(records), YIELD_RECORDS):
+        pieces.append(encode(records[start : start + YIELD_RECORDS]))
+        yield
+    return pieces
+
+
+# -- gRPC --
+
+
+def as_protobuf(header: bytes, response: _Answer) -> Steps[list[bytes]]:
+    match response:
+        case RangeResponse():
+            kvs = yield from _pieces(responses.records, response.kvs)
+            return [header, *kvs, responses.range_message(b"", b"", response)]
+        case DeleteRangeResponse():
+            previous = yield from _pieces(responses.previous_records, response.prev_kvs)
+            return [header, number_field(2, response.deleted), *previous]
+        case TxnResponse():
+            pieces = [header, number_field(2, response.succeeded)]
+            for each in response.responses:
+                inner = yield from as_protobuf(responses.inner_header(each), each)
+                pieces += _field(3, _field(responses.OPERATIONS[type(each)], inner))
+            return pieces
+        case PutResponse():
+            return [responses.kv(header, response)]
+
+
+def _field(number: int, pieces: list[bytes]) -> list[bytes]:
+    return [varint(number << 3 | 2) + varint(sum(map(len, pieces))), *pieces]
+
+
+# -- JSON --
+
+
+def as_json(header: bytes, response: _Answer) -> Steps[list[bytes]]:
+    """Encode the answer without its list, and put that in where the short way has it."""
+    start = b'{"header":' + header
+    if isinstance(response, RangeResponse) and response.kvs:
+        end = json_encode.range_json(header, b"", response)[len(start) :]
+        return [start, b',"kvs":', *(yield from _json_list(response.kvs)), end]
+    if isinstance(response, DeleteRangeResponse) and response.prev_kvs:
+        start = json_encode.encode_kv(header, DeleteRangeResponse(response.revision, response.deleted))[:-1]
+        return [start, b',"prev_kvs":', *(yield from _json_list(response.prev_kvs)), b"}"]
+    if isinstance(response, TxnResponse) and response.responses:
+        start = json_encode.encode_kv(header, TxnResponse(response.revision, response.succeeded, []))[:-1]
+        pieces = [start, b',"responses":[']
+        for each in response.responses:
+            inner = yield from as_json(json_encode.inner_header(each), each)
+            pieces += [b'{"%b":' % json_encode.OPERATION_NAMES[type(each)], *inner, b"},"]
+        return [*pieces[:-1], b"}]}"]
+    return [json_encode.encode_kv(header, response)]
+
+
+def _json_list(records: list[Record]) -> Steps[list[bytes]]:
+    pieces = yield from _pieces(lambda part: b"," + b",".join(map(json_encode.encode_record, part)), records)
+    return [b"[" + pieces[0][1:], *pieces[1:], b"]"]
+
+
+# -- the channel --
+
+
+def as_result(response: _Answer, is_nested: bool = False) -> Steps[t.Response]:
+    """Do what `channel_codec.result` does. The records in the result are encoded already."""
+    match response:
+        case RangeResponse():
+            kvs = yield from mapping(_raw, response.kvs)
+            return t.RangeResponse(response.revision, kvs, response.more, response.count)
+        case DeleteRangeResponse():
+            previous = yield from mapping(_raw, response.prev_kvs)
+            return t.DeleteRangeResponse(response.revision, response.deleted, previous)
+        case TxnResponse():
+            results = []
+            for each in response.responses:
+                results.append((yield from as_result(each, is_nested=True)))
+                yield
+            return t.TxnResponse(0 if is_nested else response.revision, response.succeeded, results)
+        case PutResponse():
+            return channel_codec.result(response)
+
+
+def _raw(records: Sequence[Record]) -> list[Any]:
+    return [msgspec.Raw(channel_codec.encode(t.KeyValue(*msgspec.structs.astuple(each)))) for each in records]

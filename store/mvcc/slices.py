@@ -1,0 +1,54 @@
+"""Work on many keys, a slice at a time.
+
+Such work is a generator that yields after each slice and returns its result. Whoever drives it lets others run in
+between, so it holds no iterator of the index across a `yield`. How work is sliced changes no result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator, Sequence
+from heapq import merge
+from itertools import islice
+from typing import Any, TypeVar
+
+SLICE_KEYS = 1000  # a few milliseconds of any kind of work
+
+_T = TypeVar("_T")
+_R = TypeVar("_R")
+Steps = Generator[None, None, _T]
+
+
+def finished(work: Steps[_T]) -> _T:
+    """Do all slices of some work at once, and return its result."""
+    while True:
+        try:
+            next(work)
+        except StopIteration as end:
+            result: _T = end.value
+            return result
+
+
+def cut(items: Sequence[_T]) -> Iterator[Sequence[_T]]:
+    return (items[start : start + SLICE_KEYS] for start in range(0, len(items), SLICE_KEYS))
+
+
+def mapping(convert: Callable[[Sequence[_T]], list[_R]], items: Sequence[_T]) -> Steps[list[_R]]:
+    """Convert each slice of the items, and return the results in one list."""
+    converted = convert(items[:SLICE_KEYS])
+    for start in range(SLICE_KEYS, len(items), SLICE_KEYS):
+        yield
+        converted += convert(items[start : start + SLICE_KEYS])
+    return converted
+
+
+def sorting(items: Sequence[_T], key: Callable[[_T], Any], reverse: bool = False) -> Steps[list[_T]]:
+    """Return what `sorted` does, also for equal items."""
+    runs = yield from mapping(lambda part: [sorted(part, key=key, reverse=reverse)], items)
+    if len(runs) == 1:
+        return runs[0]
+    merged = merge(*runs, key=key, reverse=reverse)
+    result: list[_T] = []
+    while len(result) < len(items):
+        yield
+        result += islice(merged, SLICE_KEYS)
+    return result

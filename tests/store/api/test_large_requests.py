@@ -1,0 +1,215 @@
+"""Requests for many keys from the state machine outwards: watchers, named writes, service, transports."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from base64 import b64decode
+from functools import partial
+
+import pytest
+from aetcd.rpc import rpc_pb2 as pb
+
+from store.api import commands as c
+from store.api import http1, json_encode, long_answers, snapshot_file, watch_session
+from store.api.grpc import responses
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.api.service import StoreService
+from store.client import channel_codec
+from store.client.types import PutOp
+from store.mvcc import messages as kv
+from store.mvcc import slices
+from store.mvcc.errors import KeyNotFound
+from store.mvcc.slices import finished
+from store.watch import hub
+from store.watch.stream import Spec
+from tests.store.api.doubles import InstantEngine
+from tests.store.api.grpc.peer import Peer, framed
+from tests.store.api.test_gateway import ask, b, connect, message, next_result
+from tests.store.members import running_cluster
+
+KEYS = [b"k%02d" % number for number in range(14)]
+ALL = {"key": b"k", "range_end": b"l"}
+LEASE = 7
+DELETIONS = {
+    "a range": kv.DeleteRangeRequest(**ALL),
+    "a transaction": kv.TxnRequest(success=[kv.RequestOp(request_delete_range=kv.DeleteRangeRequest(**ALL))]),
+    "a lease": c.LeaseRevoke(LEASE),
+    "a named write": c.Named(1, 1, 0, c.encode(kv.DeleteRangeRequest(**ALL))),
+}
+
+
+@pytest.fixture(autouse=True)
+def short_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(slices, "SLICE_KEYS", 4)
+    monkeypatch.setattr(long_answers, "YIELD_RECORDS", 3)
+    monkeypatch.setattr(hub, "SYNC_TURN_CHANGES", 5)
+
+
+def encoded(*commands: c.Command) -> list[bytes]:
+    return list(map(c.encode, commands))
+
+
+@pytest.fixture
+def machine() -> StoreMachine:
+    made = StoreMachine(LeaseKeeper(lambda: 0.0))
+    puts = (kv.PutRequest(key, b"v", LEASE) for key in KEYS)
+    made.apply(1, encoded(c.OpenSession(1), c.LeaseGrant(LEASE, 60), *puts))
+    return made
+
+
+def service_of(machine: StoreMachine) -> StoreService:
+    return StoreService(InstantEngine(machine), machine, LeaseKeeper(lambda: 0.0))
+
+
+def watch(machine: StoreMachine, spec: Spec, start_revision: int = 0):
+    """Return a function that does what a connection does when it is woken, and returns all batches so far."""
+    woken, batches = asyncio.Event(), []
+    stream = machine.hub.open_stream(woken.set)
+    machine.hub.create(stream, spec, start_revision, progress_notify=False)
+
+    def given() -> list[list[kv.Record]]:
+        while woken.is_set():
+            woken.clear()
+            batches.extend([e.record for e in each.batch.events] for each in stream.take() if each.batch)
+            if machine.hub.sync(stream):
+                woken.set()
+        return batches
+
+    return given
+
+
+@pytest.mark.parametrize("name", DELETIONS)
+def test_a_watcher_gets_a_deletion_whole_and_once_whenever_it_came(machine, name: str) -> None:
+    revision = machine.store.revision + 2
+    watchers = [watch(machine, Spec(b"k", b"l"))]
+    for step, _ in enumerate(
+        machine.start(2, encoded(kv.PutRequest(b"a"), DELETIONS[name], kv.PutRequest(b"z")))
+    ):
+        assert machine.is_midway
+        if machine.store.revision < revision:
+            watchers += [watch(machine, Spec(b"k", b"l")), watch(machine, Spec(b"k", b"l%d" % step))]
+            watchers += [watch(machine, Spec(b"j", b"l%d" % step), revision - 1)]
+            assert [given() for given in watchers] == [[]] * len(watchers)
+    watchers.append(watch(machine, Spec(b"k", b"l"), revision))
+    assert len(watchers) > 10
+    assert all(given() == [[kv.Record(key, b"", 0, revision, 0) for key in KEYS]] for given in watchers)
+    assert (machine.is_midway, machine.store.revision, machine.hub.unsynced) == (False, revision + 1, 0)
+
+
+def test_a_watcher_reads_a_long_revision_in_turns_until_it_is_compacted(machine) -> None:
+    machine.apply(2, encoded(DELETIONS["a range"], kv.PutRequest(b"a")))
+    stream = machine.hub.open_stream(lambda: None)
+    machine.hub.create(stream, Spec(b"k", b"l"), machine.store.revision - 1, progress_notify=False)
+    assert [each.created for each in stream.take()] == [True]
+    machine.apply(3, encoded(kv.CompactionRequest(machine.store.revision)))
+    machine.hub.sync(stream)
+    assert [(each.batch, each.compact_revision) for each in stream.take()] == [(None, machine.store.revision)]
+
+
+def test_results_of_slices_are_kept_and_refusals_are_results(machine) -> None:
+    put = kv.RequestOp(request_put=kv.PutRequest(b"absent", ignore_value=True))
+    refused = kv.TxnRequest([kv.Compare("GREATER", **ALL)], [put])
+    named = c.Named(1, 2, 0, c.encode(refused))
+    results = machine.apply(2, encoded(refused, named, *[DELETIONS["a named write"]] * 2, named))
+    assert isinstance(results[0], KeyNotFound)
+    assert results[1] == results[4] == channel_codec.Refusal(KeyNotFound.code, KeyNotFound.message)
+    assert results[2] == results[3] == kv.DeleteRangeResponse(machine.store.revision, len(KEYS))
+
+
+async def test_midway_keys_are_read_as_before_and_leases_and_backups_wait(machine, virtual_time) -> None:
+    service, work = service_of(machine), machine.start(2, encoded(DELETIONS["a range"]))
+    next(work)
+    assert (await service.txn(kv.TxnRequest([kv.Compare(key=KEYS[0], version=1)]))).succeeded
+    assert (await service.range(kv.RangeRequest(**ALL))).count == len(KEYS)
+    backup = snapshot_file.blobs(service)
+    waiting = [
+        asyncio.ensure_future(each) for each in (service.lease_time_to_live(LEASE, True), anext(backup))
+    ]
+    assert not (await asyncio.wait(waiting, timeout=1))[0]
+    finished(work)
+    assert (await asyncio.gather(*waiting))[0].keys == []
+    await backup.aclose()
+
+
+def test_a_snapshot_may_replace_a_state_that_is_read_and_written_in_slices(machine) -> None:
+    chunks, reading = list(machine.snapshot().chunks()), machine.store.reading(kv.RangeRequest(**ALL))
+    given = watch(machine, Spec(b"k", b"l"))
+    next(reading)
+    next(machine.start(2, encoded(DELETIONS["a range"])))
+    machine.restore(chunks)
+    while machine.release_some(100):
+        pass
+    assert (finished(reading).count, machine.is_midway) == (len(KEYS), False)
+    machine.apply(2, encoded(DELETIONS["a range"]))
+    assert list(map(len, given())) == [len(KEYS)]
+
+
+async def test_long_reads_take_turns_with_one_slice_in_a_round_of_the_loop(machine) -> None:
+    service, rounds, seen = service_of(machine), 0, []
+
+    def work():
+        for _ in range(5):
+            yield
+            seen.append(rounds)
+
+    together = asyncio.gather(*(service.paced(work()) for _ in range(3)))
+    while not together.done():
+        rounds += 1
+        await asyncio.sleep(0)
+    assert len(set(seen)) == 15
+
+
+def test_long_answers_have_the_bytes_of_short_ones(machine) -> None:
+    found = machine.store.range(kv.RangeRequest(**ALL, limit=10))
+    deleted = kv.DeleteRangeResponse(3, 10, found.kvs)
+    short = [
+        kv.PutResponse(3),
+        kv.RangeResponse(3, []),
+        kv.DeleteRangeResponse(3),
+        kv.TxnResponse(3, False, []),
+    ]
+    assert not any(map(long_answers.is_long, [*short, kv.TxnResponse(3, True, short)]))
+    for answer in (
+        found,
+        deleted,
+        kv.TxnResponse(3, True, [*short, kv.TxnResponse(3, False, [found, deleted])]),
+    ):
+        assert long_answers.is_long(answer)
+        assert b"".join(finished(long_answers.as_protobuf(b"head", answer))) == responses.kv(b"head", answer)
+        assert b"".join(finished(long_answers.as_json(b"{}", answer))) == json_encode.encode_kv(b"{}", answer)
+        result = finished(long_answers.as_result(answer))
+        assert channel_codec.encode(result) == channel_codec.encode(channel_codec.result(answer))
+        for encoding in (partial(long_answers.as_protobuf, b""), partial(long_answers.as_json, b"{}")):
+            assert len(list(encoding(answer))) > 3
+
+
+async def test_long_answers_and_batches_reach_clients(in_process, tmp_path, tls, monkeypatch) -> None:
+    monkeypatch.setattr(watch_session.fragments, "__defaults__", (150,))
+    monkeypatch.setattr(watch_session, "WRITE_BYTES", 100)
+    monkeypatch.setattr(http1, "_WRITE_BYTES", 200)
+    span = {"key": b("k"), "range_end": b("l")}
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        await client.txn([], [PutOp(key, b"v") for key in KEYS], [])
+        answer = await ask(cluster, "POST", "/v3/kv/range", message(**span))
+        assert [b64decode(each["key"]) for each in json.loads(answer.body)["kvs"]] == KEYS
+        peer = await Peer.connect(cluster.members[0].port, tls.client_context())
+        deleted = await peer.call("DeleteRange", **ALL, prev_kv=True)
+        assert [each.key for each in deleted.prev_kvs] == KEYS
+        for fragment in (False, True):
+            options = {"start_revision": deleted.header.revision, "fragment": fragment}
+            stream = peer.open("Watch", framed(pb.WatchRequest(create_request={**ALL, **options})))
+            lines = (await connect(cluster)).open_stream(
+                "/v3/watch", message(create_request={**span, **options}), b"", keep_sending=True
+            )
+            await peer.read(stream), await next_result(lines)
+            parts, results = [], []
+            while not parts or parts[-1].fragment:
+                parts.append(pb.WatchResponse.FromString(await peer.read(stream)))
+            while not results or results[-1].get("fragment"):
+                results.append(await next_result(lines))
+            lines.close()
+            assert [event.kv.key for each in parts for event in each.events] == KEYS
+            assert [b64decode(event["kv"]["key"]) for each in results for event in each["events"]] == KEYS
+            assert (len(parts) > 1, len(results) > 1) == (fragment, fragment)

@@ -1,0 +1,70 @@
+"""An entry that takes many turns to apply: Raft goes on meanwhile, and nothing takes its part for the whole."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.store.raft import simulated
+from tests.store.raft.simulated import SimulatedCluster
+from tests.store.raft.toy import Toy
+
+
+class Slow(Toy):
+    """Works on `long` for as long as it `is_slow`, and each slice lets 10 ms pass."""
+
+    cluster: SimulatedCluster
+    is_slow = True
+
+    def start(self, index, commands):
+        return self._work(index, commands) if b"long" in commands else self.apply(index, commands)
+
+    def _work(self, index, commands):
+        results = self.apply(index, commands)
+        while self.is_slow:
+            self.cluster.now += 0.01
+            yield
+        return results
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> SimulatedCluster:
+    monkeypatch.setattr(simulated, "Toy", Slow)
+    made = SimulatedCluster("ABC", snapshot_count=4, catch_up_entries=1)
+    monkeypatch.setattr(Slow, "cluster", made, raising=False)
+    made.elect("A")
+    made.settle()
+    return made
+
+
+def test_the_leader_stays_and_later_entries_wait(cluster: SimulatedCluster) -> None:
+    leader = cluster.members["A"]
+    term, applied, long = leader.core.term, leader.core.applied, leader.propose(b"long")
+    cluster.run(0.5)
+    later, read = leader.propose(b"later"), leader.read()
+    leader.replica.compaction.damaged(applied, "so that a snapshot is due")
+    cluster.run(5.0)
+    assert (leader.core.applied, leader.core.commit) == (applied, applied + 2)
+    assert (long.done, later.done, read.done, leader.replica.snapshot_due) == (False,) * 4
+    for member in cluster.members.values():
+        member.machine.is_slow = False
+    cluster.settle()
+    assert (long.result, later.result, read.succeeded) == (1, 2, True)
+    assert leader.replica.compaction.snapshot_index > applied
+    assert {each.core.term for each in cluster.members.values()} == {term}
+
+
+def test_the_leaders_snapshot_takes_the_place_of_an_unfinished_entry(cluster: SimulatedCluster) -> None:
+    leader, other, slow = cluster.members.values()
+    leader.machine.is_slow = other.machine.is_slow = False
+    leader.propose(b"long")
+    cluster.settle()
+    assert slow.core.applied < slow.core.commit
+    cluster.isolate("C")
+    for number in range(12):
+        leader.propose(b"%d" % number)
+        cluster.run(0.1)
+    cluster.heal()
+    cluster.run(3.0)
+    leader.propose(b"last")
+    cluster.settle()
+    assert (slow.machine.restores, slow.machine.commands) == (1, leader.machine.commands)
