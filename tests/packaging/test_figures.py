@@ -29,6 +29,11 @@ STATED = {
         "the wall clock every 30 s": (30, "cluster.supervisor.loop:HOUSEKEEPING_S"),
     },
     "store.md": {
+        "repeats within 10 s": (10, "store.raft.events:REPEAT_S"),
+        "logged again once a minute": (MINUTE, "store.raft.events:REMIND_S"),
+        "the last 64 entries": (64, "store.raft.view:MAX_ENTRIES"),
+        "its last 16 terms": (16, "store.raft.view:MAX_TERMS"),
+        "the last 32 of the messages": (32, "store.raft.events:MAX_EVENTS"),
         "Beyond 4 MiB of data": (4 * MIB, "store.mvcc.compression:SMALL_STORE_BYTES"),
         "values of 512 bytes or more": (512, "store.mvcc.compression:SMALL_VALUE_BYTES"),
         "three times as long as recent answers": (3, "store.component.timeouts:HEADROOM"),
@@ -64,6 +69,7 @@ STATED = {
     "guides/dashboard.md": {
         "their CPU time, once a second": (1, "cluster.dashboard.machine:INTERVAL_S"),
         "20 times a second": (0.05, "cluster.dashboard.probe:INTERVAL_S"),
+        "or after an hour": (60 * MINUTE, "cluster.dashboard.raft:CUT_S"),
         "the last ten minutes are kept": (10 * MINUTE, "cluster.dashboard.machine:MAX_LOADS"),
     },
     "guides/debugging.md": {"a week by default": (7 * DAY, "node.agent.ended_logs:KEEP_S")},
