@@ -212,6 +212,8 @@ class Candidacy:
     def _ask(self, now: float) -> None:
         core = self._core
         core.postpone_election()
+        if not self.vouches_for_leader(now):
+            core.forget_leader()
         ballot = self._elections.ask(now)
         self._asked_term = core.term
         self._events.count("asking for pre-votes", term=core.term + 1)

@@ -10,6 +10,7 @@ import pytest
 
 from store.raft.election import Candidacy, Electorate
 from store.raft.prevote import Elections
+from tests.store.raft.simulated import SimulatedCluster
 
 NOW, TIMEOUT_S, TERM = 100.0, 2.0, 7
 END = (5, 20)  # term and index of the last entry
@@ -181,3 +182,15 @@ def test_a_removed_member_votes_for_the_only_one_left(
     member.electorate.is_removed = is_removed
     member.candidacy.on_request_vote(3, asking(TERM + 1, (5, index)))
     assert member.received == [asking(TERM + 1, (5, counted))]
+
+
+def test_a_follower_that_hears_nothing_has_no_leader_until_it_hears_again() -> None:
+    """Its connections stay, as behind a firewall. Clients that require a leader must go to another member."""
+    cluster = SimulatedCluster("ABC")
+    leader, follower = cluster.elect("A").replica, cluster.members["C"].replica
+    before = follower.status()
+    cluster.isolate("C")
+    cluster.run(5, until=lambda: follower.status().leader_id == 0)
+    cluster.heal()
+    cluster.run(1, until=lambda: follower.status().leader_id == leader.status().member_id)
+    assert follower.status().term == before.term

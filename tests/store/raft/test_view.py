@@ -109,7 +109,7 @@ def test_a_member_that_is_cut_off_floods_no_log(
     caplog.clear()
     cluster.cut.add(("A", "C"))
     cluster.run(10)
-    assert sorted(caplog.messages) == ["asking for pre-votes", "pre-vote refused", "pre-vote refused"]
+    assert sorted(caplog.messages) == ["asking for pre-votes", "leader", *["pre-vote refused"] * 2]
     assert cluster.members["B"].replica.view().events[-1].times >= 4
 
 
