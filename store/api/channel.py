@@ -22,6 +22,7 @@ from store.client import channel_frames as frames
 from store.component import eager, logs
 from store.mvcc import messages as kv
 from store.mvcc.errors import Code, RequestError
+from store.mvcc.slices import Steps
 
 MAX_IN_FLIGHT = 4096  # calls of one channel; more are refused
 IDLE_TIMEOUT_S = 300.0
@@ -84,9 +85,9 @@ class ChannelConnection(asyncio.Protocol):
                 name, handler = _METHODS[type(request)]
                 response = await self._calls.count(name, handler, self._service, request)
                 if long_answers.is_long(response):
-                    payload = codec.encode(await self._service.paced(long_answers.as_result(response)))
-                else:
-                    payload = codec.encode(codec.result(response))
+                    await self._answer_long(number, long_answers.as_msgpack(response))
+                    return
+                payload = codec.encode(codec.result(response))
             kind = frames.RESULT
         except RequestError as error:
             kind, payload = frames.ERROR, codec.encode((int(error.code), str(error)))
@@ -96,6 +97,12 @@ class ChannelConnection(asyncio.Protocol):
         self._in_flight -= 1
         self._server.sent_bytes += len(payload)
         self._writer.send(number, kind, payload)
+
+    async def _answer_long(self, number: int, encoding: Steps[list[bytes]]) -> None:
+        pieces = await self._service.paced(encoding)
+        self._server.sent_bytes += sum(map(len, pieces))
+        self._writer.send_long(number, frames.RESULT, pieces)
+        self._in_flight -= 1
 
     def _admitted(self, kind: int, payload: bytes) -> kv.Operation:
         """Decode and check a call. Raises RequestError."""

@@ -8,6 +8,7 @@ orjson.
 from __future__ import annotations
 
 from binascii import b2a_base64
+from collections.abc import Iterator
 from typing import Any
 
 import orjson
@@ -163,6 +164,13 @@ def watch_line(header: bytes, response: WatchResponse, events: list[bytes], is_f
     """Make a line of events that are encoded already."""
     start = _watch_start(header, response) + (b',"fragment":true' if is_fragment else b"")
     return b"".join([start, b',"events":[', b",".join(events), b"]}}\n"])
+
+
+def watch_line_pieces(header: bytes, response: WatchResponse, events: list[bytes]) -> Iterator[bytes]:
+    """Yield the same line without ever copying all of it."""
+    yield _watch_start(header, response) + b',"events":[' + events[0]
+    yield from (b"," + each for each in events[1:])
+    yield b"]}}\n"
 
 
 def encode_watch(header: bytes, response: WatchResponse) -> bytes:

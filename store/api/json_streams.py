@@ -27,11 +27,13 @@ from store.api.service import StoreService
 from store.api.snapshot_file import blobs
 from store.api.watch_session import FRAGMENT_BYTES, MAX_WATCH_STREAMS, WatchSession
 from store.mvcc.errors import RequestError
+from store.mvcc.messages import Event
 from store.mvcc.slices import Steps
 from store.watch.stream import Batch, WatchResponse
 
 MAX_MESSAGE_BYTES = 64 * 1024
 MAX_MESSAGES_WAITING = 1000  # messages of one stream that are not served yet
+_WHOLE_LINE_BYTES = 16 * 1024 * 1024  # up to which a line is one HTTP chunk, as simple clients expect
 
 
 class Messages:
@@ -136,6 +138,11 @@ def _wants_leader(request: HttpRequest) -> bool:
     return request.headers.get(b"grpc-metadata-hasleader") == b"true"
 
 
+def _encode_once(event: Event, prev_kv: bool) -> bytes:
+    """Leave no encoding with the event: a million of them would be freed in one go."""
+    return encode.encode_event(Event(event.record, event.prev), prev_kv)
+
+
 class JsonWatch(WatchSession):
     """Goes on when the request's body has ended: over HTTP/1.1 few clients can keep it open."""
 
@@ -163,8 +170,10 @@ class JsonWatch(WatchSession):
         return encode.encode_watch_lines(header, response, FRAGMENT_BYTES)
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
-        groups = yield from self._grouping(response, batch, encode.encode_event, b",")
+        groups = yield from self._grouping(response, batch, _encode_once, b",")
         header = encode.encode_header(self._service.header(response.revision))
+        if len(groups) == 1 and sum(map(len, groups[0])) > _WHOLE_LINE_BYTES:
+            return encode.watch_line_pieces(header, response, groups[0])
         return (encode.watch_line(header, response, group, group is not groups[-1]) for group in groups)
 
     async def write(self, data: bytes) -> None:

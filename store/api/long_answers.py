@@ -1,14 +1,14 @@
-"""Answers with many keys, encoded in slices to the same bytes as short ones are at once.
+"""Answers with many keys, encoded in slices so that they read as if they were encoded at once.
 
-For gRPC and JSON the result is a list of pieces, since even to copy a whole answer may take long.
+The result is a list of pieces, since even to copy a whole answer may take long.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any, TypeGuard
+from collections.abc import Callable
+from typing import TypeGuard
 
-import msgspec
+from msgspec.structs import astuple
 
 from store.api import json_encode
 from store.api.grpc import responses
@@ -17,9 +17,10 @@ from store.client import channel_codec
 from store.client import types as t
 from store.component.protobuf import number_field, varint
 from store.mvcc.messages import DeleteRangeResponse, PutResponse, RangeResponse, Record, TxnResponse
-from store.mvcc.slices import Steps, mapping
+from store.mvcc.slices import Steps
 
 _Answer = RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse
+_EMPTY_ARRAY, _LONG_ARRAY = b"\x90", b"\xdd"  # of msgpack
 
 
 def is_long(response: object) -> TypeGuard[_Answer]:
@@ -102,24 +103,33 @@ def _json_list(records: list[Record]) -> Steps[list[bytes]]:
 # -- the channel --
 
 
-def as_result(response: _Answer, is_nested: bool = False) -> Steps[t.Response]:
-    """Do what `channel_codec.result` does. The records in the result are encoded already."""
+def as_msgpack(response: _Answer, is_nested: bool = False) -> Steps[list[bytes]]:
+    """Encode what `channel_codec.result` makes of an answer."""
     match response:
         case RangeResponse():
-            kvs = yield from mapping(_raw, response.kvs)
-            return t.RangeResponse(response.revision, kvs, response.more, response.count)
+            kvs = yield from _pieces(_key_values, response.kvs)
+            found = t.RangeResponse(response.revision, [], response.more, response.count)
+            return _with_list(found, "kvs", len(response.kvs), kvs)
         case DeleteRangeResponse():
-            previous = yield from mapping(_raw, response.prev_kvs)
-            return t.DeleteRangeResponse(response.revision, response.deleted, previous)
+            previous = yield from _pieces(_key_values, response.prev_kvs)
+            deleted = t.DeleteRangeResponse(response.revision, response.deleted)
+            return _with_list(deleted, "prev_kvs", len(response.prev_kvs), previous)
         case TxnResponse():
             results = []
             for each in response.responses:
-                results.append((yield from as_result(each, is_nested=True)))
-                yield
-            return t.TxnResponse(0 if is_nested else response.revision, response.succeeded, results)
+                results += yield from as_msgpack(each, is_nested=True)
+            txn = t.TxnResponse(0 if is_nested else response.revision, response.succeeded, [])
+            return _with_list(txn, "responses", len(response.responses), results)
         case PutResponse():
-            return channel_codec.result(response)
+            return [channel_codec.encode(channel_codec.result(response))]
 
 
-def _raw(records: Sequence[Record]) -> list[Any]:
-    return [msgspec.Raw(channel_codec.encode(t.KeyValue(*msgspec.structs.astuple(each)))) for each in records]
+def _key_values(records: list[Record]) -> bytes:
+    return b"".join([channel_codec.encode(t.KeyValue(*astuple(each))) for each in records])
+
+
+def _with_list(answer: t.Response, field: str, count: int, items: list[bytes]) -> list[bytes]:
+    """Encode an answer with `count` encoded items in the place of its empty list."""
+    name = channel_codec.encode(field)
+    before, _, after = channel_codec.encode(answer).partition(name + _EMPTY_ARRAY)
+    return [before + name + _LONG_ARRAY + count.to_bytes(4, "big"), *items, after]

@@ -41,7 +41,6 @@ from store.mvcc.messages import (
 )
 from store.mvcc.slices import Steps
 from store.mvcc.store import MvccStore
-from store.mvcc.txn import has_ranges
 from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
 from store.raft.interface import Loading
 from store.watch.hub import WatchHub
@@ -199,8 +198,7 @@ class StoreMachine:
             if isinstance(command, PutRequest):  # nearly all are one of these two, and `match` is slow
                 return self.store.put(command)
             if isinstance(command, TxnRequest):
-                store = self.store
-                return store.transacting(command) if has_ranges(command) else store.txn_of_keys(command)
+                return self.store.start_txn(command)
             return self._execute(command)
         except RequestError as error:
             return error

@@ -71,7 +71,7 @@ async def write(service: StoreService, calls: Calls, payload: bytes) -> bytes:
     if isinstance(result, kv.CompactionResponse):
         return codec.encode(codec.Done(result.revision))
     if long_answers.is_long(result):
-        return codec.encode(await service.paced(long_answers.as_result(result)))
+        return b"".join(await service.paced(long_answers.as_msgpack(result)))
     return codec.encode(result if isinstance(result, codec.Refusal) else codec.result(result))
 
 

@@ -68,7 +68,7 @@ from store.mvcc.messages import (
 )
 from store.mvcc.query import check_range
 from store.mvcc.slices import Steps
-from store.mvcc.txn import MAX_TXN_OPS, check_delete, check_put, check_txn, has_ranges, is_read_only
+from store.mvcc.txn import MAX_TXN_OPS, check_delete, check_put, check_txn, is_read_only
 from store.raft.interface import Engine, RaftError, RaftStatus, Role
 
 VERSION = "3.6.0"  # the etcd API that this store presents
@@ -213,7 +213,7 @@ class StoreService:
         return self._write(request, name)
 
     async def txn(self, request: TxnRequest, name: c.Name | None = None) -> TxnResponse:
-        check_txn(request, self.limits.txn_ops)
+        has_ranges = check_txn(request, self.limits.txn_ops)
         self.counters.txn += 1
         if is_read_only(request):
             self._refuse_corrupt()
@@ -221,9 +221,9 @@ class StoreService:
                 await self.linearize()
             if self.machine.auth.enabled:
                 self._authorize(request)
-            if self.machine.is_midway or has_ranges(request):
+            if self.machine.is_midway or has_ranges:
                 return await self.paced(self.machine.store.reading_txn(request))
-            return self.machine.store.txn_of_keys(request)
+            return self.machine.store.txn(request)
         response: TxnResponse = await self._write(request, name)
         return response
 

@@ -28,6 +28,7 @@ SESSION_PATH, WRITE_PATH = "/balsa/1/session", "/balsa/1/write"
 RAFT_PATH = "/balsa/1/raft"  # a POST without a body returns the member's Raft state as JSON
 MAX_CALL_BYTES = 256 * 1024  # larger ones would hold up the others, and go by HTTP
 
+_PIECES_AT_ONCE = 8
 _HEAD = struct.Struct("<IIB")
 
 Frame = tuple[int, int, bytes]  # call, kind, msgpack
@@ -69,14 +70,27 @@ class FrameWriter:
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._pieces: list[bytes] = []
+        self._is_long = False
 
     def send(self, call: int, kind: int, payload: bytes = b"") -> None:
         if not self._pieces:
             self._loop.call_soon(self._flush)
         self._pieces.append(pack(call, kind, payload))
 
+    def send_long(self, call: int, kind: int, pieces: list[bytes]) -> None:
+        """Send a frame of many pieces, a few in each round of the loop. Later frames wait for it."""
+        head = _HEAD.pack(sum(map(len, pieces)), call, kind)
+        if not self._pieces:
+            self._loop.call_soon(self._flush)
+        self._pieces += [head, *pieces]
+        self._is_long = True
+
     def _flush(self) -> None:
         pieces, self._pieces = self._pieces, []
+        self._is_long = self._is_long and len(pieces) > _PIECES_AT_ONCE
+        if self._is_long:
+            pieces, self._pieces = pieces[:_PIECES_AT_ONCE], pieces[_PIECES_AT_ONCE:]
+            self._loop.call_soon(self._flush)
         if not self._transport.is_closing():
             self._transport.write(b"".join(pieces))
 

@@ -1,13 +1,17 @@
 """How a large store holds its records in memory: with compressed values, each of which can be read by itself.
 
 Nothing that can be observed depends on it. Hashes, sizes, responses and snapshots are of the plain values, so
-members need not agree on what they compress. A dictionary is freed with the last record that needs it.
+members need not agree on what they compress. A dictionary is freed with the last record that needs it. When
+a compaction leaves few records with many dictionaries, the store compresses those records anew (`is_wasteful`).
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+from weakref import WeakSet
+
 import msgspec
-import zstandard
 
 from store.component.dictionary import Compressor, decompressor
 from store.mvcc.messages import CompressedRecord, KeptRecord, Record
@@ -17,13 +21,31 @@ SMALL_VALUE_BYTES = 512
 DICTIONARY_COST = 8  # for each of its bytes: it has a decompressor of its own, and should earn more than that
 MOST_SHARE = 0.75  # of its size; a value that compresses less, such as an encrypted one, stays as it is
 MAX_SKIPPED = 64  # values that are not even tried after a series of those
+_READER_BYTES = 256 * 1024  # about what a dictionary and its decompressor take
+_MOST_READERS_SHARE = 1 / 3  # of the plain values; without compaction `DICTIONARY_COST` keeps it lower
 
 
 class Compression:
     def __init__(self) -> None:
         self._compressor = Compressor(DICTIONARY_COST)
-        self._decompressor: zstandard.ZstdDecompressor = decompressor()
+        self._readers: WeakSet[Callable[[bytes], bytes]] = WeakSet()  # one for each dictionary in use
+        self._decompress = self._reader(None)
         self._failures = self._skips = 0
+
+    @property
+    def dictionaries(self) -> int:
+        return len(self._readers)
+
+    def is_wasteful(self, store_bytes: int) -> bool:
+        """Tell whether the old dictionaries in use take too much memory for a store of this size."""
+        return (self.dictionaries - 1) * _READER_BYTES > store_bytes * _MOST_READERS_SHARE
+
+    def _reader(self, dictionary: bytes | None) -> Callable[[bytes], bytes]:
+        reader = partial(
+            decompressor(dictionary).decompress
+        )  # unlike the decompressor, it can be weakly held
+        self._readers.add(reader)
+        return reader
 
     def kept(self, record: Record, store_bytes: int) -> KeptRecord:
         """Return the form in which a store of this size holds a record."""
@@ -34,7 +56,7 @@ class Compression:
             self._skips -= 1
             return record
         if self._compressor.is_due:
-            self._decompressor = decompressor(self._compressor.renew())
+            self._decompress = self._reader(self._compressor.renew())
         packed = self._compressor.pack(record.key, value)
         if len(packed) > len(value) * MOST_SHARE:
             self._skips, self._failures = min(self._failures, MAX_SKIPPED), self._failures + 1
@@ -42,6 +64,4 @@ class Compression:
         self._failures = 0
         key, _, *numbers = msgspec.structs.astuple(record)
         # zstandard shrinks its buffer by changing the length alone, so only a copy takes less memory.
-        return CompressedRecord(
-            key, bytes(memoryview(packed)), len(value), self._decompressor.decompress, *numbers
-        )
+        return CompressedRecord(key, bytes(memoryview(packed)), len(value), self._decompress, *numbers)

@@ -186,6 +186,15 @@ class KeyIndex:
             shard[key] = kept[0] if len(kept) == 1 and kept[0].version else _History(kept)
         return sum(record_size_bytes(record) for record in dropped)
 
+    def replace_oldest(self, record: KeptRecord) -> None:
+        """Hold the oldest record of a key in another form."""
+        shard = self._shard(record.key)
+        entry = shard[record.key]
+        if isinstance(entry, _History):
+            entry.records[0] = record
+        else:
+            shard[record.key] = record
+
     def load(self, records: Iterable[KeptRecord]) -> None:
         """Add the oldest records of keys that are not there yet (`records_before`)."""
         keys = []

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
+from math import inf
 from operator import attrgetter
 from struct import Struct
 from zlib import crc32
@@ -24,6 +25,7 @@ class RevisionLog:
         self._records: list[KeptRecord] = []
         self._hashes = array("I")
         self._base_hash = self.last_hash = base_hash
+        self.last_revision = 0  # of the newest change, which may be unfinished
 
     def __len__(self) -> int:
         return len(self._records)
@@ -34,14 +36,15 @@ class RevisionLog:
         return self._base_hash
 
     @property
-    def last_revision(self) -> int:
-        """The revision of the newest kept change, which may be unfinished; 0 without any."""
-        return self._records[-1].mod_revision if self._records else 0
+    def first_revision(self) -> float:
+        """The revision of the oldest kept change; infinite without any."""
+        return self._records[0].mod_revision if self._records else inf
 
     def append(self, record: Record, kept: KeptRecord | None = None) -> None:
         """`kept` is the form in which the record is held, if that is another one."""
         numbers = _numbers.pack(record.mod_revision, record.create_revision, record.version, record.lease)
         self.last_hash = crc32(record.value, crc32(numbers + record.key, self.last_hash))
+        self.last_revision = record.mod_revision
         self._hashes.append(self.last_hash)
         self._records.append(kept or record)
 

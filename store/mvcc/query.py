@@ -72,7 +72,7 @@ def reading_range(
     sought = None if request.limit <= 0 or _needs_all(request) else request.limit + 1
     found: list[KeptRecord] = []
     for records, goes_on in walk(index, log, key, end, revision, sought):
-        found += islice(records, None if sought is None else sought - len(found))
+        found += records if sought is None else islice(records, sought - len(found))
         if len(found) == sought:
             break
         if goes_on:
@@ -80,10 +80,12 @@ def reading_range(
     count = len(found)
     if count == sought:
         count = yield from _counting(index, log, key, end, revision)
-    kept = yield from _selecting(request, found)
-    more = 0 < request.limit < len(kept)
-    kvs = kept[: request.limit] if more else kept
-    shown = yield from slices.mapping(_without_values if request.keys_only else plain, kvs)
+    if _needs_all(request) or request.sort_target != "KEY":
+        found = yield from _selecting(request, found)
+    more = 0 < request.limit < len(found)
+    kvs = found[: request.limit] if more else found
+    show = _without_values if request.keys_only else plain
+    shown = show(kvs) if len(kvs) <= slices.SLICE_KEYS else (yield from slices.mapping(show, kvs))
     return RangeResponse(now, shown, more, count)
 
 

@@ -28,6 +28,7 @@ from store.mvcc.log import RevisionLog
 from store.mvcc.messages import (
     CompactionRequest,
     CompactionResponse,
+    CompressedRecord,
     DeleteRangeRequest,
     DeleteRangeResponse,
     Event,
@@ -50,7 +51,6 @@ from store.mvcc.txn import (
     check_put,
     check_put_possible,
     check_txn,
-    has_ranges,
     is_read_only,
     planning,
 )
@@ -71,6 +71,8 @@ class MvccStore:
         self._events: list[Event] = []
         self._read_floors: list[int] = []  # for each read in slices, the compact revision when it began
         self._released = 0  # changes at the start of the log whose keys are compacted already
+        self._to_free: list[list[KeptRecord]] = []  # of one long revision, which leaves the log at once
+        self._repacking: Steps[None] | None = None
 
     @property
     def is_in_use(self) -> bool:
@@ -101,16 +103,21 @@ class MvccStore:
         return response
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteRangeResponse:
-        return finished(self.deleting(request))
+        if request.range_end:
+            return finished(self.deleting(request))
+        check_delete(request)
+        response = self._delete(request, self.revision + 1)
+        self._commit()
+        return response
 
     def txn(self, request: TxnRequest) -> TxnResponse:
-        if has_ranges(request):
-            return finished(self.transacting(request))
-        return self.txn_of_keys(request)
+        response = self.start_txn(request)
+        return response if isinstance(response, TxnResponse) else finished(response)
 
-    def txn_of_keys(self, request: TxnRequest) -> TxnResponse:
-        """Carry out a transaction without ranges, the short way. No write in slices may be under way."""
-        check_txn(request)
+    def start_txn(self, request: TxnRequest) -> TxnResponse | Steps[TxnResponse]:
+        """Carry out a transaction, or if it has ranges return the work that does."""
+        if check_txn(request):
+            return self.transacting(request)
         plan = Plan(self.index, request)
         check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
         response = self._execute(plan, self.revision + 1)
@@ -213,9 +220,12 @@ class MvccStore:
         """
         if self.pins or any(floor < self.compact_revision for floor in self._read_floors):
             return False
+        if self._to_free and self._to_free[0][0].mod_revision < self.log.first_revision:
+            del self._to_free[0]
+            return True
         end = self.log.position(self.compact_revision)
         if end == 0:
-            return False
+            return self._repack_some()
         batch = self.log.slice(self._released, min(limit, end - self._released))
         for key in {record.key for record in batch}:
             self.size_bytes -= self.index.compact(key, self.compact_revision)
@@ -224,10 +234,34 @@ class MvccStore:
         whole = end if self._released == end else self.log.position(self.log.revision_at(self._released))
         self.log.drop_first(whole)
         self._released -= whole
+        if not whole:
+            self._to_free.append(batch)
+        if whole == end and self._repacking is None and self.compression.is_wasteful(self.size_bytes):
+            self._repacking = self._repack(limit)
         return True
+
+    def _repack_some(self) -> bool:
+        if self._repacking is None:
+            return False
+        if next(self._repacking, False) is False:
+            self._repacking = None
+        return True
+
+    def _repack(self, limit: int) -> Steps[None]:
+        """Compress anew what compactions have left over, so that its old dictionaries are freed."""
+        after = None
+        while True:
+            records, after = self.index.records_before(self.compact_revision, after, limit)
+            for record in records:
+                if isinstance(record, CompressedRecord):
+                    self.index.replace_oldest(self.compression.kept(record.plain(), self.size_bytes))
+            if after is None:
+                return
+            yield
 
     def dismantle(self, limit: int) -> bool:
         """Free about `limit` records of a store that nobody uses any more; False at the end."""
+        self._repacking = None  # it refers to the store
         self.log.drop_last(limit)
         return self.index.drop_some(limit) or len(self.log) > 0
 

@@ -66,35 +66,44 @@ def check_delete(request: DeleteRangeRequest) -> None:
         raise EmptyKey
 
 
-def check_txn(request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> None:
-    _check_shape(request, max_ops)
+def check_txn(request: TxnRequest, max_ops: int = MAX_TXN_OPS) -> bool:
+    """Refuse a malformed transaction, and return whether it has ranges, which may hold any number of keys."""
+    has_ranges = _check_shape(request, max_ops)
     for branch in (request.success, request.failure):
         if len(branch) > 1 or (branch and branch[0].request_txn):  # one operation overlaps nothing
             _check_intervals(branch)
+    return has_ranges
 
 
-def _check_shape(request: TxnRequest, max_ops: int) -> None:
+def _check_shape(request: TxnRequest, max_ops: int) -> bool:
     ops = max(len(request.compare), len(request.success), len(request.failure))
     if ops > max_ops:
         raise TooManyOps
+    has_ranges = False
     for compare in request.compare:
         if not compare.key:
             raise EmptyKey
-    for op in (*request.success, *request.failure):
-        _check_op(op, max_ops - ops)
+        if compare.range_end:
+            has_ranges = True
+    for op in request.success + request.failure:
+        if op.request_put:
+            check_put(op.request_put)
+        elif _check_op(op, max_ops - ops):
+            has_ranges = True
+    return has_ranges
 
 
-def _check_op(op: RequestOp, max_ops: int) -> None:
-    if op.request_put:
-        check_put(op.request_put)
-    elif op.request_range:
+def _check_op(op: RequestOp, max_ops: int) -> bool:
+    """Check an operation that is no put, and return whether it has ranges."""
+    if op.request_range:
         check_range(op.request_range)
-    elif op.request_delete_range:
+        return op.request_range.range_end != b""
+    if op.request_delete_range:
         check_delete(op.request_delete_range)
-    elif op.request_txn:
-        _check_shape(op.request_txn, max_ops)
-    else:
-        raise KeyNotFound  # etcd's answer to an operation that says nothing
+        return op.request_delete_range.range_end != b""
+    if op.request_txn:
+        return _check_shape(op.request_txn, max_ops)
+    raise KeyNotFound  # etcd's answer to an operation that says nothing
 
 
 Interval = tuple[bytes, bytes]
@@ -137,19 +146,6 @@ def is_read_only(request: TxnRequest) -> bool:
         op.request_range is not None or (op.request_txn is not None and is_read_only(op.request_txn))
         for op in (*request.success, *request.failure)
     )
-
-
-def has_ranges(request: TxnRequest) -> bool:
-    """Tell whether a transaction may touch more keys than it names."""
-    for compare in request.compare:
-        if compare.range_end:
-            return True
-    for op in request.success + request.failure:
-        if op.request_put is None:
-            ranged = op.request_range or op.request_delete_range
-            if ranged.range_end if ranged else op.request_txn and has_ranges(op.request_txn):
-                return True
-    return False
 
 
 # -- choice ---------------------------------------------------------------------------------------------

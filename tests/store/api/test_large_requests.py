@@ -11,12 +11,12 @@ import pytest
 from aetcd.rpc import rpc_pb2 as pb
 
 from store.api import commands as c
-from store.api import http1, json_encode, long_answers, snapshot_file, watch_session
+from store.api import http1, json_encode, json_streams, long_answers, snapshot_file, watch_session
 from store.api.grpc import responses
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.service import StoreService
-from store.client import channel_codec
+from store.client import channel_codec, channel_frames
 from store.client.types import PutOp
 from store.mvcc import messages as kv
 from store.mvcc import slices
@@ -161,7 +161,7 @@ async def test_long_reads_take_turns_with_one_slice_in_a_round_of_the_loop(machi
     assert len(set(seen)) == 15
 
 
-def test_long_answers_have_the_bytes_of_short_ones(machine) -> None:
+def test_long_answers_read_as_short_ones_do(machine) -> None:
     found = machine.store.range(kv.RangeRequest(**ALL, limit=10))
     deleted = kv.DeleteRangeResponse(3, 10, found.kvs)
     short = [
@@ -179,21 +179,40 @@ def test_long_answers_have_the_bytes_of_short_ones(machine) -> None:
         assert long_answers.is_long(answer)
         assert b"".join(finished(long_answers.as_protobuf(b"head", answer))) == responses.kv(b"head", answer)
         assert b"".join(finished(long_answers.as_json(b"{}", answer))) == json_encode.encode_kv(b"{}", answer)
-        result = finished(long_answers.as_result(answer))
-        assert channel_codec.encode(result) == channel_codec.encode(channel_codec.result(answer))
+        packed = b"".join(finished(long_answers.as_msgpack(answer)))
+        assert channel_codec.decode_result(packed) == channel_codec.result(answer)
         for encoding in (partial(long_answers.as_protobuf, b""), partial(long_answers.as_json, b"{}")):
             assert len(list(encoding(answer))) > 3
+
+
+async def over_a_channel(cluster, *requests: kv.RangeRequest) -> list:
+    """Return the answers in the order in which they come."""
+    context = cluster.tls.client_context()
+    reader, writer = await asyncio.open_connection("127.0.0.1", cluster.members[0].port, ssl=context)
+    writer.write(b"GET / HTTP/1.1\r\nHost: x\r\nUpgrade: %b\r\n\r\n" % channel_frames.PROTOCOL)
+    await reader.readuntil(b"\r\n\r\n")
+    calls = (channel_codec.encode(kv.RequestOp(request_range=each)) for each in requests)
+    writer.write(b"".join(channel_frames.pack(1, channel_frames.CALL, each) for each in calls))
+    frames, answers = channel_frames.FrameReader(10_000), []
+    while len(answers) < len(requests):
+        answers += frames.feed(await reader.read(10_000))
+    writer.transport.abort()
+    return [channel_codec.decode_result(payload) for *_, payload in answers]
 
 
 async def test_long_answers_and_batches_reach_clients(in_process, tmp_path, tls, monkeypatch) -> None:
     monkeypatch.setattr(watch_session.fragments, "__defaults__", (150,))
     monkeypatch.setattr(watch_session, "WRITE_BYTES", 100)
     monkeypatch.setattr(http1, "_WRITE_BYTES", 200)
+    monkeypatch.setattr(json_streams, "_WHOLE_LINE_BYTES", 200)
+    monkeypatch.setattr(channel_frames, "_PIECES_AT_ONCE", 2)
     span = {"key": b("k"), "range_end": b("l")}
     async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
         await client.txn([], [PutOp(key, b"v") for key in KEYS], [])
         answer = await ask(cluster, "POST", "/v3/kv/range", message(**span))
         assert [b64decode(each["key"]) for each in json.loads(answer.body)["kvs"]] == KEYS
+        short, long = await over_a_channel(cluster, kv.RangeRequest(**ALL), kv.RangeRequest(KEYS[0]))
+        assert ([each.key for each in long.kvs], short.count) == (KEYS, 1)
         peer = await Peer.connect(cluster.members[0].port, tls.client_context())
         deleted = await peer.call("DeleteRange", **ALL, prev_kv=True)
         assert [each.key for each in deleted.prev_kvs] == KEYS

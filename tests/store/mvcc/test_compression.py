@@ -97,3 +97,23 @@ def test_compression_goes_on_after_many_values_that_were_not_worth_it() -> None:
         made.kept(Record(b"k", draw.randbytes(512), 1, 1, 1), LARGE)
     after = [made.kept(Record(b"k", b"x" * 512, 1, 1, 1), LARGE) for _ in range(compression.MAX_SKIPPED + 2)]
     assert [type(each) for each in after[-2:]] == [CompressedRecord] * 2
+
+
+def test_the_few_records_that_a_compaction_leaves_do_not_keep_their_dictionaries(monkeypatch) -> None:
+    monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+    monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)
+    store, draw = MvccStore(LeaseTable()), random.Random(1)
+    for step in range(400):
+        store.put(PutRequest(b"passing" if step % 20 else b"k%03d" % step, value(draw, step)))
+    revision = store.put(PutRequest(b"small", b"plain")).revision
+    store.compact(CompactionRequest(store.put(PutRequest(b"a")).revision))
+    store.put(PutRequest(b"k020", b"newer"))
+    store.take_events()
+    past = RangeRequest(**ALL, revision=revision + 1)
+    before, dictionaries = store.range(past), store.compression.dictionaries
+    while store.release_some(8):
+        pass
+    assert dictionaries > 20
+    assert store.compression.dictionaries < 6
+    assert store.range(past) == before
+    assert type(store.index.current(b"k040")) is CompressedRecord

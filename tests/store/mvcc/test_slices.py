@@ -22,7 +22,7 @@ from store.mvcc.messages import (
 from store.mvcc.slices import Steps, finished
 from store.mvcc.snapshot import MvccView, loading
 from store.mvcc.store import MvccStore
-from store.mvcc.txn import Plan, has_ranges, planning
+from store.mvcc.txn import Plan, check_txn, planning
 from tests.growth import counted_lines
 
 ALL = {"key": b"\0", "range_end": b"\0"}
@@ -172,7 +172,7 @@ def test_compares_in_slices_decide_as_those_at_once(target, span) -> None:
         txn = TxnRequest([Compare(result, target, *span, version=version, value=b"%d" % version)])
         plan = finished(planning(store.index, store.log, txn, store.revision))
         assert plan.succeeded == Plan(store.index, txn).succeeded
-        assert has_ranges(TxnRequest(failure=[RequestOp(request_txn=txn)])) == bool(span[1])
+        assert check_txn(TxnRequest(failure=[RequestOp(request_txn=txn)])) == bool(span[1])
 
 
 def releasing(store: MvccStore) -> Steps[None]:
