@@ -19,6 +19,7 @@ from store.raft.disk import OsDisk
 from store.raft.storage import has_log
 
 _LOG_LEVELS = ("debug", "info", "warn", "error", "panic", "fatal")
+_LARGEST_REQUEST_BYTES = 10 * 1024 * 1024  # what etcd recommends at most
 _CLIENT_URL = "https://127.0.0.1:2379"
 _TEXT = """\
 Run one member of a key-value store that has etcd's v3 API and is replicated by Raft. All members of a cluster need
@@ -189,7 +190,12 @@ def _tuning_flags(parser: Parser) -> None:
         default=QUOTA_BYTES,
         help="size of the data beyond which writes are refused",
     )
-    add("--max-request-bytes", type=int, default=MAX_REQUEST_BYTES, help="largest size of a request")
+    add(
+        "--max-request-bytes",
+        type=int,
+        default=MAX_REQUEST_BYTES,
+        help="largest size of a request, up to 10 MiB",
+    )
     add(
         "--max-txn-ops", type=int, default=MAX_TXN_OPS, help="largest number of operations in one transaction"
     )
@@ -321,6 +327,7 @@ def check(args: argparse.Namespace) -> None:
     if not args.client_cert_auth or not args.peer_client_cert_auth:
         raise FatalError("client certificates cannot be turned off")
     retention(args)
+    args.max_request_bytes = min(args.max_request_bytes, _LARGEST_REQUEST_BYTES)
     if any(each.has_tls for each in metrics_addresses(args)) or has_tls_clients(args):
         _check_files(args, "", "clients")
     if not (is_alone(args) or has_plain_peers(args)):
@@ -369,3 +376,8 @@ def data_dir(args: argparse.Namespace) -> Path:
 
 def split(text: str) -> list[str]:
     return [each.strip() for each in text.split(",") if each.strip()]
+
+
+def extra_request_bytes(args: argparse.Namespace) -> int:
+    """Return by how much the limits of the layers below must grow for --max-request-bytes."""
+    return max(int(args.max_request_bytes) - MAX_REQUEST_BYTES, 0)

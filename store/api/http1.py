@@ -95,6 +95,7 @@ class Server:
     keepalive_min_time_s: float = 5.0  # of gRPC's pings
     stopping: bool = False
     _drained: asyncio.Event = field(default_factory=asyncio.Event)
+    extra_request_bytes: int = 0  # by so much a request may exceed the usual limit
 
     def remove(self, connection: ServedConnection) -> None:
         self.connections.discard(connection)
@@ -127,7 +128,7 @@ class Server:
 class HttpConnection(asyncio.Protocol):
     def __init__(self, server: Server) -> None:
         self._server = server
-        self._parser = RequestParser(server.application.streams)
+        self._parser = RequestParser(server.application.streams, server.extra_request_bytes)
         self._transport: asyncio.Transport | None = None
         self._task: asyncio.Task[None] | None = None
         self._stream: Stream | None = None

@@ -45,7 +45,8 @@ class RequestParser:
     """Requests with a Content-Length or chunked. A path in `streams` gives Request, Body…, EndOfBody; every
     other one a single Request with its whole body."""
 
-    def __init__(self, streams: frozenset[bytes]) -> None:
+    def __init__(self, streams: frozenset[bytes], extra_bytes: int = 0) -> None:
+        self._max_body_bytes = MAX_BODY_BYTES + 2 * extra_bytes  # they come in base64
         self._streams = streams
         self._buffer = bytearray()
         self._body = http_syntax.body_of(0)
@@ -103,7 +104,7 @@ class RequestParser:
         self._size_bytes, self._asked = 0, False
         if request.length == CHUNKED:
             self._body = Chunks(with_payload=True, max_line_bytes=MAX_CHUNK_LINE_BYTES)
-        elif request.length > MAX_BODY_BYTES and not self._streaming:
+        elif request.length > self._max_body_bytes and not self._streaming:
             raise BadMessage(413, "the body of the request is too long")
         else:
             self._body = http_syntax.body_of(request.length)
@@ -113,7 +114,7 @@ class RequestParser:
         data, taken = http_syntax.read_body(self._body, self._buffer)
         del self._buffer[:taken]
         self._size_bytes += len(data)
-        if self._size_bytes > MAX_BODY_BYTES and not self._streaming:
+        if self._size_bytes > self._max_body_bytes and not self._streaming:
             raise BadMessage(413, "the body of the request is too long")
         return data
 

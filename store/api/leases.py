@@ -45,7 +45,7 @@ class LeaseKeeper:
     # -- asked by the service --
 
     def remaining_s(self, id: int) -> int:
-        return math.ceil(self._clock.remaining_s(id, self._now()))
+        return math.floor(self._clock.remaining_s(id, self._now()))  # as etcd
 
     # -- on the leader --
 

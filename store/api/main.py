@@ -50,6 +50,7 @@ from store.client import channel_frames
 from store.component import logs, process, tls_layer, watchdog
 from store.component.process import FatalError, Lifecycle
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
+from store.raft.config import Limits as RaftLimits
 from store.raft.measured import MeasuredDisk, PeerStats
 from store.raft.transport import PeerTransport
 
@@ -130,6 +131,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     probes = Probes(service, metrics)
     gateway = JsonGateway(service, tokens, probes, streams.handlers(), calls)
     server = metrics.server = Server(gateway, args.max_concurrent_connections)
+    server.extra_request_bytes = flags.extra_request_bytes(args)
     server.keepalive_min_time_s = args.grpc_keepalive_min_time
     server.upgrades[channel_frames.PROTOCOL] = partial(ChannelConnection, server, service, calls)
     methods = GrpcMethods(service, tokens, calls)
@@ -264,6 +266,7 @@ async def _raft_config(args: argparse.Namespace, reloaders: list[Reloader]) -> R
             heartbeat_interval_s=args.heartbeat_interval / 1000,
             election_timeout_s=args.election_timeout / 1000,
             snapshot_count=args.snapshot_count,
+            limits=RaftLimits(request_bytes=RaftLimits().request_bytes + flags.extra_request_bytes(args)),
         )
     except ValueError as error:
         raise FatalError(str(error)) from error

@@ -74,7 +74,8 @@ class _Connection(Protocol):
 
 
 class Call:
-    def __init__(self, connection: _Connection, stream_id: int, head: Head) -> None:
+    def __init__(self, connection: _Connection, stream_id: int, head: Head, extra_bytes: int = 0) -> None:
+        self._max_bytes = MAX_MESSAGE_BYTES + extra_bytes
         self.head = head
         self.stream_id = stream_id
         self.task: asyncio.Task[None] | None = None
@@ -134,8 +135,8 @@ class Call:
         if buffer[0]:
             raise _Unsupported("grpc: Decompressor is not installed for grpc-encoding")
         size = int.from_bytes(buffer[1:PREFIX_BYTES], "big")
-        if size > MAX_MESSAGE_BYTES:
-            raise MessageTooLarge(size, MAX_MESSAGE_BYTES)
+        if size > self._max_bytes:
+            raise MessageTooLarge(size, self._max_bytes)
         end = PREFIX_BYTES + size
         if len(buffer) < end:
             if self._ended:

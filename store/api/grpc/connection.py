@@ -46,7 +46,8 @@ class _Stream(msgspec.Struct, gc=False):
 
 
 class Connection:
-    def __init__(self, max_streams: int = MAX_STREAMS) -> None:
+    def __init__(self, max_streams: int = MAX_STREAMS, extra_bytes: int = 0) -> None:
+        self._stream_window = STREAM_WINDOW_BYTES + extra_bytes
         self.sender = Sender()
         self.failed = False
         self.running = 0  # calls that the application still works on, reset ones too
@@ -65,7 +66,7 @@ class Connection:
             f.settings(
                 {
                     f.SETTING_MAX_CONCURRENT_STREAMS: max_streams,
-                    f.SETTING_INITIAL_WINDOW_SIZE: STREAM_WINDOW_BYTES,
+                    f.SETTING_INITIAL_WINDOW_SIZE: self._stream_window,
                     f.SETTING_MAX_HEADER_LIST_SIZE: MAX_BLOCK_BYTES,
                 }
             )
@@ -198,7 +199,7 @@ class Connection:
         except MalformedRequest:
             self._write(f.reset(stream_id, ErrorCode.PROTOCOL_ERROR))
             return
-        self._streams[stream_id] = _Stream(ended)
+        self._streams[stream_id] = _Stream(ended, self._stream_window)
         self.sender.open(stream_id)
         self._events.append(RequestStarted(stream_id, head, ended, body))
 

@@ -65,7 +65,7 @@ class GrpcConnection(asyncio.Protocol):
         self._server = server
         self._methods = methods
         self._short = short
-        self._http = Connection()
+        self._http = Connection(extra_bytes=server.extra_request_bytes)
         self._calls: dict[int, Call] = {}
         self._transport: asyncio.Transport | None = None
         self._loop = asyncio.get_running_loop()
@@ -173,7 +173,7 @@ class GrpcConnection(asyncio.Protocol):
         if not head.headers.get(b"content-type", b"").startswith(b"application/grpc"):
             self._http.end(stream_id, refusal(415))
             return
-        call = Call(self, stream_id, head)
+        call = Call(self, stream_id, head, self._server.extra_request_bytes)
         method = self._methods.get(head.path)
         if method is None:
             call.fail(_unknown(head.path))

@@ -36,14 +36,17 @@ async def keep_alive(service: StoreService, call: Call) -> None:
 
 
 async def range_stream(service: StoreService, call: Call) -> None:
-    """A range in pieces (etcd 3.7): the keys in disjoint slices, all else in the last one."""
+    """A range in pieces (etcd 3.7): the keys in disjoint slices, all else in the last one. A piece
+    with several keys is no larger than a request may be."""
     request = read_message(kv.RangeRequest, await call.next() or b"")
     response = await service.range(request)
-    sent = 0
-    while len(response.kvs) - sent > YIELD_RECORDS:
-        await call.send(message_field(1, encode.records(response.kvs[sent : sent + YIELD_RECORDS])))
-        sent += YIELD_RECORDS
-        await asyncio.sleep(0)  # a client with wide windows never makes it wait
+    sent = size_bytes = 0
+    for at, record in enumerate(response.kvs):
+        size_bytes += (added := len(record.key) + len(record.value))
+        if at > sent and (at - sent >= YIELD_RECORDS or size_bytes > service.limits.request_bytes):
+            await call.send(message_field(1, encode.records(response.kvs[sent:at])))
+            sent, size_bytes = at, added
+            await asyncio.sleep(0)  # a client with wide windows never makes it wait
     header = encode.header_field(service.header(response.revision))
     last = encode.range_message(header, encode.records(response.kvs[sent:]), response)
     await call.send(message_field(1, last))

@@ -52,6 +52,16 @@ async def test_a_long_range_whole_and_in_pieces(peer) -> None:
         assert (pieces[-1].count, pieces[-1].more, pieces[-1].header.revision) == (1001, bool(limit), 9)
 
 
+async def test_a_streamed_range_of_large_values_comes_in_pieces_that_a_client_accepts(peer) -> None:
+    for key in (b"a", b"b", b"c"):
+        await peer.call("Put", key=key, value=bytes(700_000))
+    request = framed(pb.RangeRequest(key=b"a", range_end=b"d"))
+    stream, sizes = peer.open("/etcdserverpb.KV/RangeStream", request, end=True), []
+    while (message := await peer.read(stream)) is not None:
+        sizes.append(len(pb.ResponseOp.FromString(message).response_range.kvs))
+    assert sizes == [2, 1]
+
+
 async def test_many_watches_on_one_stream(peer) -> None:
     stream = peer.open("Watch")
 
@@ -80,7 +90,7 @@ async def test_a_lease_lives_as_long_as_it_is_renewed(peer) -> None:
     await peer.call("Put", key=b"k", lease=7)
     await asyncio.sleep(6.5)
     left = await peer.call("LeaseTimeToLive", ID=7, keys=True)
-    assert (left.TTL, left.grantedTTL, left.keys) == (4, 10, [b"k"])
+    assert (left.TTL, left.grantedTTL, left.keys) == (3, 10, [b"k"])
     stream = peer.open("LeaseKeepAlive")
     for lease, ttl_s in ((7, 10), (6, 0)):
         peer.send(stream, framed(pb.LeaseKeepAliveRequest(ID=lease)))
