@@ -190,9 +190,15 @@ class Requests:
         elif change.operation is Operation.ADD and not member.is_learner and len(membership.voters) > 1:
             voters |= {member.id}  # it will count; the second one of a single one cannot have started yet
         active = len({*filter(self.is_heard, connected), self._electorate.member_id} & voters)
-        if voters != membership.voters and active < len(voters) // 2 + 1:
-            return "re-configuration failed due to not enough started members"
-        return None
+        quorum = len(voters) // 2 + 1
+        if voters == membership.voters or active >= quorum:
+            return None
+        if (
+            change.operation is Operation.REMOVE
+            and sum(after.members[each].started for each in voters) >= quorum
+        ):
+            return "unhealthy cluster"
+        return "re-configuration failed due to not enough started members"
 
     def _forward(self, leader: int) -> None:
         while taken := self.proposals.take(self._core.term):

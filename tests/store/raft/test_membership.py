@@ -197,10 +197,13 @@ def test_a_change_that_would_cost_the_quorum_is_refused(fault: str) -> None:
     a = cluster.elect("A")
     getattr(cluster, fault)("C")
     cluster.run(1.5)
-    for change in (Change(Operation.ADD, member("D")), Change(Operation.REMOVE, member("B"))):
+    for change, why in (
+        (Change(Operation.ADD, member("D")), "not enough started members"),
+        (Change(Operation.REMOVE, member("B")), "unhealthy cluster"),
+    ):
         outcome = a.change(change)
         cluster.run(0.5)
-        assert "not enough started members" in str(outcome.error)
+        assert why in str(outcome.error)
     replaced = a.change(Change(Operation.REMOVE, member("C")))
     cluster.run(0.5)
     assert replaced.succeeded, "the dead one may go"
