@@ -6,7 +6,7 @@ between, so it holds no iterator of the index across a `yield`. How work is slic
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from heapq import merge
 from itertools import islice
 from typing import Any, TypeVar
@@ -26,10 +26,6 @@ def finished(work: Steps[_T]) -> _T:
         except StopIteration as end:
             result: _T = end.value
             return result
-
-
-def cut(items: Sequence[_T]) -> Iterator[Sequence[_T]]:
-    return (items[start : start + SLICE_KEYS] for start in range(0, len(items), SLICE_KEYS))
 
 
 def mapping(convert: Callable[[Sequence[_T]], list[_R]], items: Sequence[_T]) -> Steps[list[_R]]:

@@ -10,6 +10,7 @@ import pytest
 
 from store.lease.table import LeaseTable
 from store.mvcc import query, slices
+from store.mvcc.errors import RequestError
 from store.mvcc.messages import (
     CompactionRequest,
     Compare,
@@ -173,6 +174,27 @@ def test_compares_in_slices_decide_as_those_at_once(target, span) -> None:
         plan = finished(planning(store.index, store.log, txn, store.revision))
         assert plan.succeeded == Plan(store.index, txn).succeeded
         assert check_txn(TxnRequest(failure=[RequestOp(request_txn=txn)])) == bool(span[1])
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        RequestOp(request_range=RangeRequest(b"", b"z")),
+        RequestOp(request_delete_range=DeleteRangeRequest(b"", b"z")),
+        RequestOp(request_txn=TxnRequest([Compare(range_end=b"z")])),
+        RequestOp(request_put=PutRequest(b"a", b"value", ignore_value=True)),
+        RequestOp(request_put=PutRequest(b"a", lease=1, ignore_lease=True)),
+        RequestOp(request_put=PutRequest(b"a", lease=1)),
+        RequestOp(request_range=RangeRequest(**ALL, revision=1000)),
+    ],
+)
+def test_a_refused_transaction_has_deleted_no_slice(operation: RequestOp) -> None:
+    store = filled()
+    with pytest.raises(RequestError):
+        store.txn(
+            TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(b"k", b"l")), operation])
+        )
+    assert (store.log.last_hash, len(store.index)) == (filled().log.last_hash, len(filled().index))
 
 
 def releasing(store: MvccStore) -> Steps[None]:
