@@ -160,7 +160,9 @@ class JsonGateway:
             message = decode(kind, request.body)
             if request.headers.get(b"grpc-metadata-hasleader") == b"true":
                 self._service.require_leader()
-            service = json_auth.caller(self._service, self._tokens, request.headers)
+            # A client whose token has expired may still send it.
+            headers = {} if request.path.endswith(b"/auth/authenticate") else request.headers
+            service = json_auth.caller(self._service, self._tokens, headers)
             response = await handler(service, message)
             header = encode.encode_header(self._service.header(getattr(response, "revision", None)))
             if long_answers.is_long(response):

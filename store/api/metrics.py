@@ -46,7 +46,7 @@ class Metrics(Collector):
 
     def render(self) -> bytes:
         text: bytes = generate_latest(self._registry)
-        return text
+        return text.replace(b".0\n", b"\n")  # as etcd writes whole numbers
 
     def collect(self) -> Iterator[Metric]:
         yield from self._calls.collect()

@@ -102,9 +102,12 @@ class WatchHub:
         fragment: bool = False,
     ) -> Watcher | None:
         """Add a watcher, answer `created`, and give it what it missed. None (and an answer) when the id is
-        taken, or the range is empty."""
+        taken, the range is empty, or the revision is negative."""
         if spec.range_end not in (b"", TO_THE_END) and spec.range_end <= spec.key:
             self.refuse(stream, "mvcc: watcher range is empty")
+            return None
+        if start_revision < 0:
+            self.refuse(stream, "etcdserver: mvcc: required revision has been compacted")
             return None
         if id == 0:
             while stream.next_id in stream.watchers:

@@ -42,6 +42,7 @@ STREAMS: dict[bytes, Stream] = {
     b"/v3electionpb.Election/Observe": streams.observe,
     b"/grpc.health.v1.Health/Watch": streams.watch_health,
 }
+_AUTHENTICATE = b"/etcdserverpb.Auth/Authenticate"
 SHORT = [b"/etcdserverpb.KV/" + name for name in (b"Put", b"Txn", b"Range", b"DeleteRange")]
 
 
@@ -85,6 +86,8 @@ class GrpcMethods:
         """While authentication is on: by token, else by the certificate's common name, as in etcd."""
         if not self._service.machine.auth.enabled:
             return self._service
+        if head.path == _AUTHENTICATE:  # a client whose token has expired still sends it
+            return self._service.on_behalf_of("")
         headers = head.headers
         token = headers.get(b"token") or headers.get(b"authorization")
         user = self._tokens.user(token.decode("latin-1")) if token else peer_name

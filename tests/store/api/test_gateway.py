@@ -149,7 +149,7 @@ PROBES = {
     "/health": (200, b'"health":"true"'),
     "/livez": (200, b"ok"),
     "/readyz": (200, b"ok"),
-    "/metrics": (200, b"etcd_server_has_leader 1.0"),
+    "/metrics": (200, b"etcd_server_has_leader 1\n"),
     "/nothing": (404, b"Not Found"),
     "/v3/kv/put": (405, b"Method Not Allowed"),
 }

@@ -373,6 +373,13 @@ def test_every_range_of_a_small_alphabet_gets_exactly_its_keys(bench: Bench) -> 
         assert seen == (inside if number % 3 else []), spec
 
 
+def test_a_negative_revision_is_refused(bench: Bench) -> None:
+    assert bench.hub.create(bench.stream, Spec(b"b", b""), -1, False) is None
+    assert [each.cancel_reason for each in bench.drain()] == [
+        "etcdserver: mvcc: required revision has been compacted"
+    ]
+
+
 @pytest.mark.parametrize("end", [b"a", b"b"])
 def test_an_empty_range_is_refused(bench: Bench, end: bytes) -> None:
     assert bench.hub.create(bench.stream, Spec(b"b", end), 0, False) is None

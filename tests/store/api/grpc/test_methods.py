@@ -244,7 +244,9 @@ async def test_the_user_is_that_of_the_token_or_else_of_the_certificate(peer) ->
     await peer.call("RoleGrantPermission", name="mine", perm={"permType": "READWRITE", "key": b"k"})
     await peer.call("UserGrantRole", user="client", role="mine")
     await peer.call("AuthEnable")
-    token = (await peer.call("Authenticate", name="root", password="secret")).token
+    stale = {"token": "expired"}  # etcd's client goes on sending it while it asks for a new one
+    assert (await refusal(peer.call("Put", stale, key=b"k")))[1].endswith("invalid auth token")
+    token = (await peer.call("Authenticate", stale, name="root", password="secret")).token
     await peer.call("LeaseGrant", TTL=60, ID=7)
     await peer.call("Put", {"token": token}, key=b"x", lease=7)
     await peer.call("Put", key=b"k")
