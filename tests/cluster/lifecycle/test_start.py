@@ -140,9 +140,10 @@ def test_a_full_disk(balsa: Balsa, size: str) -> None:
     except OSError as error:
         pytest.skip(f"no tmpfs can be mounted: {error}")
     try:
-        assert balsa.refused(*SMALL) == (
-            f"balsa: the disk of {balsa.home} is full; free some space and try again"
-        )
+        done = balsa.run("up", *SMALL)
+        assert (done.returncode, balsa.processes()) == (1, [])
+        assert f"the disk of {balsa.home} is " in done.stderr
+        assert all("free some space" in line for line in done.stderr.splitlines()), done.stderr
     finally:
         linux.umount(str(balsa.home), linux.MNT_DETACH)
 
