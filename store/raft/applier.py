@@ -3,7 +3,7 @@
 A change of members waits until the member cannot forget that it is committed. Members follow a change when they
 apply it: the one that stays of two would otherwise, after a crash, need the vote of the one that left.
 
-A state machine may apply an entry in slices, over several turns (`SlicingMachine`). The entry counts as applied
+A state machine may apply an entry in slices, over several turns (`_SlicingMachine`). The entry counts as applied
 after the last one. No snapshot is taken meanwhile; if the leader's is installed, the rest of the work is dropped.
 
 An exception of the state machine goes up and ends the member before the entry counts as applied: nothing is retried
@@ -27,7 +27,7 @@ _Work = Generator[None, None, Sequence[Any]]
 
 
 @runtime_checkable
-class SlicingMachine(Protocol):
+class _SlicingMachine(Protocol):
     def start(self, index: int, commands: Sequence[bytes]) -> Sequence[Any] | _Work:
         """Do what `apply` does, or return a generator that does, a slice at each `next`."""
 
@@ -46,7 +46,7 @@ class Applier:
         self._proposals = proposals
         self._change_members = change_members
         self._clock = clock
-        self._slicing = machine if isinstance(machine, SlicingMachine) else None
+        self._slicing = machine if isinstance(machine, _SlicingMachine) else None
         self._unfinished: tuple[int, Sequence[Group], _Work] | None = None
 
     @property
