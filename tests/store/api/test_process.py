@@ -157,10 +157,10 @@ async def test_a_full_store_and_its_recovery(tls: TlsFiles, tmp_path: Path) -> N
 
 
 async def test_a_larger_limit_of_requests_holds_in_every_layer(tls: TlsFiles, tmp_path: Path) -> None:
-    async with balsa_cluster(tmp_path, tls, size=3, flags=[f"--max-request-bytes={6 << 20}"]) as cluster:
-        async with cluster.client() as client:
-            await wait_ready(client)
-            await client.put(b"large", value := b"v" * (5 << 20))
-            assert [kv.value for kv in (await client.range(b"large")).kvs] == [value]
-            with pytest.raises(StoreError, match="request is too large"):
-                await client.put(b"larger", value + b"v" * (1 << 20))
+    flags = [f"--max-request-bytes={6 << 20}"]
+    async with balsa_cluster(tmp_path, tls, size=3, flags=flags) as cluster, cluster.client() as client:
+        await wait_ready(client)
+        await client.put(b"large", value := b"v" * (5 << 20))
+        assert [kv.value for kv in (await client.range(b"large")).kvs] == [value]
+        with pytest.raises(StoreError, match="request is too large"):
+            await client.put(b"larger", value + b"v" * (1 << 20))
