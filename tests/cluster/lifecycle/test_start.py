@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster import stop
 from cluster.commands import up as up_command
 from cluster.home import Home
 from cluster.lifecycle.progress import Progress, error_line
@@ -88,7 +89,9 @@ def test_interrupted(balsa: Balsa) -> None:
 
 def test_stopped_by_another_command(balsa: Balsa) -> None:
     process = balsa.start("up", *SMALL)
-    while not balsa.processes() or not (balsa.home / "kubeconfig").exists():
+    lock = str(balsa.home / "lock")
+    # A paused command that still has the lock open would keep it.
+    while not (balsa.home / "kubeconfig").exists() or lock in stop._open_files(process.pid):
         assert process.poll() is None
         time.sleep(0.005)
     process.send_signal(signal.SIGSTOP)  # or else the start may be over before `down` has begun
