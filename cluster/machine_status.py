@@ -99,9 +99,10 @@ def verdict(machines: Sequence[Machine]) -> str:
     if count < 0:
         return "the control plane has lost too many machines"
     if unwell := [each.name for each in machines if not each.is_well]:
-        return (
-            f"the control plane tolerates no loss of a further machine; start or replace {', '.join(unwell)}"
-        )
+        silent = [each.name for each in machines if each.state == SILENT]
+        removal = f", or if it is gone for good, type `balsa leave {silent[0]}`" if silent else ""
+        remedy = f"start or replace {', '.join(unwell)}{removal}"
+        return f"the control plane tolerates no loss of a further machine; {remedy}"
     needed = 2 if has_etcd else 3
     return f"the control plane tolerates no loss of a machine, which takes {needed} of them"
 

@@ -2,7 +2,8 @@
 
 This machine's Nodes get the label of their role. A joined machine whose Node is deleted registers again, since the
 others reach its API server through that Node's address. Another machine is removed if its Nodes are deleted while
-it is silent; `plan.suspicion` has that rule.
+it is silent; `plan.suspicion` has that rule. A Node may come and go between two looks, so the watch of deletions
+counts as having seen it.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from cluster.state import joined, store_record
 from control_plane.api import machines, meta
 from control_plane.api.meta import Object
 from node.machine import enrolment
-from store.client import StoreClient, StoreError
+from store.client import KeyValue, StoreClient, StoreError
 from store.component import logs
 from store.component.blocking import in_thread
 
@@ -44,6 +45,12 @@ class Registration:
         self._home, self._spec = home, spec
         self._deleted = asyncio.Event()
         self._suspicions: dict[str, Suspicion] = {}  # by UID
+        self._deleted_at: dict[
+            str, int
+        ] = {}  # by UID: the revision of a deletion that no look has followed yet
+        self._answered_at: dict[
+            str, int
+        ] = {}  # by UID: the revision at which it last answered without a Node
         self._checked: Mapping[str, int] | None = None  # the revisions of this machine's Nodes at that time
 
     async def run(self, store: StoreClient) -> None:
@@ -67,10 +74,11 @@ class Registration:
     async def look(self, store: StoreClient) -> None:
         """Take the steps that are due. Raises `_FAILURES`."""
         client = ClusterClient(self._home, self._spec())
-        found = (await store.range(_PREFIX, _END, keys_only=True)).kvs
-        revisions = {each.key.removeprefix(_PREFIX).decode(): each.mod_revision for each in found}
+        self._count_deletions()
+        found = await store.range(_PREFIX, _END, keys_only=True)
+        revisions = {_name(each): each.mod_revision for each in found.kvs}
         own = {name: revisions.get(name, 0) for name in client.spec.node_names()}
-        await in_thread(partial(self._follow_others, client, list(revisions)))
+        await in_thread(partial(self._follow_others, client, list(revisions), found.revision))
         record = await store_record.read(store) if own != self._checked else None
         if record is not None and record.roster.has(client.spec.own_server()):
             await in_thread(partial(_register, client))
@@ -79,20 +87,42 @@ class Registration:
     async def _watch(self, store: StoreClient) -> None:
         while True:
             with suppress(StoreError):
-                async for _ in store.watch(_PREFIX, _END, progress_notify=False, filters=["NOPUT"]):
+                async for news in store.watch(_PREFIX, _END, progress_notify=False, filters=["NOPUT"]):
+                    for event in news.events:
+                        self._note_deletion(event.kv)
                     self._deleted.set()
             await asyncio.sleep(INTERVAL_S)
 
-    def _follow_others(self, client: ClusterClient, nodes: list[str]) -> None:
+    def _note_deletion(self, node: KeyValue) -> None:
+        for each in self._spec().other_servers():
+            if plan.is_node_of(_name(node), each):
+                self._deleted_at[each.uid] = node.mod_revision
+
+    def _count_deletions(self) -> None:
+        """Treat a machine whose Node was deleted as one that was seen with it, unless it has answered since."""
+        deleted_at, self._deleted_at = self._deleted_at, {}
+        for uid, revision in deleted_at.items():
+            is_unseen = self._suspicions.get(uid, Suspicion.NONE) is Suspicion.NONE
+            if is_unseen and revision > self._answered_at.get(uid, 0):
+                self._suspicions[uid] = Suspicion.REGISTERED
+
+    def _follow_others(self, client: ClusterClient, nodes: list[str], revision: int) -> None:
         before, self._suspicions, others = self._suspicions, {}, client.spec.other_servers()
         for each in others:
             earlier = before.get(each.uid, Suspicion.NONE)
             has_node = any(plan.is_node_of(name, each) for name in nodes)
             answers = not has_node and earlier is not Suspicion.NONE and other_servers.is_alive(client, each)
             self._suspicions[each.uid] = plan.suspicion(earlier, has_node=has_node, answers=answers)
+            if answers:
+                self._answered_at[each.uid] = revision
+                log.info("a machine stays, since it answers after its Node was deleted", machine=each.name)
         for each in (each for each in others if self._suspicions[each.uid] is Suspicion.GONE):
             servers.remove_lost(client, each, None)
             log.info("removed a lost machine, whose Node was deleted", machine=each.name)
+
+
+def _name(node: KeyValue) -> str:
+    return node.key.removeprefix(_PREFIX).decode()
 
 
 def _register(client: ClusterClient) -> None:

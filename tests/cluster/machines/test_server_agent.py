@@ -6,6 +6,7 @@ import asyncio
 import base64
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import aiohttp
@@ -34,6 +35,7 @@ from control_plane.api import machines
 from control_plane.api.machines import Server
 from control_plane.client.gvr import NODES, SECRETS
 from store.client import StoreClient, StoreError
+from store.client.types import Event, KeyValue, WatchResponse
 from store.component.process import FatalError
 from store.mvcc import messages as kv
 from tests.cluster.machines.test_servers import FIXTURES, SERVERS, machine
@@ -89,7 +91,7 @@ def start(site, requests, monkeypatch):
         while True:
             await asyncio.sleep(0.002)
             if seen != (seen := site.store.values()):
-                yield None
+                yield WatchResponse(0, [])
 
     async def update(_, id, urls):
         site.members = [
@@ -280,6 +282,52 @@ async def test_deleting_a_node_removes_only_a_machine_that_is_silent_then(site, 
     first.runs, third.runs = False, True
     site.api.delete(NODES, "node-1")
     assert await machines_after_two_looks() == ["m2", "m3"]
+
+
+def deletion(site, name: str) -> WatchResponse:
+    """Delete a Node, and return what a watch is told."""
+    site.api.delete(NODES, name)
+    site.store.put({"/tick": ""})
+    revision = site.store.store.revision
+    return WatchResponse(
+        revision, [Event(KeyValue(f"/registry/minions/{name}".encode(), b"", 0, revision), "DELETE")]
+    )
+
+
+async def tell(registration: Registration, response: WatchResponse) -> None:
+    async def watch(*_, **__):
+        yield response
+        is_read.set()
+
+    is_read = asyncio.Event()
+    async with running(registration._watch(SimpleNamespace(watch=watch))):
+        await is_read.wait()
+
+
+async def test_a_node_that_comes_and_goes_between_two_looks_removes_its_lost_machine(site, three, requests):
+    first, second, _ = three
+    registration = Registration(second.home, lambda: second.spec)
+    site.api.delete(NODES, "node-1")
+    await look(site, registration, second)
+    site.api.create(NODES, {"metadata": {"name": "node-1"}, "spec": {}})
+    first.runs = False
+    await tell(registration, deletion(site, "node-1"))
+    for _ in range(2):
+        await look(site, registration, second)
+    assert site.state()[0] == ["m2", "m3"]
+
+
+async def test_late_news_of_a_deletion_removes_no_machine_that_has_answered_since(site, three, requests):
+    first, second, _ = three
+    registration = Registration(second.home, lambda: second.spec)
+    await look(site, registration, second)
+    late = deletion(site, "node-1")
+    await look(site, registration, second)
+    first.runs = False
+    await tell(registration, late)
+    for _ in range(2):
+        await look(site, registration, second)
+    assert site.state()[0] == ["m1", "m2", "m3"]
 
 
 # ---- a second cluster

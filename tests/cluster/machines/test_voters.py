@@ -105,6 +105,9 @@ def test_a_member_that_has_not_started_is_known_by_its_address():
     assert [voters.belongs(members("vn")[1], each) for each in SERVERS[:3]] == [False, True, False]
 
 
+GONE = ", or if it is gone for good, type `balsa leave {}`"
+
+
 def machine(number: int, kind: str) -> Machine:
     """3: the first one with three members; v: a voter; l: a learner; x: a lost voter; e, E: on an etcd, or lost."""
     store = {"3": "leader", "v": "follower", "l": "learner", "x": SILENT}.get(kind, "")
@@ -125,10 +128,10 @@ def machine(number: int, kind: str) -> Machine:
         ("vvvl", "survives the loss of any 1 machine"),
         ("vvvvv", "survives the loss of any 2 machines"),
         ("vvvvx", "survives the loss of any 1 more machine"),
-        ("vvx", "tolerates no loss of a further machine; start or replace m2"),
+        ("vvx", "tolerates no loss of a further machine; start or replace m2" + GONE.format("m2")),
         ("vxx", "has lost too many machines"),
         ("ee", "survives the loss of any 1 machine, as far as the etcd does"),
-        ("eE", "tolerates no loss of a further machine; start or replace m1"),
+        ("eE", "tolerates no loss of a further machine; start or replace m1" + GONE.format("m1")),
     ],
 )
 def test_the_verdict_counts_votes_and_api_servers(kinds, verdict):
