@@ -16,6 +16,7 @@ import asyncio
 import errno
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from contextlib import suppress
 from typing import Any
 
 from store.component import logs
@@ -31,6 +32,11 @@ REMOVAL_PAUSE_S = 0.05
 
 SCRUB_INTERVAL_S, SCRUB_BYTES_PER_S = 3600.0, 4 * 1024 * 1024
 NO_ROOM_PAUSE_S = 30.0
+"""After a snapshot that did not fit, the next waits so long, or until the disk is no longer low."""
+
+_FREE_SPACE_INTERVAL_S = 0.1
+_HURRIED_SLICE_S, _SLICE_BYTES = 0.01, 4 * 1024 * 1024
+"""A snapshot that lags takes so much of the loop at a time, which slows the writes that it must keep up with."""
 
 _NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _NO_MORE = object()
@@ -46,6 +52,7 @@ class Background:
         turns: Turns,
         bytes_per_s: int,
         failed: Callable[[BaseException], None],
+        scrub_steps: Callable[[], Iterator[int]] = lambda: iter(()),
     ) -> None:
         self._replica = replica
         self._machine = machine
@@ -54,16 +61,20 @@ class Background:
         self._bytes_per_s = bytes_per_s
         self._failed = failed
         self._job: asyncio.Task[None] | None = None
-        self._snapshot_not_before = 0.0
+        self._snapshot_not_before = self._measured_at = 0.0
         self._scrubbed_at = time.monotonic()
-        self.scrub_steps: Callable[[], Iterator[int]] = lambda: iter(())
+        self._scrub_steps = scrub_steps
 
     def look(self) -> None:
         """Begin what is due; called after every turn."""
         if self._job is not None:
             return
+        if time.monotonic() >= self._measured_at + _FREE_SPACE_INTERVAL_S:
+            self._measure_free_space()
         if self._replica.installer.received is not None:
             self._begin(self._install())
+        elif self._replica.compaction.has_segments_to_spare:
+            self._begin(self._clean_up())
         elif self._replica.snapshot_due:
             if time.monotonic() >= self._snapshot_not_before:
                 self._begin(self._snapshot())
@@ -74,6 +85,14 @@ class Background:
         if self._job is not None:
             self._job.cancel()
             await asyncio.gather(self._job, return_exceptions=True)
+
+    def _measure_free_space(self) -> None:
+        compaction, self._measured_at = self._replica.compaction, time.monotonic()
+        was_low = compaction.is_disk_low
+        with suppress(OSError):  # the next write tells what is wrong with the directory
+            compaction.note_free_space(self._snapshots.free_bytes(), self._replica.core.applied)
+        if was_low and not compaction.is_disk_low:
+            self._snapshot_not_before = 0.0
 
     def _begin(self, job: Coroutine[Any, Any, None]) -> None:
         self._job = asyncio.get_running_loop().create_task(self._guard(job))
@@ -95,6 +114,7 @@ class Background:
         except OSError as error:
             if error.errno not in _NO_ROOM:
                 raise
+            self._replica.compaction.give_up()
             self._snapshot_not_before = time.monotonic() + NO_ROOM_PAUSE_S
             path = self._snapshots.path(meta.index, meta.term)
             _log.warning(
@@ -109,14 +129,17 @@ class Background:
         loop = asyncio.get_running_loop()
         view = self._machine.snapshot()
         may_compress = self._replica.greeter.version() >= SESSIONS_VERSION
-        writer = await loop.run_in_executor(None, self._snapshots.write, meta, may_compress)
+        compaction = self._replica.compaction
+        writer = await loop.run_in_executor(
+            None, self._snapshots.write, meta, may_compress, compaction.added_bytes
+        )
         try:
-            began, written = loop.time(), 0
-            for chunk in view.chunks():
-                await loop.run_in_executor(None, writer.write, chunk)
-                written += len(chunk)
+            began, written, chunks = loop.time(), 0, iter(view.chunks())
+            while some := _take(chunks, _HURRIED_SLICE_S if compaction.hurries(written) else 0.0):
+                await loop.run_in_executor(None, writer.write_all, some)
+                written += sum(map(len, some))
                 ahead_s = written / self._bytes_per_s - (loop.time() - began)
-                await asyncio.sleep(0 if self._replica.compaction.hurries(written) else ahead_s)
+                await asyncio.sleep(0 if compaction.hurries(written) else ahead_s)
             await loop.run_in_executor(None, writer.finish)
         except BaseException:
             writer.abort()
@@ -124,7 +147,7 @@ class Background:
 
     async def _scrub(self) -> None:
         """Read the files slowly until other work is due. A new snapshot makes damaged ones unnecessary."""
-        loop, steps, replica = asyncio.get_running_loop(), self.scrub_steps(), self._replica
+        loop, steps, replica = asyncio.get_running_loop(), self._scrub_steps(), self._replica
         try:
             while (size_bytes := await loop.run_in_executor(None, next, steps, None)) is not None:
                 if replica.snapshot_due or replica.installer.received is not None:
@@ -155,3 +178,14 @@ class Background:
         loop, pieces = asyncio.get_running_loop(), compaction.removing()
         while await loop.run_in_executor(None, next, pieces, _NO_MORE) is not _NO_MORE:  # noqa: ASYNC110
             await asyncio.sleep(REMOVAL_PAUSE_S)
+
+
+def _take(chunks: Iterator[bytes], duration_s: float) -> list[bytes]:
+    """Take the next chunk, and more until the time is up or they have `_SLICE_BYTES` together."""
+    taken, size_bytes, end = [], 0, time.monotonic() + duration_s
+    for chunk in chunks:
+        taken.append(chunk)
+        size_bytes += len(chunk)
+        if time.monotonic() >= end or size_bytes >= _SLICE_BYTES:
+            break
+    return taken

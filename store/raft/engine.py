@@ -163,8 +163,8 @@ class RaftNode:
             self._turns,
             self._config.limits.snapshot_bytes_per_s,
             self._fail,
+            partial(scrub.steps, self.disk, self._storage),
         )
-        self._background.scrub_steps = partial(scrub.steps, self.disk, self._storage)
 
     def _unlock(self) -> None:
         if self._lock is not None:
@@ -361,7 +361,7 @@ class RaftNode:
             raise ValueError("peers need mutual TLS: give server_tls and client_tls")
         me = storage.membership.members.get(storage.member_id)
         listen_urls = config.listen_urls or (me.peer_urls if me is not None else ())
-        transport = PeerTransport(
+        return PeerTransport(
             storage.member_id,
             storage.cluster_id,
             config.server_tls,
@@ -369,9 +369,8 @@ class RaftNode:
             listen_urls,
             config.listen_sockets,
             config.limits.outbox_bytes,
+            partial(answers.of_running, storage),
         )
-        transport.answer_repair = partial(answers.of_running, storage)
-        return transport
 
     async def _hand_over_and_drain(self) -> None:
         deadline = self._clock() + DRAIN_S

@@ -109,8 +109,8 @@ class Replica:
             Reads(RETRY_HEARTBEATS * config.heartbeat_interval_s, rng.getrandbits(SESSION_BITS)),
             config.limits,
             self.outbox.send,
+            lambda peer: clock() - self.core.heard_from(peer) < config.election_timeout_s,
         )
-        self.requests.is_heard = lambda peer: clock() - self.core.heard_from(peer) < config.election_timeout_s
         self.compaction = Compaction(config, storage)
         self._replication = Replication(
             self.core,

@@ -39,13 +39,15 @@ class Requests:
         reads: Reads,
         limits: Limits,
         send: Send,
+        is_heard: Callable[[int], bool] = bool,
     ) -> None:
+        """`is_heard` tells whether a peer has answered lately: a paused process keeps its connection."""
         self.proposals = proposals
         self.reads = reads
         self.rounds = Rounds()
         self.on_hold = False  # leadership is being handed over: nothing new enters the log
         self.awaited: dict[int, int] = {}  # peer → the last entry that holds something of its
-        self.is_heard: Callable[[int], bool] = bool  # a paused process keeps its connection
+        self._is_heard = is_heard
         self._proposers: set[int] = set()  # of what is forwarded and not in the log yet
         self._core = core
         self._electorate = electorate
@@ -189,7 +191,7 @@ class Requests:
                 return "can only promote a learner member which is in sync with leader"
         elif change.operation is Operation.ADD and not member.is_learner and len(membership.voters) > 1:
             voters |= {member.id}  # it will count; the second one of a single one cannot have started yet
-        active = len({*filter(self.is_heard, connected), self._electorate.member_id} & voters)
+        active = len({*filter(self._is_heard, connected), self._electorate.member_id} & voters)
         quorum = len(voters) // 2 + 1
         if voters == membership.voters or active >= quorum:
             return None

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 from urllib.parse import urlsplit
@@ -154,9 +154,7 @@ class _Link(asyncio.Protocol):
             self.transport.abort()
 
     def common_name(self) -> str:
-        certificate = self.transport.get_extra_info("peercert") if self.transport is not None else None
-        pairs = [pair for part in (certificate or {}).get("subject", ()) for pair in part]
-        return str(dict(pairs).get("commonName", ""))
+        return _common_name(self.transport)
 
     def _receive(self, message: Message) -> None:
         if self.peer is None:
@@ -210,6 +208,7 @@ class PeerTransport:
         listen_urls: Sequence[str],
         listen_sockets: Sequence[socket.socket] = (),
         outbox_bytes: int = 64 * 1024 * 1024,
+        answer_repair: Callable[[Message], Message] | None = None,
     ) -> None:
         self.faults = PartitionFaults()
         self._member_id = member_id
@@ -227,7 +226,7 @@ class PeerTransport:
         self._receiver: Receiver | None = None
         self._last_frame: tuple[Message, bytes] | None = None
         self._pings = 0
-        self.answer_repair: Callable[[Message], Message] | None = None
+        self._answer_repair = answer_repair
         self._pinging: asyncio.TimerHandle | None = None
         self.stats: dict[int, PeerStats] = {}
         """The statistics of the members that are there, by id."""
@@ -447,12 +446,14 @@ class PeerTransport:
         link.transport.write(encode(reply))
 
     def _help_repair(self, link: _Link, request: Message) -> None:
-        """Only members get data here: the certificates of clients may have the same authority. Raises
-        ProtocolError."""
-        is_member = any(each.name and each.name == link.common_name() for each in self._members.values())
-        if not is_member or request["cluster_id"] != self._cluster_id or self.answer_repair is None:
-            raise ProtocolError("a request for the log that is not from a member of this cluster")
-        link.write(self.answer_repair(request))
+        """Answer a member that is being repaired. Raises ProtocolError."""
+        self._check_member(link, request)
+        if self._answer_repair is not None:
+            link.write(self._answer_repair(request))
+
+    def _check_member(self, link: _Link, request: Message) -> None:
+        names = [each.name for each in self._members.values()]
+        check_member(link.transport, request, names, self._cluster_id)
 
     def _is_anothers(self, name: str, member_id: int) -> bool:
         return any(each.name == name and each.id != member_id for each in self._members.values())
@@ -477,6 +478,22 @@ _REFUSALS = {
     Verdict.FORGOTTEN: "its data is gone: remove it from the cluster, and add it as a new member",
     Verdict.REMOVED: "it was removed from the cluster",
 }
+
+
+def check_member(
+    connection: asyncio.BaseTransport | None, request: Message, names: Collection[str], cluster_id: int
+) -> None:
+    """Refuse a request for data unless it is from one of the named members of this cluster: the certificates of
+    clients may have the same authority. Raises ProtocolError."""
+    name = _common_name(connection)
+    if not name or name not in names or request["cluster_id"] != cluster_id:
+        raise ProtocolError(f"a {request['type']} that is not from a member of this cluster")
+
+
+def _common_name(connection: asyncio.BaseTransport | None) -> str:
+    certificate = connection.get_extra_info("peercert") if connection is not None else None
+    pairs = [pair for part in (certificate or {}).get("subject", ()) for pair in part]
+    return str(dict(pairs).get("commonName", ""))
 
 
 def _has_data(link: _Link, member: Member) -> bool:

@@ -16,7 +16,7 @@ from store.raft.config import RaftConfig
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted, ProtocolError
 from store.raft.repair.repairer import Repairer
-from store.raft.transport import address
+from store.raft.transport import address, check_member
 
 PAUSE_S = 0.5
 HOPELESS_ATTEMPTS = 20  # after all members have answered; meanwhile the others may elect a leader
@@ -98,16 +98,13 @@ async def _answering(config: RaftConfig, repairer: Repairer) -> AsyncIterator[No
 
 
 async def _answer(repairer: Repairer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answer one request, if it is a member's: the certificates of clients may have the same authority."""
-    subject = (writer.get_extra_info("peercert") or {}).get("subject", ())
+    """Answer one request, if it is a member's."""
     try:
         with suppress(OSError, ProtocolError):
             async with asyncio.timeout(stretched(_TIMEOUT_S)):
-                if dict(pair for part in subject for pair in part).get("commonName") not in repairer.peers:
-                    return
                 request = await _receive(reader, "repair_request")
-                if request["cluster_id"] == repairer.cluster_id:
-                    writer.write(encode(repairer.answer(request)))
-                    await reader.read(1)  # until the other has it all, and hangs up
+                check_member(writer.transport, request, repairer.peers, repairer.cluster_id)
+                writer.write(encode(repairer.answer(request)))
+                await reader.read(1)  # until the other has it all, and hangs up
     finally:
         writer.transport.abort()

@@ -28,7 +28,7 @@ from store.raft.log import FIRST
 from store.raft.membership import Membership
 from store.raft.repair import answers, salvage
 from store.raft.repair.pool import Assembled
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.snapshot import SnapshotStore
 from store.raft.wal import Wal, WalState, segment_numbers, segment_path
 from store.raft.watermark import Position
 
@@ -59,7 +59,11 @@ class Repairer:
         self._membership = Membership.unpack(members)
         self._snapshots = SnapshotStore(disk, self._directory / "snap")
         self._fetched = SnapshotStore(disk, self._directory / "fetched")
-        self._base = self._newest_intact()
+        self._learn_from_heads()
+        self._base = _Base((FIRST[2], FIRST[1]))
+        if (intact := self._snapshots.newest_intact()) is not None:
+            path, meta = intact
+            self._base = _Base((meta.term, meta.index), path)
         self._ends: dict[str, Position] = {}  # of the members that have answered
         self._refused: set[tuple[str, int]] = set()  # their snapshots that are of no use
         self._whole: Assembled | None = None
@@ -115,25 +119,19 @@ class Repairer:
         self._move(old, kept)
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
 
-    def _newest_intact(self) -> _Base:
+    def _learn_from_heads(self) -> None:
+        """Take the members and the commit index from the newest snapshot whose head is intact, even if its rest is
+        not. Raises NewerFormat."""
         for path in reversed(self._snapshots.all()):
-            if (meta := self._checked(self._snapshots, path)) is not None:
-                return _Base((meta.term, meta.index), path)
-        return _Base((FIRST[2], FIRST[1]))
-
-    def _checked(self, store: SnapshotStore, path: Path) -> SnapshotMeta | None:
-        """Read a whole snapshot, and return its head if it is intact. Raises NewerFormat."""
-        try:
-            meta = store.read_meta(path)
-            if store is self._snapshots:
-                self._membership = meta.membership
-                self._found.commit = max(self._found.commit, meta.index)
-            deque(store.chunks(path), maxlen=0)
-        except NewerFormat:
-            raise
-        except Corrupted:
-            return None
-        return meta
+            try:
+                meta = self._snapshots.read_meta(path)
+            except NewerFormat:
+                raise
+            except Corrupted:
+                continue
+            self._membership = meta.membership
+            self._found.commit = max(self._found.commit, meta.index)
+            return
 
     def _fetch(self, wanted: list[int]) -> Asking:
         """Ask each member for the entries at these indexes, and else for a snapshot that includes one of them.
@@ -166,8 +164,9 @@ class Repairer:
             return False
         incoming.finish()
         meta = None
-        with suppress(NewerFormat):
-            meta = self._checked(self._fetched, incoming.path)
+        with suppress(Corrupted):
+            deque(self._fetched.chunks(incoming.path), maxlen=0)
+            meta = self._fetched.read_meta(incoming.path)
         # With a snapshot from before it joined, this member would take itself for removed.
         if meta is None or meta.index != index or self._member_id not in meta.membership.members:
             self._refused.add((name, index))
