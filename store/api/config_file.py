@@ -18,7 +18,10 @@ from store.api import flags
 
 _FLAG = "--config-file"
 _SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}  # with their flags' prefix
-_DURATIONS = ("grpc-keepalive-min-time", "watch-progress-notify-interval")  # in nanoseconds
+_DURATIONS = (  # in nanoseconds
+    *("grpc-keepalive-min-time", "watch-progress-notify-interval"),
+    *("corrupt-check-time", "experimental-corrupt-check-time"),
+)
 # With a trusted CA, which Balsa needs for TLS, etcd too asks for certificates whatever these say.
 _IMPLIED = ("client-cert-auth", "peer-client-cert-auth")
 _OF_TLS = ("auto-tls", "allowed-cn", "allowed-hostname", "client-cert-file", "client-key-file")

@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from store.api import hash_check
 from store.api.grpc.keepalive import MIN_TIME_S
 from store.api.service import MAX_REQUEST_BYTES, QUOTA_BYTES
 from store.auth.tokens import TOKEN_TTL_S
@@ -63,6 +64,14 @@ def _other_flags_of_etcd(parser: Parser) -> None:
         "--force-new-cluster",
         False,
         "make this member the only one of a new cluster with its data; the previous directory is kept",
+    )
+    add(
+        "--corrupt-check-time",
+        "--experimental-corrupt-check-time",
+        type=parse_duration,
+        default=hash_check.INTERVAL_S,
+        metavar="DURATION",
+        help="time between two comparisons of the members' hashes while this one leads; 0s turns them off",
     )
     add(
         "--auth-token-ttl",

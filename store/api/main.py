@@ -36,6 +36,7 @@ from store.api.calls import Calls
 from store.api.channel import ChannelConnection
 from store.api.endings import fatal
 from store.api.grpc.door import Door, GrpcMethods, PlainDoor, offer
+from store.api.hash_check import HashCheck
 from store.api.http1 import Server
 from store.api.join import ask_cluster
 from store.api.json_gateway import JsonGateway
@@ -51,6 +52,7 @@ from store.component import logs, process, tls_layer, watchdog
 from store.component.process import FatalError, Lifecycle
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
 from store.raft.config import Limits as RaftLimits
+from store.raft.errors import Differs
 from store.raft.measured import MeasuredDisk, PeerStats
 from store.raft.transport import PeerTransport
 
@@ -93,7 +95,7 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
                 raise fatal(error) from error
             rejoin.make_room(args, error)
             args.initial_cluster_state = "existing"
-        except Corrupted as damage:
+        except (Corrupted, Differs) as damage:
             await _ends_before_stop(lifecycle, rejoin.replace_damaged(args, _peer_contexts(args)[1], damage))
 
 
@@ -107,7 +109,7 @@ async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None
 
 
 async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    """Run the member until it is stopped. Raises Corrupted, Forgotten, FatalError."""
+    """Run the member until it is stopped. Raises Corrupted, Differs, Forgotten, FatalError."""
     client_tls, reloaders = _contexts(args)
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time)
@@ -115,8 +117,14 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     machine = StoreMachine(leases, tokens)
     disk = MeasuredDisk()
     engine = RaftNode(
-        await _raft_config(args, reloaders), machine, disk=disk, version=lambda: machine.version
+        await _raft_config(args, reloaders),
+        machine,
+        disk=disk,
+        version=lambda: machine.version,
+        answer_hash=lambda revision, is_suspected: hashes.answer(revision, is_suspected),
     )
+    service = StoreService(engine, machine, leases, _limits(args))
+    hashes: HashCheck = HashCheck(service, engine.ask_hash)
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     sockets = _listen(args)
     if not await _ends_before_stop(lifecycle, _start(engine, args, [sock for sock, _ in sockets])):
@@ -124,7 +132,6 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     signal.signal(
         signal.SIGCONT, lambda *_: engine.note_suspension()
     )  # the loop's handler would come after timers
-    service = StoreService(engine, machine, leases, _limits(args))
     streams = JsonStreams(service, tokens)
     calls = Calls(timed=args.metrics == "extensive")
     metrics = Metrics(service, calls, disk, lambda: _peers(engine))
@@ -146,6 +153,8 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             listeners.append(await loop.create_server(accept, sock=sock, backlog=BACKLOG))
             log.info("serving clients", name=args.name, urls=args.listen_client_urls, version=VERSION)
         work = _background(args, service, server, leases, reloaders, loop.time)
+        work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
+        work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
         tasks += [asyncio.create_task(each) for each in work]
         await lifecycle.until_stopped(*tasks)
     finally:

@@ -26,7 +26,7 @@ from store.component.overload import stretched
 from store.component.process import FatalError
 from store.raft.discovery import who_is_there
 from store.raft.disk import OsDisk
-from store.raft.errors import Corrupted, Forgotten, NewerFormat
+from store.raft.errors import Corrupted, Differs, Forgotten, NewerFormat
 from store.raft.interface import Engine, RaftError, Role
 from store.raft.storage import is_unused
 
@@ -45,13 +45,17 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
     shutil.rmtree(directory / "member", ignore_errors=True)
 
 
-async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage: Corrupted) -> None:
+def is_possible(args: argparse.Namespace) -> bool:
+    """Say whether this member may come back as a new one, and knows whom to ask for that."""
+    return bool(args.rejoin and (args.join_endpoints or len(flags.initial_cluster(args)) > 1))
+
+
+async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage: Corrupted | Differs) -> None:
     """Have a member whose files are beyond repair come back as a new one. Its files are set aside only after a
     majority without it has agreed, which therefore has every committed entry. Raises FatalError."""
     directory = flags.data_dir(args)
     refusal = FatalError(f"{damage}. {advice(directory)}")
-    has_others = args.join_endpoints or len(flags.initial_cluster(args)) > 1
-    if not (args.rejoin and has_others) or isinstance(damage, NewerFormat):
+    if not is_possible(args) or isinstance(damage, NewerFormat):
         raise refusal from damage
     kept = directory / f"damaged-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
     try:

@@ -132,6 +132,9 @@ _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
             ("data", bytes),
         ),
     ),
+    # instead of a greeting, since earlier releases would close a standing connection for it
+    ("hash_request", (("cluster_id", _Number), ("revision", _Number), ("is_suspected", bool))),
+    ("hash_reply", (("member_id", _Number), ("hash", _Number))),
 )
 
 _NUMBERS = {name: number for number, (name, _) in enumerate(_TABLE)}

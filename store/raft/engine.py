@@ -43,7 +43,7 @@ from store.raft.membership import Change, Membership, Operation
 from store.raft.repair import answers, exchange, scrub
 from store.raft.replica import Replica
 from store.raft.storage import Storage, has_log, lock_directory, open_storage
-from store.raft.transport import PeerTransport, Transport
+from store.raft.transport import AnswerHash, PeerTransport, Transport
 from store.raft.turns import Turns
 
 DRAIN_S = 1.0
@@ -68,9 +68,11 @@ class RaftNode:
         clock: Callable[[], float] = time.monotonic,
         rng: random.Random | None = None,
         version: Callable[[], int] = lambda: PROTOCOL_VERSION,
+        answer_hash: AnswerHash | None = None,
     ) -> None:
         """`version` tells the version of the protocol that the state machine's data needs."""
         self._version = version
+        self._answer_hash = answer_hash
         self.disk: Disk = disk or FaultyDisk()
         self._config = config
         self._machine = machine
@@ -231,6 +233,11 @@ class RaftNode:
         index: int = await future
         return index
 
+    async def ask_hash(self, member: Member, revision: int, is_suspected: bool) -> int | None:
+        """Return what another member's `answer_hash` does, or None if it does not answer."""
+        tls, cluster_id = self._config.client_tls, self._storage.cluster_id
+        return await exchange.ask_hash(tls, cluster_id, member, revision, is_suspected)
+
     def status(self) -> RaftStatus:
         return self._replica.status()
 
@@ -370,6 +377,7 @@ class RaftNode:
             config.listen_sockets,
             config.limits.outbox_bytes,
             partial(answers.of_running, storage),
+            self._answer_hash,
         )
 
     async def _hand_over_and_drain(self) -> None:

@@ -6,6 +6,7 @@ StorageError               the member cannot start, or must stop
 │   └── EndLost            the log ends before its mark; a member can go on, and wait for a leader
 ├── EntriesLost            the disk lost synced entries, and there is no other voter to get them from
 ├── Diverged               the leader lacks an entry that is committed here: other members have lost data
+├── Differs                its keys are not those of a majority, though its files are intact
 ├── WrongMember            the data directory belongs to another member or cluster
 ├── Forgotten              the others know this member by data that is not in its directory any more
 ├── Removed                it is no member any more
@@ -39,6 +40,9 @@ class EntriesLost(StorageError): ...
 
 
 class Diverged(StorageError): ...
+
+
+class Differs(StorageError): ...
 
 
 class WrongMember(StorageError): ...

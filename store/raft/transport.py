@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 from urllib.parse import urlsplit
@@ -48,6 +48,9 @@ MAX_STRANGERS = 64
 """Connections that have not greeted yet; more are closed at once."""
 
 _log = logs.get("store.raft.transport")
+
+AnswerHash = Callable[[int, bool], Awaitable[int | None]]
+"""It gets a revision and whether this member is suspected, and returns its hash, or None if it cannot tell."""
 
 
 class Receiver(Protocol):
@@ -108,6 +111,7 @@ class _Link(asyncio.Protocol):
         self.closed = asyncio.get_running_loop().create_future()
         self.stats = PeerStats()  # its peer's, once it is known
         self.pinged: tuple[int, float] | None = None  # the ping that is not answered yet, and when it left
+        self.hashing: asyncio.Task[None] | None = None  # for a peer that has asked instead of greeting
         self._reader = FrameReader()
         self._late = LateMessages(self._deliver_late)
         self._greeting: asyncio.TimerHandle | None = None
@@ -130,6 +134,8 @@ class _Link(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.greeted()
+        if self.hashing is not None:
+            self.hashing.cancel()
         self._late.waiting.clear()
         self._late = LateMessages(lambda _: None)  # the previous one leads back here
         self.owner._lost(self)
@@ -209,6 +215,7 @@ class PeerTransport:
         listen_sockets: Sequence[socket.socket] = (),
         outbox_bytes: int = 64 * 1024 * 1024,
         answer_repair: Callable[[Message], Message] | None = None,
+        answer_hash: AnswerHash | None = None,
     ) -> None:
         self.faults = PartitionFaults()
         self._member_id = member_id
@@ -227,6 +234,7 @@ class PeerTransport:
         self._last_frame: tuple[Message, bytes] | None = None
         self._pings = 0
         self._answer_repair = answer_repair
+        self._answer_hash = answer_hash
         self._pinging: asyncio.TimerHandle | None = None
         self.stats: dict[int, PeerStats] = {}
         """The statistics of the members that are there, by id."""
@@ -373,6 +381,10 @@ class PeerTransport:
             self._tell_members(link)
         elif message["type"] == "repair_request":
             self._help_repair(link, message)
+        elif message["type"] == "hash_request" and link.hashing is None:
+            self._check_member(link, message)
+            link.greeted()
+            link.hashing = asyncio.create_task(self._tell_hash(link, message))
         elif message["type"] == "hello":
             self._check_name(link, message)
             link.hello = message
@@ -450,6 +462,15 @@ class PeerTransport:
         self._check_member(link, request)
         if self._answer_repair is not None:
             link.write(self._answer_repair(request))
+
+    async def _tell_hash(self, link: _Link, request: Message) -> None:
+        try:
+            if self._answer_hash is not None:
+                checksum = await self._answer_hash(request["revision"], request["is_suspected"])
+                if checksum is not None:
+                    link.write({"type": "hash_reply", "member_id": self._member_id, "hash": checksum})
+        finally:
+            link.close()
 
     def _check_member(self, link: _Link, request: Message) -> None:
         names = [each.name for each in self._members.values()]

@@ -1,4 +1,5 @@
-"""The connections of a member under repair: it asks the others, and answers those that are damaged too."""
+"""The connections of a member under repair: it asks the others, and answers those that are damaged too. A running
+member asks for another's hash in the same way."""
 
 from __future__ import annotations
 
@@ -15,6 +16,7 @@ from store.raft.codec import FrameReader, Message, decode, encode
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted, ProtocolError
+from store.raft.interface import Member
 from store.raft.repair.repairer import Repairer
 from store.raft.transport import address, check_member
 
@@ -22,6 +24,8 @@ PAUSE_S = 0.5
 HOPELESS_ATTEMPTS = 20  # after all members have answered; meanwhile the others may elect a leader
 _REMINDER_ATTEMPTS = 10
 _TIMEOUT_S = 10.0
+_HASH_TIMEOUT_S = 120.0
+_REPLIES = {"repair_request": "repair_reply", "hash_request": "hash_reply"}
 _READ_BYTES = 256 * 1024
 
 _log = logs.get("store.raft")
@@ -62,14 +66,25 @@ async def _attempt(config: RaftConfig, repairer: Repairer) -> bool:
         return bool(ended.value)
 
 
-async def _ask(urls: Sequence[str], tls: ssl.SSLContext | None, request: Message) -> Message | None:
+async def ask_hash(
+    tls: ssl.SSLContext | None, cluster_id: int, member: Member, revision: int, is_suspected: bool
+) -> int | None:
+    """Return a member's hash at a revision, or None if it gives none, or if another answers in its place."""
+    fields = {"cluster_id": cluster_id, "revision": revision, "is_suspected": is_suspected}
+    reply = await _ask(member.peer_urls, tls, {"type": "hash_request", **fields}, _HASH_TIMEOUT_S)
+    return reply["hash"] if reply is not None and reply["member_id"] == member.id else None
+
+
+async def _ask(
+    urls: Sequence[str], tls: ssl.SSLContext | None, request: Message, timeout_s: float = _TIMEOUT_S
+) -> Message | None:
     for host, port in map(address, urls if tls is not None else ()):
         with suppress(OSError, ProtocolError):
-            async with asyncio.timeout(stretched(_TIMEOUT_S)):
+            async with asyncio.timeout(stretched(timeout_s)):
                 reader, writer = await asyncio.open_connection(host, port, ssl=tls, server_hostname=host)
                 try:
                     writer.write(encode(request))
-                    return await _receive(reader, "repair_reply")
+                    return await _receive(reader, _REPLIES[request["type"]])
                 finally:
                     writer.transport.abort()
     return None

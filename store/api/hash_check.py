@@ -1,0 +1,137 @@
+"""Members compare hashes of their keys, to find one whose data differs although every checksum on its disk holds.
+
+    the leader     asks every member for its hash at one revision, and tells those that differ from a majority
+    such a member  asks all again; if it still differs, it has itself replaced, or raises the CORRUPT alarm
+
+So nothing happens on one observation, or on another member's word. A member answers after a linearizable read: one
+that lags is never taken for one that differs. One that is cut off, has compacted the revision or is of an earlier
+release gives no answer, and counts for neither side. If all voters answer twice and no majority agrees, nobody can
+tell who is right, and the alarm is raised for the whole cluster, as member 0.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from store.api.commands import SetAlarm
+from store.api.machine import StoreMachine
+from store.api.service import StoreService
+from store.component import logs
+from store.mvcc import content_hash
+from store.mvcc.errors import Compacted, RequestError
+from store.raft.errors import Differs
+from store.raft.interface import Member, Role
+
+INTERVAL_S = 3600.0
+_PAUSE_S = 0.005  # after each slice, for Raft and the clients
+_NOT_REACHED = 2**32  # instead of a hash: the member has applied every entry, and yet lacks the revision
+_WHOLE_CLUSTER = 0
+
+_log = logs.get("store")
+
+AskMember = Callable[[Member, int, bool], Awaitable[int | None]]
+"""It asks a member for its hash at a revision, tells it whether it is suspected, and returns None for no answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    differing: frozenset[int] = frozenset()  # the members whose hash is not that of a majority
+    is_split: bool = False  # all voters have answered, and no majority agrees
+
+
+def judge(hashes: Mapping[int, int], voters: Collection[int]) -> Verdict:
+    """Judge the hashes of the members that have answered. Only voters make up a majority."""
+    votes = Counter(hashes[each] for each in voters if each in hashes)
+    for agreed, count in votes.items():
+        if count > len(voters) // 2:
+            return Verdict(frozenset(member for member, each in hashes.items() if each != agreed))
+    return Verdict(is_split=votes.total() == len(voters))
+
+
+class HashCheck:
+    def __init__(self, service: StoreService, ask: AskMember) -> None:
+        self._service = service
+        self._ask = ask
+        self._turn = asyncio.Lock()  # one hash at a time; the transport bounds the requests that wait
+        self._suspected_at: asyncio.Queue[int] = asyncio.Queue(1)  # more is dropped
+
+    async def answer(self, revision: int, is_suspected: bool) -> int | None:
+        """Return this member's hash at a revision that another has applied, or None if it cannot tell."""
+        with suppress(RequestError):
+            await self._service.linearize()
+            async with self._turn:
+                checksum = await _hash(self._service.machine, revision)
+            if is_suspected and not self._suspected_at.full():
+                self._suspected_at.put_nowait(revision)
+            return checksum
+        return None
+
+    async def compare_periodically(self, interval_s: float) -> None:
+        """Compare all members after each interval, if this one leads then. An interval of 0 means never."""
+        while interval_s:
+            await asyncio.sleep(interval_s)
+            if self._service.engine.status().role is Role.LEADER:
+                await self._compare_all(self._service.machine.store.revision)
+
+    async def examine_suspicions(self, can_be_replaced: bool) -> None:
+        """Check again whenever the leader suspects this member. Raises Differs to have it replaced."""
+        while True:
+            revision, own_id = await self._suspected_at.get(), self._service.engine.status().member_id
+            if own_id not in (await self._round(revision)).differing:
+                continue
+            # With authentication on, the others would not let this member change the membership.
+            if can_be_replaced and not self._service.machine.auth.enabled:
+                raise Differs(f"the keys of this member differ from the majority's at revision {revision}")
+            _log.error("the keys of this member differ from the majority's", revision=revision)
+            await self._raise_alarm(own_id)
+
+    async def _compare_all(self, revision: int) -> None:
+        verdict = await self._round(revision)
+        for member in self._service.engine.status().members:
+            if member.id in verdict.differing:
+                _log.error(
+                    "a member's keys differ from the majority's", member=member.name, revision=revision
+                )
+                await self._hash_of(member, revision, is_suspected=True)
+        if verdict.is_split and (await self._round(revision)).is_split:
+            _log.error("the members' keys differ, and no majority agrees", revision=revision)
+            await self._raise_alarm(_WHOLE_CLUSTER)
+
+    async def _round(self, revision: int) -> Verdict:
+        members = self._service.engine.status().members
+        answers = await asyncio.gather(*(self._hash_of(each, revision) for each in members))
+        found = list(zip(members, answers, strict=True))
+        shown = (f"{each.name}:{'none' if answer is None else f'{answer:08x}'}" for each, answer in found)
+        _log.info("compared hashes", revision=revision, hashes=",".join(shown))
+        hashes = {each.id: answer for each, answer in found if answer is not None}
+        return judge(hashes, [each.id for each in members if not each.is_learner])
+
+    def _hash_of(self, member: Member, revision: int, is_suspected: bool = False) -> Awaitable[int | None]:
+        if member.id == self._service.engine.status().member_id:
+            return self.answer(revision, is_suspected)
+        return self._ask(member, revision, is_suspected)
+
+    async def _raise_alarm(self, member_id: int) -> None:
+        try:
+            await self._service.as_member().propose(SetAlarm(member_id, "CORRUPT", active=True))
+        except RequestError as error:
+            _log.warning("cannot raise the CORRUPT alarm before the next comparison", why=error)
+
+
+async def _hash(machine: StoreMachine, revision: int) -> int:
+    """Hash the keys in slices, with pauses. Raises Compacted, also when a snapshot replaces the state meanwhile."""
+    store = machine.store
+    if revision > store.revision:
+        return _NOT_REACHED
+    work = content_hash.hashing(store, revision)
+    try:
+        while machine.store is store:
+            next(work)
+            await asyncio.sleep(_PAUSE_S)
+    except StopIteration as end:
+        return int(end.value)
+    raise Compacted
