@@ -67,10 +67,10 @@ class Background:
 
     def look(self) -> None:
         """Begin what is due; called after every turn."""
-        if self._job is not None:
-            return
         if time.monotonic() >= self._measured_at + _FREE_SPACE_INTERVAL_S:
             self._measure_free_space()
+        if self._job is not None:
+            return
         if self._replica.installer.received is not None:
             self._begin(self._install())
         elif self._replica.compaction.has_segments_to_spare:

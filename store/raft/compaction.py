@@ -1,4 +1,8 @@
-"""When a snapshot of the state machine is due, and what of the log goes once it is there."""
+"""When a snapshot of the state machine is due, and what of the log goes once it is there.
+
+With room to spare, the WAL holds up to some hundred MiB, so that snapshots are rare. On a disk that is nearly full
+it holds as little as it can: a member whose own WAL filled the disk could not write the snapshot that frees it.
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,9 @@ QUIET_LOG_BYTES = 256 * 1024
 _HELD_PER_WRITTEN, _BUSY_LOG_BYTES = 16, 4 * 1024 * 1024
 """Hundreds of nodes write more than that. Their log is quiet when it holds far more, as it does after a load."""
 
+LOW_DISK_BYTES = 512 * 1024 * 1024
+"""With less free space, the WAL is kept short. Three members on one disk need some seconds to fill that much."""
+
 FREED_AT_ONCE = 64
 LOOKED_AT_ONCE = 512
 """Entries; between two such parts others run. Most have not been touched for so long that each is a cache miss."""
@@ -42,7 +49,9 @@ class Compaction:
         self._is_damaged = False
         self._shrinks = False
         self._log_bytes_at_look = 0
-        self._log_bytes_at_snapshot = 0
+        self._log_bytes_at_snapshot = self._log_bytes_at_last_snapshot = 0
+        self.is_disk_low = False
+        self._makes_room = False
         self._newest: Path | None = None
         self._obsolete: list[Path] = []  # segments of the log
 
@@ -50,7 +59,7 @@ class Compaction:
         """After so many entries or bytes of log; later when the last one was large, so that writing snapshots stays
         a part of the work."""
         behind = applied - max(self.snapshot_index, FIRST[1])
-        if self._is_damaged or ((self._wanted or self._shrinks) and behind > 0):
+        if self._is_damaged or ((self._wanted or self._shrinks or self._makes_room) and behind > 0):
             return True
         if behind < self._config.snapshot_count and self._written < self._config.limits.snapshot_wal_bytes:
             return False
@@ -70,11 +79,24 @@ class Compaction:
             is_quiet = written < max(QUIET_LOG_BYTES, held // _HELD_PER_WRITTEN)
             self._shrinks = is_quiet and held > max(2 * QUIET_LOG_BYTES, state_bytes // LOG_PER_SNAPSHOT)
 
+    def note_free_space(self, free_bytes: int, applied: int) -> None:
+        """Take note of the disk's free space. If it is low, a snapshot is due as soon as it frees more than it
+        takes."""
+        self.is_disk_low = free_bytes < LOW_DISK_BYTES
+        freed_bytes = self._log.wal.detachable_bytes(applied) if self.is_disk_low else 0
+        self._makes_room = freed_bytes > 0 and self._snapshots.file_bytes() < min(freed_bytes, free_bytes)
+
+    @property
+    def has_segments_to_spare(self) -> bool:
+        """Say whether a low disk has segments that the snapshot covers, and that only slow followers could use."""
+        is_possible = self.is_disk_low and not self._is_damaged
+        return is_possible and self._log.wal.detachable_bytes(self.snapshot_index) > 0
+
     def hurries(self, done_bytes: int) -> bool:
         """Whether the log grows so fast that more than `done_bytes` of the snapshot being written should be there:
         it is to be whole when the next is due."""
         due_bytes = self._config.limits.snapshot_wal_bytes + self._worth
-        return self._written * self._snapshots.size_bytes > due_bytes * done_bytes
+        return self.is_disk_low or self._written * self._snapshots.size_bytes > due_bytes * done_bytes
 
     @property
     def _worth(self) -> int:
@@ -85,12 +107,22 @@ class Compaction:
     def _written(self) -> int:
         return self._log.appended_bytes - self._log_bytes_at_snapshot
 
+    @property
+    def added_bytes(self) -> int:
+        """Return how much log lies between the last snapshot and the one that has been begun."""
+        return self._log_bytes_at_snapshot - self._log_bytes_at_last_snapshot
+
     def begin(self, applied: int, membership: Membership) -> SnapshotMeta:
         """Describe a snapshot of the state machine as it is now."""
+        self._log_bytes_at_last_snapshot = self._log_bytes_at_snapshot
         self._log_bytes_at_snapshot = self._log.appended_bytes
         term = self._log.term_at(applied)
         assert term is not None, f"applied {applied} is not in the log"
         return SnapshotMeta(applied, term, membership)
+
+    def give_up(self) -> None:
+        """Note that the snapshot that was begun could not be written, so that it is still due."""
+        self._log_bytes_at_snapshot = self._log_bytes_at_last_snapshot
 
     def for_follower(self, peer: int) -> tuple[SnapshotMeta, Reader] | None:
         """The newest snapshot, opened, if the follower may begin with it. It has to find itself and its leader
@@ -127,7 +159,7 @@ class Compaction:
 
     def _is_newest(self, meta: SnapshotMeta) -> None:
         self.snapshot_index = meta.index
-        self._wanted = self._is_damaged = False
+        self._wanted = self._is_damaged = self._makes_room = False
         self._newest = self._snapshots.path(meta.index, meta.term)
 
     def forgetting(self) -> Iterator[None]:
@@ -140,7 +172,7 @@ class Compaction:
         while self._log.base_index < base:
             self._log.compact(min(self._log.base_index + FREED_AT_ONCE, base))
             yield
-        self._obsolete += self._log.wal.detach(base)
+        self._obsolete += self._log.wal.detach(self.snapshot_index if self.is_disk_low else base)
 
     def _catch_up_base(self) -> Generator[None, None, int]:
         """Where to compact to, so that a slow follower finds what it may still want."""

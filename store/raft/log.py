@@ -31,7 +31,7 @@ class RaftLog:
         self.term = max(state.term, state.entries[-1][2])
         self.vote = state.vote if self.term == state.term else None
         self.commit = min(max(state.commit, state.entries[0][1]), state.entries[-1][1])
-        self.appended_bytes = 0  # since the process began; the snapshot's trigger
+        self.appended_bytes = 0  # since the snapshot that the process began with; triggers the next one
         self.synced_index = self.last_index  # what a crash cannot take
         self.promised = False  # the hard state changed and is not synced: nothing may be sent
         # By a snapshot. To free them takes a while, so that is left to `Compaction`.
@@ -65,6 +65,10 @@ class RaftLog:
 
     def entry_bytes(self, index: int) -> int:
         return len(self.entries[index - self.entries[0][1]][0])
+
+    def bytes_after(self, index: int) -> int:
+        """Return the size of the entries after `index`."""
+        return sum(len(each[0]) for each in self.entries if each[1] > index)
 
     def batch(self, first: int, size_bytes: int) -> Sequence[Entry]:
         """Entries from `first` on, of about `size_bytes` together, but at least one if there is one."""

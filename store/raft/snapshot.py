@@ -16,10 +16,11 @@ that are still being read; a file that is being deleted is moved aside first.
 from __future__ import annotations
 
 import re
+import shutil
 import struct
 import zlib
 from collections import Counter, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -95,13 +96,23 @@ class SnapshotStore:
         """The size of the newest snapshot without compression; 0 without one."""
         return self._size_bytes
 
+    def file_bytes(self) -> int:
+        """Return the room that the newest snapshot takes on the disk; 0 without one."""
+        newest = self.latest()
+        return 0 if newest is None else self._disk.size(newest)
+
+    def free_bytes(self) -> int:
+        """Return the free space of the file system that holds the snapshots. Raises OSError."""
+        return shutil.disk_usage(self._directory).free
+
     def path(self, index: int, term: int) -> Path:
         return self._directory / f"{term:016x}-{index:016x}{SUFFIX}"
 
-    def write(self, meta: SnapshotMeta, may_compress: bool = False) -> SnapshotWriter:
-        """`may_compress`: every member reads version 2."""
+    def write(self, meta: SnapshotMeta, may_compress: bool = False, added_bytes: int = 0) -> SnapshotWriter:
+        """Begin a snapshot. `may_compress` says that every member reads version 2, and `added_bytes` by how much
+        the state may have grown since the last one."""
         path = self.path(meta.index, meta.term)
-        compresses = may_compress and self._size_bytes > _COMPRESS_ABOVE_BYTES
+        compresses = may_compress and self._size_bytes + added_bytes > _COMPRESS_ABOVE_BYTES
         return SnapshotWriter(self._disk, path, meta, partial(self._measured, path) if compresses else None)
 
     def _measured(self, path: Path, plain_bytes: int) -> None:
@@ -241,6 +252,11 @@ class SnapshotWriter:
         if self._unsynced_bytes >= SYNC_EVERY_BYTES:
             self._file.sync()
             self._unsynced_bytes = 0
+
+    def write_all(self, pieces: Iterable[bytes]) -> None:
+        """Add several pieces."""
+        for data in pieces:
+            self.write(data)
 
     def finish(self) -> None:
         """The file has its final name, durably, when this returns."""

@@ -99,6 +99,7 @@ def _opened(
         raise Corrupted(
             directory / "snap", 0, f"no snapshot, but the log begins after entry {log.base_index}"
         )
+    log.appended_bytes = log.bytes_after(index)  # or each restart would put the next snapshot off
     if identity is None:
         identity = _identity_of_older_log(disk, directory, data_id, log, is_first)
     return Storage(

@@ -221,6 +221,13 @@ class Wal:
         """List the segments, each with its number, its path, and the bytes that have been written to it."""
         return [(each.number, each.path, each.size_bytes) for each in self._segments]
 
+    def detachable_bytes(self, index: int) -> int:
+        """Return the size of the segments in which no entry after `index` is."""
+        pairs = itertools.takewhile(
+            lambda pair: pair[1].previous_index <= index, itertools.pairwise(self._segments)
+        )
+        return sum(segment.size_bytes for segment, _ in pairs)
+
     def detach(self, index: int) -> list[Path]:
         """Part with the segments in which no entry after `index` is; they are still to be removed."""
         obsolete = []

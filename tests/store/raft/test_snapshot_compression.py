@@ -47,6 +47,14 @@ def test_when_it_is_compressed(
     assert list(store.chunks(path)) == PIECES
 
 
+@pytest.mark.parametrize(("added_bytes", "version"), [(6000, 1), (6001, 2)])
+def test_a_state_that_may_have_grown_large_is_compressed(tmp_path, monkeypatch, added_bytes, version) -> None:
+    monkeypatch.setattr(snapshot, "_COMPRESS_ABOVE_BYTES", 6000)
+    writer = SnapshotStore(OsDisk(), tmp_path).write(SnapshotMeta(5, 1, Membership({})), True, added_bytes)
+    writer.finish()
+    assert writer.path.read_bytes()[8] == version
+
+
 def stored(directory: Path, content: bytes) -> tuple[SnapshotStore, Path]:
     (path := directory / f"{1:016x}-{7:016x}.snap").write_bytes(content)
     return SnapshotStore(OsDisk(), directory), path
