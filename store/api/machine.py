@@ -296,14 +296,15 @@ class StoreMachine:
         return LeaseResult(self.store.revision, lease.id, lease.ttl_s)
 
     def _revoke(self, id: int) -> LeaseResult | Steps[LeaseResult]:
-        keys = list(self.leases.remove(id).keys)
+        keys = self.leases.remove(id).keys
         self._observer.removed(id)
         if len(keys) > slices.SLICE_KEYS:
             return self._revoking(id, keys)
-        return LeaseResult(self.store.delete_keys(keys), id, 0)
+        return LeaseResult(self.store.delete_keys(list(keys)), id, 0)
 
-    def _revoking(self, id: int, keys: list[bytes]) -> Steps[LeaseResult]:
-        return LeaseResult((yield from self.store.deleting_keys(keys)), id, 0)
+    def _revoking(self, id: int, keys: set[bytes]) -> Steps[LeaseResult]:
+        listed = yield from slices.listing(keys)  # nothing changes the keys of a lease that is gone
+        return LeaseResult((yield from self.store.deleting_keys(listed)), id, 0)
 
     def _set_alarm(self, command: c.SetAlarm) -> AlarmResult:
         """Deactivating NONE clears all kinds, and member 0 stands for every member, as in etcd."""

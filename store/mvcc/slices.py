@@ -6,7 +6,7 @@ between, so it holds no iterator of the index across a `yield`. How work is slic
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from heapq import merge
 from itertools import islice
 from typing import Any, TypeVar
@@ -26,6 +26,15 @@ def finished(work: Steps[_T]) -> _T:
         except StopIteration as end:
             result: _T = end.value
             return result
+
+
+def listing(items: Iterable[_T]) -> Steps[list[_T]]:
+    """Return what `list` does, for items that nothing changes meanwhile."""
+    iterator, listed = iter(items), list[_T]()
+    while part := list(islice(iterator, SLICE_KEYS)):
+        listed += part
+        yield
+    return listed
 
 
 def mapping(convert: Callable[[Sequence[_T]], list[_R]], items: Sequence[_T]) -> Steps[list[_R]]:
