@@ -90,6 +90,8 @@ class Applier:
         results = (self._machine.apply if self._slicing is None else self._slicing.start)(index, commands)
         if isinstance(results, GeneratorType):
             self._unfinished = index, groups, results
+            for group in groups:
+                self._proposals.being_applied(group.session, group.numbers)
         else:
             self._resolve(groups, results)  # type: ignore[arg-type]  # it is no generator
 

@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
 from typing import Any
 
 import msgspec
@@ -103,6 +104,12 @@ class Proposals:
                 if proposal is not None:  # else it expired
                     error = result if isinstance(result, RaftError) else None
                     self._finish(proposal, None if error else result, error)
+
+    def being_applied(self, session: int, numbers: Sequence[int]) -> None:
+        """Lift the deadline of the proposals whose entry is being applied in slices: only that work is left."""
+        for number in numbers if session == self.session else ():
+            if (proposal := self._sent.get(number)) is not None:
+                proposal.deadline = inf
 
     def applied_entry(self, term: int) -> None:
         """Queue again what was sent in an earlier term. Call before the entry's own proposals are resolved."""

@@ -68,3 +68,18 @@ def test_the_leaders_snapshot_takes_the_place_of_an_unfinished_entry(cluster: Si
     leader.propose(b"last")
     cluster.settle()
     assert (slow.machine.restores, slow.machine.commands) == (1, leader.machine.commands)
+
+
+@pytest.mark.parametrize("name", "AB")
+def test_a_proposal_that_is_being_applied_outlives_its_deadline_and_a_later_one_does_not(
+    cluster: SimulatedCluster, name: str
+) -> None:
+    long = cluster.members[name].propose(b"long", timeout_s=2.0)
+    cluster.run(0.5)
+    later = cluster.members[name].propose(b"later", timeout_s=2.0)
+    cluster.run(5.0)
+    assert (long.done, later.done, later.succeeded) == (False, True, False)
+    for member in cluster.members.values():
+        member.machine.is_slow = False
+    cluster.settle()
+    assert long.result == 1
