@@ -4,6 +4,7 @@ give to Prometheus. With `timed` also how long each took, which costs a little m
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from typing import TypeVar
@@ -28,6 +29,8 @@ TYPES: dict[str, str] = {
 T = TypeVar("T")
 BOUNDS_S = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # gRPC's
 LABELS = ["grpc_type", "grpc_service", "grpc_method"]
+_MAX_CLIENT_SERIES = 64  # further versions count as unknown
+_VERSION = re.compile(rb"[\w.+-]{1,32}")
 _OK, _INTERNAL = Code.OK, Code.INTERNAL  # members of an enumeration are slow to look up
 
 
@@ -36,6 +39,16 @@ class Calls:
         self._started = dict.fromkeys(TYPES, 0)
         self._handled = {name: dict.fromkeys(Code, 0) for name in TYPES}  # every series from the start
         self._times = {name: Histogram(BOUNDS_S) for name in TYPES} if timed else None
+        self._by_client: dict[tuple[str, bytes], int] = {}
+
+    def count_client(self, kind: str, version: bytes) -> None:
+        """Count a `unary` or `stream` call by the version of the API that its client names."""
+        series = kind, version
+        if series not in self._by_client and (
+            len(self._by_client) >= _MAX_CLIENT_SERIES or not _VERSION.fullmatch(version)
+        ):
+            series = kind, b"unknown"
+        self._by_client[series] = self._by_client.get(series, 0) + 1
 
     async def count(self, name: str, serve: Callable[..., Awaitable[T]], *arguments: object) -> T:
         """Serve a call of this method; what it raises goes on."""
@@ -76,6 +89,15 @@ class Calls:
         yield handled
         if self._times is not None:
             yield times
+        yield self._clients()
+
+    def _clients(self) -> Metric:
+        family = CounterMetricFamily(
+            "etcd_server_client_requests", "Calls by gRPC.", labels=["type", "client_api_version"]
+        )
+        for (kind, version), count in self._by_client.items():
+            family.add_metric([kind, version.decode()], count)
+        return family
 
 
 def _go_name(code: Code) -> str:

@@ -199,6 +199,7 @@ def _background(
 ) -> list[Coroutine[Any, Any, None]]:
     return [
         leases.run(service.engine, lambda: service.machine.leases),
+        service.guard_quota(),
         named_writes.expire_sessions(service),
         housekeeping.release_memory(service),
         housekeeping.shrink_log(service),

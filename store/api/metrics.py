@@ -57,6 +57,7 @@ class Metrics(Collector):
             for name, text, value in part:
                 yield CounterMetricFamily(name, text, value=value)
         yield from self._versions()
+        yield self._range_times()
         yield from self._disk_times()
         yield from self._network()
 
@@ -73,6 +74,8 @@ class Metrics(Collector):
             ("etcd_server_quota_backend_bytes", "The quota.", service.limits.quota_bytes),
             ("etcd_server_proposals_committed_total", "Index of the last commit.", status.commit_index),
             ("etcd_server_proposals_applied_total", "Index of the last entry applied.", status.applied_index),
+            ("etcd_server_health_success", "Answers of /health that were good.", counters.health_successes),
+            ("etcd_server_health_failures", "Answers of /health that were bad.", counters.health_failures),
             ("etcd_disk_wal_size_bytes", "Size of the write-ahead log.", status.wal_size_bytes),
             ("etcd_network_known_peers", "Other members.", len(self._peers())),
             ("os_fd_used", "Open file descriptors.", _open_files()),
@@ -142,6 +145,15 @@ class Metrics(Collector):
             ("etcd_debugging_lease_revoked", "Leases revoked here.", counters.leases_revoked),
             ("etcd_debugging_lease_renewed", "Leases renewed here.", counters.leases_renewed),
         )
+
+    def _range_times(self) -> Metric:
+        name, counters = "etcd_server_range_duration_seconds", self._service.counters
+        family = HistogramMetricFamily(
+            name, "Time to read a range, after the read index.", labels=["success"]
+        )
+        counters.range_times.add_to(family, ["true"])
+        counters.failed_range_times.add_to(family, ["false"])
+        return family
 
     # -- disk and network --
 

@@ -43,6 +43,8 @@ class Probes:
         passes over an alarm; `serializable=true` asks this member alone, as a liveness probe does."""
         asked = parse_qs(query.decode("latin-1"))
         reason = await self._unhealthy(set(asked.get("exclude", ())), asked.get("serializable") == ["true"])
+        self._service.counters.health_failures += bool(reason)
+        self._service.counters.health_successes += not reason
         body = {"health": "true" if not reason else "false", "reason": reason}
         return Response(200 if not reason else 503, orjson.dumps(body))
 

@@ -20,12 +20,14 @@ import copy
 import secrets
 import time
 import zlib
-from collections.abc import Awaitable, Callable
-from contextlib import closing
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from store.api import commands as c
+from store.api import quota
 from store.api.auth import MAX_PASSWORD_CHECKS, AuthService
 from store.api.cluster import ClusterService
 from store.api.errors import (
@@ -38,7 +40,7 @@ from store.api.errors import (
     from_raft,
 )
 from store.api.leases import LeaseKeeper
-from store.api.machine import AlarmResult, LeaseResult, StoreMachine, needs_space
+from store.api.machine import AlarmResult, LeaseResult, StoreMachine
 from store.api.messages import (
     AlarmMember,
     AlarmRequest,
@@ -51,7 +53,10 @@ from store.api.messages import (
 )
 from store.auth import authorize
 from store.auth.messages import As
+from store.component.histogram import Histogram, exponential
+from store.component.ticks import tick
 from store.lease.table import MAX_LEASES, MAX_TTL_S
+from store.mvcc import slices
 from store.mvcc.errors import LeaseTtlTooLarge, NoSpace, RequestError
 from store.mvcc.messages import (
     CompactionRequest,
@@ -78,6 +83,9 @@ QUOTA_BYTES = 2 * 1024**3  # etcd's default
 STATUS_AGE_S = 0.02
 NEVER_COMPACTED = -1  # as etcd says it
 _MIDWAY_POLL_S = 0.01
+_QUOTA_INTERVAL_S = 2.0
+_LEARNER = Role.LEARNER  # members of an enumeration are slow to look up
+_RANGE_BOUNDS_S = exponential(0.0001, 2, 20)  # etcd's
 
 _T = TypeVar("_T")
 
@@ -105,6 +113,10 @@ class Counters:
     read_indexes_failed: int = 0
     proposals_failed: int = 0
     proposals_pending: int = 0
+    health_successes: int = 0
+    health_failures: int = 0
+    range_times: Histogram = field(default_factory=partial(Histogram, _RANGE_BOUNDS_S))
+    failed_range_times: Histogram = field(default_factory=partial(Histogram, _RANGE_BOUNDS_S))
 
 
 class StoreService:
@@ -186,6 +198,11 @@ class StoreService:
         if not self.has_leader:
             raise NoLeader
 
+    def require_voter(self) -> None:
+        """Refuse a request that etcd's learners refuse. A refusal is never taken from the cache."""
+        if self.raft().role is _LEARNER and self.engine.status().role is _LEARNER:
+            raise BadFeatureForLearner
+
     # -- keys and values --
 
     async def range(self, request: RangeRequest) -> RangeResponse:
@@ -196,9 +213,14 @@ class StoreService:
             await self.linearize()
         if self.machine.auth.enabled:
             self._authorize(request)
-        if request.range_end:
-            return await self.paced(self.machine.store.reading(request))
-        return self.machine.store.range(request)
+        store, began = self.machine.store, time.perf_counter()
+        try:
+            response = await self.paced(store.reading(request)) if request.range_end else store.range(request)
+        except RequestError:
+            self.counters.failed_range_times.observe(time.perf_counter() - began)
+            raise
+        self.counters.range_times.observe(time.perf_counter() - began)
+        return response
 
     def put(self, request: PutRequest, name: c.Name | None = None) -> Awaitable[PutResponse]:
         check_put(request)
@@ -269,10 +291,16 @@ class StoreService:
         lease = self.machine.leases.find(id)
         if lease is None:
             return LeaseTimeToLiveResponse(id, -1, 0, [])
-        bound = sorted(lease.keys) if keys else []
-        for key in bound if self.machine.auth.enabled else ():
+        remaining_s = self.leases.remaining_s(id)
+        bound = await self.paced(slices.sorting(list(lease.keys), bytes)) if keys else []
+        if self.machine.auth.enabled:
+            await self.paced(slices.mapping(self._authorize_reading, bound))
+        return LeaseTimeToLiveResponse(id, remaining_s, lease.ttl_s, bound)
+
+    def _authorize_reading(self, keys: Sequence[bytes]) -> list[None]:
+        for key in keys:
             self._authorize(RangeRequest(key))
-        return LeaseTimeToLiveResponse(id, self.leases.remaining_s(id), lease.ttl_s, bound)
+        return []
 
     async def lease_list(self) -> LeasesResponse:
         await self.linearize()
@@ -367,10 +395,27 @@ class StoreService:
             await asyncio.sleep(_MIDWAY_POLL_S)
 
     def _write(self, command: c.Command, name: c.Name | None) -> Awaitable[Any]:
-        """Propose something that may use space; at the quota raise the alarm instead, as etcd does."""
-        if self.machine.store.size_bytes >= self.limits.quota_bytes and needs_space(command):
+        """Propose a write, or raise the alarm instead if it would reach the quota, as etcd does."""
+        cost_bytes = quota.cost_bytes(command)
+        if cost_bytes and self.machine.store.size_bytes + cost_bytes >= self.limits.quota_bytes:
             return self._raise_no_space()
         return self.propose(command, name)
+
+    async def guard_quota(self) -> None:
+        """Raise the alarm whenever writes through other members have taken this one to its quota."""
+        while True:
+            before_bytes = self.machine.store.size_bytes
+            await tick(_QUOTA_INTERVAL_S)
+            if self.machine.store.size_bytes > max(before_bytes, self.limits.quota_bytes - 1):
+                with suppress(RequestError):  # without a leader nothing grows, and the next write tries again
+                    await self._raise_no_space_if_full()
+
+    async def _raise_no_space_if_full(self) -> None:
+        """Catch up and free what is compacted first: a member that replays its log passes through old sizes."""
+        await self.linearize()
+        await self.release()
+        if self.machine.store.size_bytes >= self.limits.quota_bytes and not self.machine.store.is_in_use:
+            await self._raise_no_space()
 
     async def _raise_no_space(self) -> NoReturn:
         member_id = self.engine.status().member_id

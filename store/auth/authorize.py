@@ -47,5 +47,7 @@ def _check_branch(auth: AuthTable, user: str, ops: Iterable[RequestOp], keys_of:
 
 def check_lease(auth: AuthTable, user: str, keys: Iterable[bytes]) -> None:
     """To end a lease, or hang a key on it, is to decide about all of its keys."""
+    if auth.is_root(user):  # spares a look at each key, of which there may be a million
+        return
     for key in keys:
         auth.check_range(user, key, b"", write=True)

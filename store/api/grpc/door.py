@@ -56,6 +56,7 @@ class GrpcMethods:
     def __init__(self, service: StoreService, tokens: TokenKeeper, calls: Calls) -> None:
         self._service = service
         self._tokens = tokens
+        self._calls = calls
         methods: dict[bytes, Method] = {path: partial(self._unary, row) for path, row in UNARY.items()}
         for path in MAY_BLOCK:
             methods[path] = partial(self._blocking_unary, UNARY[path])
@@ -80,10 +81,12 @@ class GrpcMethods:
 
     async def _stream(self, stream: Stream, call: Call) -> None:
         call.blocking = True
-        await stream(self._for_caller(call.head, call.peer_name), call)
+        await stream(self._for_caller(call.head, call.peer_name, "stream"), call)
 
-    def _for_caller(self, head: Head, peer_name: str) -> StoreService:
-        """While authentication is on: by token, else by the certificate's common name, as in etcd."""
+    def _for_caller(self, head: Head, peer_name: str, kind: str = "unary") -> StoreService:
+        """Count a call, and return the service for its caller. While authentication is on, that is known by token,
+        else by the certificate's common name, as in etcd."""
+        self._calls.count_client(kind, head.headers.get(b"client-api-version", b"unknown"))
         if not self._service.machine.auth.enabled:
             return self._service
         if head.path == _AUTHENTICATE:  # a client whose token has expired still sends it

@@ -18,6 +18,8 @@ from store.component.protobuf import Malformed, number_field
 from store.mvcc import messages as kv
 
 SERVING, NOT_SERVING = 1, 2  # of grpc.health.v1
+# etcd's clients take a learner's refusal as the sign to ask another member.
+_NEED_VOTER = frozenset((kv.RangeRequest, kv.PutRequest, kv.DeleteRangeRequest, kv.TxnRequest))
 
 
 def health(service: StoreService) -> int:
@@ -84,6 +86,8 @@ async def answer_to(service: StoreService, row: Row, head: Head, message: bytes)
     request = read_message(kind, message)
     if wants_leader(head):
         service.require_leader()
+    if kind in _NEED_VOTER and not getattr(request, "serializable", False):
+        service.require_voter()
     response = await handler(service, request)
     revision = 0 if isinstance(response, m.MembersResponse) else getattr(response, "revision", None)
     header = encode.header_field(service.header(revision))  # None is the current one; membership has none

@@ -234,3 +234,17 @@ async def test_the_member_compacts_by_itself_while_authentication_is_on(
             "compacted"
             in (await gateway.post("/v3/kv/range", {"key": b("k"), "revision": 2}, token))["error"]
         )
+
+
+async def test_a_client_that_still_sends_its_expired_token_gets_a_new_one(
+    tls: TlsFiles, tmp_path: Path
+) -> None:
+    async with running_cluster(tmp_path, tls, flags=["--auth-token-ttl=5"]) as cluster:
+        await _prepare(gateway := Gateway(cluster.urls[0], tls))
+        expired, read = await gateway.token("alice", "a"), {"key": b("k")}
+        await asyncio.sleep(6)
+        assert "invalid auth token" in (await gateway.post("/v3/kv/range", read, expired))["error"]
+        wrong = await gateway.post("/v3/auth/authenticate", {"name": "alice", "password": "x"}, expired)
+        assert "authentication failed" in wrong["error"]
+        right = await gateway.post("/v3/auth/authenticate", {"name": "alice", "password": "a"}, expired)
+        assert "error" not in await gateway.post("/v3/kv/range", read, right["token"])

@@ -248,10 +248,10 @@ async def _served(cluster: Cluster) -> bool:
 async def test_the_quota_flag(tmp_path: Path, tls: TlsFiles) -> None:
     flags = ["--quota-backend-bytes=100000"]
     async with running_cluster(tmp_path, tls, flags=flags) as cluster, cluster.client() as client:
-        for n in range(10):
+        for n in range(9):
             await client.put(b"%d" % n, b"x" * 10_000)
         with pytest.raises(NoSpace):
-            await client.put(b"k", b"")
+            await client.put(b"k", b"x" * 10_000)
         assert (await client.status()).errors
         assert (await ask(cluster, "GET", "/health")).status == 503
         assert (await ask(cluster, "GET", "/health?exclude=CORRUPT")).status == 503

@@ -232,3 +232,30 @@ async def test_long_answers_and_batches_reach_clients(in_process, tmp_path, tls,
             assert [event.kv.key for each in parts for event in each.events] == KEYS
             assert [b64decode(event["kv"]["key"]) for each in results for event in each["events"]] == KEYS
             assert (len(parts) > 1, len(results) > 1) == (fragment, fragment)
+
+
+async def test_the_keys_of_a_lease_are_listed_in_slices(machine) -> None:
+    service, rounds = service_of(machine), 0
+    service.leases.renewed(machine.leases.find(LEASE))
+    asking = asyncio.ensure_future(service.lease_time_to_live(LEASE, True))
+    while not asking.done():
+        rounds += 1
+        await asyncio.sleep(0)
+    assert asking.result().keys == KEYS
+    assert rounds > len(KEYS) // slices.SLICE_KEYS
+
+
+def test_no_slice_of_the_end_of_a_lease_walks_all_its_keys(machine) -> None:
+    class Counted(set):
+        walked = 0
+
+        def __iter__(self):
+            for key in super().__iter__():
+                self.walked += 1
+                yield key
+
+    keys = machine.leases.find(LEASE).keys = Counted(KEYS)
+    next(work := machine.start(2, encoded(DELETIONS["a lease"])))
+    assert keys.walked <= slices.SLICE_KEYS
+    finished(work)
+    assert len(machine.store.index) == 0

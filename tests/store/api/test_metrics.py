@@ -10,6 +10,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from store.client import StoreClient
+from tests.store.api.grpc.peer import Peer
 from tests.store.members import running_cluster
 from tests.store.tls_files import TlsFiles
 
@@ -69,12 +70,17 @@ Series = list[tuple[str, dict[str, str], float]]
 pytestmark = pytest.mark.usefixtures("in_process")
 
 
-async def scrape(url: str, tls: TlsFiles) -> Series:
+async def get(url: str, tls: TlsFiles, path: bytes) -> tuple[bytes, bytes]:
     host, port = url.removeprefix("https://").split(":")
     reader, writer = await asyncio.open_connection(host, port, ssl=tls.client_context())
-    writer.write(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+    writer.write(b"GET %b HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n" % path)
     head, _, body = (await reader.read()).partition(b"\r\n\r\n")
     writer.close()
+    return head, body
+
+
+async def scrape(url: str, tls: TlsFiles) -> Series:
+    head, body = await get(url, tls, b"/metrics")
     assert head.startswith(b"HTTP/1.1 200")
     return [
         (sample.name, sample.labels, sample.value)
@@ -154,3 +160,40 @@ async def test_each_request_is_counted_once(tls: TlsFiles, tmp_path: Path) -> No
     assert select(series, "grpc_server_handled_total", {"grpc_method": "Put", "grpc_code": "OK"}) == [3]
     assert sum(select(series, "grpc_server_handled_total", {"grpc_method": "Put"})) == 3
     assert select(series, "grpc_server_handling_seconds_count", {}) == []
+
+
+async def test_health_checks_and_ranges_are_counted_by_their_outcome(tls: TlsFiles, tmp_path: Path) -> None:
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        for _ in range(2):
+            await get(cluster.urls[0], tls, b"/health")  # it reads a key
+        with pytest.raises(Exception, match="future revision"):
+            await client.range(b"a", revision=99)
+        cluster.members[0].engine._machine.alarms.add((1, "NOSPACE"))
+        await get(cluster.urls[0], tls, b"/health")
+        series = await scrape(cluster.urls[0], tls)
+    assert [select(series, f"etcd_server_health_{each}", {}) for each in ("success", "failures")] == [
+        [2],
+        [1],
+    ]
+    for outcome, count in (("true", 2), ("false", 1)):
+        assert select(series, "etcd_server_range_duration_seconds_count", {"success": outcome}) == [count]
+
+
+async def test_calls_are_counted_by_a_bounded_number_of_client_versions(
+    tls: TlsFiles, tmp_path: Path
+) -> None:
+    async with running_cluster(tmp_path, tls) as cluster:
+        peer = await Peer.connect(cluster.members[0].port, tls.client_context())
+        peer.open("Watch", **{"client-api-version": "3.7"})
+        await peer.call("Status")
+        for version in ("3.7", "3.7", 'no "version"', *map(str, range(70))):
+            await peer.call("Range", {"client-api-version": version}, key=b"k")
+        series = await scrape(cluster.urls[0], tls)
+
+    def counts(kind: str, version: str) -> list[float]:
+        return select(
+            series, "etcd_server_client_requests_total", {"type": kind, "client_api_version": version}
+        )
+
+    assert (counts("stream", ".*"), counts("unary", "3.7"), counts("unary", "no.*")) == ([1], [2], [])
+    assert (len(counts(".*", ".*")), sum(counts("unary", ".*"))) == (64, 74)

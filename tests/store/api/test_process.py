@@ -147,7 +147,7 @@ async def test_a_full_store_and_its_recovery(tls: TlsFiles, tmp_path: Path) -> N
         assert "etcdserver: mvcc: database space exceeded" in output
         assert "alarm:NOSPACE" in await etcdctl.run("alarm list")
         assert await etcdctl.run("get big1 --keys-only --print-value-only=false") == "big1\n\n"
-        assert await etcdctl.run("del --prefix big") == "3\n"
+        assert await etcdctl.run("del --prefix big") == "2\n"
         revision = (await etcdctl.run("get none -w fields")).split('"Revision" : ')[1].split()[0]
         assert await etcdctl.run(f"compaction {revision} --physical") == f"compacted revision {revision}\n"
         assert "Finished defragmenting" in await etcdctl.run("defrag")

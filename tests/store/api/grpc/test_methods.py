@@ -9,8 +9,9 @@ import pytest
 from aetcd.rpc import kv_pb2
 from aetcd.rpc import rpc_pb2 as pb
 
+from tests.ports import free_port
 from tests.store.api.grpc.peer import Peer, Refused, framed
-from tests.store.members import running_cluster
+from tests.store.members import Member, ready, running_cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")
 
@@ -277,3 +278,28 @@ async def test_the_user_is_that_of_the_token_or_else_of_the_certificate(peer) ->
         ("client", "", "password was given for no password user"),
     ):
         assert why in (await refusal(peer.call("Authenticate", name=name, password=password)))[1]
+
+
+async def test_a_learner_refuses_what_etcds_does_until_it_is_promoted(tmp_path, tls) -> None:
+    async with running_cluster(tmp_path, tls) as cluster, cluster.client() as client:
+        added = await client.member_add([peer_url := "https://127.0.0.1:2381"], is_learner=True)
+        learner = Member(tmp_path, tls, "m2", free_port(), f"{cluster.initial_cluster},m2={peer_url}")
+        learner.flags = ["--initial-cluster-state=existing"]
+        cluster.members.append(learner)
+        await learner.start()
+        async with cluster.client(learner.url) as own:  # as the API server of its machine
+            await ready(own)
+            await own.put(b"k", b"v")
+        peer = await Peer.connect(learner.port, tls.client_context())
+        assert (await peer.call("Range", key=b"k", serializable=True)).count == 1
+        assert (await peer.call("Status")).isLearner
+        for name, fields in {
+            "Txn": {},
+            **{each: {"key": b"k"} for each in ("Range", "Put", "DeleteRange")},
+        }.items():
+            assert (await refusal(peer.call(name, **fields)))[
+                1
+            ] == "etcdserver: rpc not supported for learner"
+        await client.member_promote(added.id)
+        await learner.engine.read_index()
+        await peer.call("Put", key=b"k")

@@ -1,0 +1,80 @@
+"""The quota refuses a write that would reach it, and holds for writes through other members."""
+
+import asyncio
+
+import pytest
+
+from store.api import commands as c
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.api.quota import cost_bytes
+from store.api.service import Limits, StoreService
+from store.mvcc.errors import NoSpace
+from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
+from tests.store.api.doubles import MEMBER_ID, InstantEngine
+
+PUT = PutRequest(b"k", b"x" * 743)
+OF_PUT = RequestOp(request_put=PUT)
+
+
+@pytest.fixture
+def service() -> StoreService:
+    leases = LeaseKeeper(lambda: 0.0)
+    machine = StoreMachine(leases)
+    return StoreService(InstantEngine(machine), machine, leases, Limits(quota_bytes=2000))
+
+
+@pytest.fixture
+async def guarded(virtual_time, service):
+    guard = asyncio.create_task(service.guard_quota())
+    await asyncio.sleep(0)
+    yield service
+    guard.cancel()
+
+
+def from_another_member(service: StoreService, *commands: c.Command) -> None:
+    service.machine.apply(1, list(map(c.encode, commands)))
+
+
+@pytest.mark.parametrize(
+    ("command", "size_bytes"),
+    [
+        (PUT, 1000),
+        (c.LeaseGrant(1, 5), 64),
+        (DeleteRangeRequest(b"k"), 0),
+        (TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(b"k"))]), 0),
+        (
+            TxnRequest(success=[OF_PUT], failure=[OF_PUT, RequestOp(request_txn=TxnRequest([], [OF_PUT]))]),
+            2000,
+        ),
+    ],
+)
+def test_the_cost_of_a_command(command, size_bytes):
+    assert cost_bytes(command) == size_bytes
+
+
+async def test_a_write_that_would_reach_the_quota_is_not_applied(service):
+    await service.put(PUT)
+    with pytest.raises(NoSpace):
+        await service.put(PUT)
+    assert (service.machine.store.size_bytes, service.machine.alarms) == (1000, {(MEMBER_ID, "NOSPACE")})
+
+
+async def test_writes_through_another_member_raise_the_alarm_once(guarded):
+    from_another_member(guarded, PUT)
+    await asyncio.sleep(5)
+    assert not guarded.machine.alarms
+    from_another_member(guarded, PUT)
+    await asyncio.sleep(5)
+    assert guarded.machine.alarms == {(MEMBER_ID, "NOSPACE")}
+    from_another_member(guarded, c.SetAlarm(0, "NONE", active=False))
+    await asyncio.sleep(5)
+    assert not guarded.machine.alarms
+
+
+@pytest.mark.parametrize("pins", [0, 1], ids=["at rest", "during a snapshot"])
+async def test_history_that_is_compacted_but_not_freed_yet_raises_none(guarded, pins):
+    guarded.machine.store.pins = pins
+    from_another_member(guarded, PUT, PUT, PUT, CompactionRequest(4))
+    await asyncio.sleep(5)
+    assert not guarded.machine.alarms
