@@ -18,7 +18,7 @@ from functools import partial
 from certs.errors import CertsError
 from store.api import credentials
 from store.client import MemberInfo, StatusResponse, StoreClient, StoreError
-from store.component import output
+from store.component import alarms, output
 from store.component.overload import stretched
 from store.component.process import FatalError
 
@@ -81,6 +81,9 @@ async def _run(args: argparse.Namespace) -> int:
         term, leader = max(((each.raft_term, each.leader) for _, each in answered), default=(0, 0))
         if leader in names and all(at_url.get(each.url) != names[leader] for each in silent):
             print(f"{names[leader]} leads in term {term}", file=sys.stderr)
+    for alarm in sorted({error for _, status in answered for error in status.errors}):
+        if meaning := alarms.explained(alarm, names):
+            print(meaning, file=sys.stderr)
     return int(len(answered) < len(found))
 
 

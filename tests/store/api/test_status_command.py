@@ -188,3 +188,15 @@ async def test_the_last_member_is_shown_and_the_silent_ones_are_named(
     out, err = capsys.readouterr()
     assert [line.split()[-2] for line in out.splitlines() if "https://" in line] == ["m3"]
     assert [line.split()[0] for line in err.splitlines() if "does not answer" in line] == ["m1", "m2"]
+
+
+@pytest.mark.usefixtures("in_process")
+async def test_a_member_whose_keys_differ_is_named(
+    tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with running_cluster(tmp_path, tls, 2) as cluster:
+        await asyncio.sleep(1)
+        for member in cluster.members:
+            member.engine._machine.alarms.add((cluster.members[1].id, "CORRUPT"))
+        await asyncio.to_thread(main.main, flags(tls, cluster.urls))
+    assert capsys.readouterr().err.count("the keys of m2 differ from the majority's") == 1

@@ -1,0 +1,26 @@
+"""What `balsa status` says of members of the store whose data was found wrong."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cluster import health
+from cluster.home import Home
+from store.component import alarms
+
+
+def alarm(home: Home, rows: Sequence[health.Row]) -> str:
+    """Explain the CORRUPT alarm if a member on this machine reports it, or else return ""."""
+    statuses = dict(health.store_statuses(home, rows)) if health.store_rows(rows) else {}
+    names = {int(each.get("header", {}).get("member_id", 0)): name for name, each in statuses.items()}
+    errors = sorted({error for each in statuses.values() for error in each.get("errors", ())})
+    return " ".join(filter(None, (alarms.explained(each, names) for each in errors)))
+
+
+def replacements(home: Home) -> list[str]:
+    """Name the members that were replaced, for as long as their old files are kept."""
+    return [
+        f"{kept.parent.name} had damaged or differing data, and got that of the other members; "
+        f"its old files can be deleted: {kept}"
+        for kept in sorted(home.stores.glob("*/damaged-*"))
+    ]

@@ -1,0 +1,18 @@
+"""etcd's status names the member of an alarm by a decimal ID; people know it by its name."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+_CORRUPT = re.compile(r"memberID:(\d+) alarm:CORRUPT\s*")
+
+
+def explained(error: str, names: Mapping[int, str]) -> str:
+    """Explain one of the errors in a member's status if it is the CORRUPT alarm, or else return ""."""
+    if (found := _CORRUPT.fullmatch(error)) is None:
+        return ""
+    cause = "the members' keys differ, and no majority agrees"
+    if member_id := int(found[1]):
+        cause = f"the keys of {names.get(member_id) or f'member {member_id:x}'} differ from the majority's"
+    return f"The store refuses requests under the alarm CORRUPT: {cause}. See docs/guides/store-recovery.md."
