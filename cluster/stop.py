@@ -28,13 +28,17 @@ def stop(home: Home, now: bool = False) -> bool:
     if not home.is_running():
         return end_homeless(home)
     signal_supervisor(home, signal.SIGCONT)
-    pid = home.supervisor_pid()
-    try:
+    is_told = False
+    # It may have only begun to start, be too busy to answer, or be ending already.
+    with contextlib.suppress(ClusterError):
         control.call(home, {"op": "stop", "now": now})
-    except ClusterError:  # it has only begun to start, is too busy to answer, or is ending already
-        _terminate(home, pid)
+        is_told = True
     deadline = Deadline(TIMEOUT_S)
     while home.is_running():
+        pid = (
+            home.supervisor_pid()
+        )  # while `balsa up` takes the lock or hands it over, this is not its holder
+        is_told = is_told or _terminate(home, pid)
         if deadline.has_passed():
             raise ClusterError(f"the supervisor (pid {pid}) does not stop; see {home.log_of('supervisor')}")
         time.sleep(POLL_INTERVAL_S)
@@ -78,11 +82,13 @@ def signal_supervisor(home: Home, number: signal.Signals) -> None:
     _terminate(home, home.supervisor_pid(), number)
 
 
-def _terminate(home: Home, pid: int, number: signal.Signals = signal.SIGTERM) -> None:
-    """Unless the number is of another process by now: this one has the lock open."""
+def _terminate(home: Home, pid: int, number: signal.Signals = signal.SIGTERM) -> bool:
+    """Signal a process if it has the lock open, and report whether it had: the PID may be another's by now."""
     if any(_is_same(each, home.lock) for each in Path(f"/proc/{pid}/fd").glob("*")):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
+            return True
+    return False
 
 
 def _is_same(one: Path, other: Path) -> bool:

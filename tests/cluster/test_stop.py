@@ -1,0 +1,33 @@
+"""`balsa down` while `balsa up` hands the lock to the supervisor."""
+
+from __future__ import annotations
+
+import os
+import signal
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from cluster import stop
+from cluster.home import Home
+
+UP = 2**22 + 1  # no process has this PID, so it does not have the lock open
+
+
+def test_a_supervisor_that_notes_its_pid_late_is_told_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """This process stands for the supervisor. It notes its PID at the first poll, and ends at the third."""
+
+    def poll(_: float) -> None:
+        next(steps)()
+
+    (home := Home(tmp_path / "home")).create()
+    lock, signals = home.take_lock(), []
+    home.lock.write_text(str(UP))
+    steps = iter([lambda: home.note_pid(lock), lambda: None, lambda: os.close(lock)])
+    monkeypatch.setattr(stop, "time", SimpleNamespace(sleep=poll))
+    monkeypatch.setattr(stop, "os", SimpleNamespace(kill=lambda *sent: signals.append(sent)))
+    assert stop.stop(home)
+    assert signals == [(os.getpid(), signal.SIGTERM)]
