@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import shlex
+import stat
 import sys
 import time
 from argparse import ArgumentParser, ArgumentTypeError, Namespace
+from pathlib import Path
 
 from certs import yaml_text
 from certs.errors import CertsError
@@ -69,11 +71,22 @@ def run(args: Namespace) -> int:
         print(f"the current context in {path} is {now}")
         if before and before != now:
             print(f"to switch back: kubectl config use-context {shlex.quote(before)}")
+        _warn_of_readers(path)
     elif args.content:
         print(home.kubeconfig.read_text(), end="")
     else:
         print(home.kubeconfig)
     return 0
+
+
+def _warn_of_readers(path: Path) -> None:
+    """Warn if others may read the file. It keeps its mode, as it does when kubectl changes it."""
+    if path.stat().st_mode & (stat.S_IRGRP | stat.S_IROTH):
+        print(
+            f"warning: other users may read {path}, which now has the key of this cluster's administrator; "
+            f"to prevent that: chmod 600 {shlex.quote(str(path))}",
+            file=sys.stderr,
+        )
 
 
 def _for_guest(home: Home, spec: ClusterSpec, args: Namespace) -> int:

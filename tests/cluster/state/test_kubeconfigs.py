@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from argparse import Namespace
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import yaml
 
 from certs.kubeconfig import KubeConfig
 from cluster.cluster_spec import ClusterSpec
+from cluster.commands import kubeconfig
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import kubeconfigs, pki, spec_file
@@ -133,3 +135,20 @@ def test_the_users_copy_is_renewed_with_the_certificate(
     config.write_text("current-context: prod\n")
     pki.ensure(home, spec)
     assert config.read_text() == "current-context: prod\n"
+
+
+@pytest.mark.parametrize(("mode", "is_warned"), [(0o600, False), (0o640, True), (0o604, True)])
+def test_a_merge_keeps_the_mode_as_kubectl_does_and_warns_of_other_readers(
+    mode: int,
+    is_warned: bool,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    home, _ = cluster_in(tmp_path / "c")
+    (path := tmp_path / "config").touch()
+    path.chmod(mode)
+    monkeypatch.setenv("BALSA_HOME", str(home.root))
+    monkeypatch.setenv("KUBECONFIG", str(path))
+    assert kubeconfig.run(Namespace(merge=True, user=None, role=None, namespace=None, valid_for=None)) == 0
+    assert (path.stat().st_mode & 0o777, f"chmod 600 {path}" in capsys.readouterr().err) == (mode, is_warned)
