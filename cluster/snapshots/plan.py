@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Any
 
+from control_plane.api import lost_volumes
 from control_plane.apiserver.storage import codec
 
 ROOT = b"/registry/"
@@ -150,6 +151,16 @@ def is_ready(value: bytes) -> bool:
     """Report whether a stored pod is ready."""
     conditions = ((_decoded(value) or {}).get("status") or {}).get("conditions") or ()
     return any((each["type"], each["status"]) == ("Ready", "True") for each in conditions)
+
+
+def lost_data(pod: bytes, events: Iterable[bytes]) -> str:
+    """Return what these stored events say of a volume of the pod whose data is gone, or ""."""
+    uid = _metadata(pod).get("uid")
+    for event in filter(None, map(_decoded, events)):
+        _, gone, rest = str(event.get("message")).partition(lost_volumes.GONE)
+        if gone and (event.get("involvedObject") or {}).get("uid") == uid:
+            return gone + rest
+    return ""
 
 
 def has_ended(value: bytes) -> bool:

@@ -27,7 +27,7 @@ from cluster.state import spec_file, unfinished_restore
 from control_plane.api import meta
 from control_plane.journal.notes import Note, NoteWriter
 from store.client.errors import StoreError
-from store.client.types import DeleteOp, KeyValue, PutOp
+from store.client.types import DeleteOp, KeyValue, PutOp, prefix_end
 
 LONGEST_PAUSE_S = 5.0
 PAGE = 1000
@@ -36,6 +36,7 @@ MAX_TRANSACTION_BYTES = 1024 * 1024  # a single object may be larger
 POLL_S = 0.05
 ROUNDS = 3  # to find what was under way
 END = ROOT[:-1] + b"0"
+_EVENTS = ROOT + b"events/"  # the name of each begins with its object's and a dot
 
 T = TypeVar("T")
 Write = PutOp | DeleteOp
@@ -109,6 +110,7 @@ class States:
             if time.monotonic() > look_at:
                 look_at = time.monotonic() + health.LOOK_INTERVAL_S
                 self._require_nodes({planning.node_of(value, key) for key, value in missing.items()})
+                await self._require_volumes(missing)
             if time.monotonic() > deadline:
                 names = ", ".join(key.decode().removeprefix(PODS.decode()) for key in missing)
                 raise ClusterError(f"these pods are not ready again after {timeout_s:.0f} s: {names}")
@@ -124,6 +126,19 @@ class States:
         for row in health.processes(self._home):
             if row["name"] in names and (state := health.absence(row)) not in ("", health.DOWN):
                 raise ClusterError(f"the objects are back, but pods wait for {row['name']}, which is {state}")
+
+    async def _require_volumes(self, pods: Iterable[bytes]) -> None:
+        """Raise ClusterError if a node has found the data of a pod's volume gone, as that of a deleted claim is."""
+        for pod in [each for key in pods for each in (await self._store.range(key)).kvs]:
+            path = pod.key.removeprefix(PODS)
+            prefix = _EVENTS + path + b"."
+            events = await self._store.range(prefix, prefix_end(prefix), min_mod_revision=pod.create_revision)
+            if why := planning.lost_data(pod.value, (each.value for each in events.kvs)):
+                namespace, _, name = path.decode().partition("/")
+                raise ClusterError(
+                    f"the objects are back, but the pod {namespace}/{name} cannot start, because {why}; "
+                    f"`balsa why pod/{name} -n {namespace}` says how to go on"
+                )
 
     async def _not_ready(self, pods: Iterable[bytes]) -> dict[bytes, bytes]:
         """Return the pods that are not ready yet, without those that were deleted meanwhile."""

@@ -15,6 +15,7 @@ from cluster.home import Home
 from cluster.snapshots import restore
 from cluster.snapshots.restore import States
 from cluster.store_access import StoreAccess
+from control_plane.api.lost_volumes import GONE
 from tests.store.in_memory import MemoryStore
 
 PROCESSES = [
@@ -117,6 +118,33 @@ async def test_a_pod_that_does_not_come_back_is_named(store, states, monkeypatch
     store.put(pod(node, "Failed"))
     with pytest.raises(ClusterError, match=message):
         await states.wait_for_pods(state, await states.restore(state), timeout_s)
+
+
+@pytest.mark.parametrize(
+    ("uid", "is_new", "message"),
+    [
+        ("u", True, "ns/web cannot start, because the volume's data is gone: /d does not exist; `balsa why"),
+        ("u", False, "not ready again"),
+        ("of-another-pod", True, "not ready again"),
+    ],
+)
+async def test_a_pod_whose_volume_has_lost_its_data_is_not_waited_for(
+    store, states, monkeypatch, uid, is_new, message
+):
+    event = {
+        "metadata": {},
+        "involvedObject": {"uid": uid},
+        "message": f"no mount: {GONE}: /d does not exist",
+    }
+    events = {"/registry/events/ns/web.1": json.dumps({"apiVersion": "v1", "kind": "Event", **event})}
+    monkeypatch.setattr(health, "LOOK_INTERVAL_S", -1)
+    store.put(pod("node-1", "Running", is_ready=True) | events)
+    state = await states.take()
+    store.store.delete_keys([b"/registry/pods/ns/web"])
+    plan = await states.restore(state)
+    store.put(events if is_new else {})
+    with pytest.raises(ClusterError, match=message):
+        await states.wait_for_pods(state, plan, -1)
 
 
 async def test_a_pod_that_a_late_status_has_ended_starts_once_more(store, states, monkeypatch):
