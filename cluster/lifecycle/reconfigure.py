@@ -9,11 +9,11 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 
-from cluster import settings
+from cluster import control, health, settings
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import machine_agent, node, plan
-from cluster.errors import ClusterError
+from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
 from cluster.lifecycle import changes, flag_check, rollout
 from cluster.lifecycle.changes import ChangeRequest
@@ -69,6 +69,31 @@ def settle(
     if no_more_hollow:
         node_removal.remove_hollow(home, spec)
     spec_file.keep_copy(home, node_removal.remove(home, spec, names, wish.delete_volumes, began, progress))
+
+
+def prepare_nodes(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progress) -> None:
+    """Before the number of nodes changes, resume the paused ones that are to go: only a node's agent ends its pods.
+    Raises ClusterError for any other node that the change would wait for in vain."""
+    leaving = _leaving(home, spec, request)
+    if not leaving and changes.apply(spec, request).counts["nodes"] == spec.counts["nodes"]:
+        return
+    absent = _absent_nodes(home)
+    for name, state in absent.items():
+        if state == health.CUT_OFF or name not in leaving:
+            remedy = "balsa chaos heal" if state == health.CUT_OFF else f"balsa resume {name}"
+            raise ClusterError(f"--nodes: {name} is {state}, and nothing was changed; type `{remedy}` first")
+    for name in absent:
+        control.call(home, {"op": "signal", "process": name, "signal": "SIGCONT"})
+        progress.say(f"{name} is resumed, so that its pods can end")
+
+
+def _absent_nodes(home: Home) -> dict[str, str]:
+    """Say of each node that does not come back by itself why it cannot answer."""
+    try:
+        rows = [each for each in health.processes(home) if each["component"] == "node"]
+    except NotRunning:  # the cluster is starting
+        return {}
+    return {each["name"]: why for each in rows if (why := health.absence(each)) not in ("", health.DOWN)}
 
 
 def _leaving(home: Home, spec: ClusterSpec, request: ChangeRequest) -> list[str]:

@@ -215,6 +215,7 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
         raise AlreadyRunning(f"another command is starting a cluster in {home.root}; try again in a moment")
     wanted = reconfigure.wanted(home, spec, request)
     progress.say(f"the cluster in {home.root} is running already")
+    reconfigure.prepare_nodes(home, spec, request, progress)
     grown = reconfigure.grown(spec, wanted)
     _tell(spec, wanted, progress)
     if grown != spec:

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from cluster import health
 from cluster.components import apiserver
 from cluster.errors import ClusterError
 from cluster.lifecycle import declared, reconfigure
@@ -226,6 +227,32 @@ def test_a_failed_change_does_not_wait_for_an_api_server_that_has_crashed(sim, m
     sim.processes.crashing["apiserver"] = "bad flag"
     assert "cannot start: bad flag" in sim.balsa("up --flag apiserver=--event-ttl=2h")
     assert 0 < max(timeouts) < 2
+
+
+def test_a_paused_node_is_resumed_so_that_its_pods_can_end(sim):
+    def end_pod_unless_paused():
+        if not any(each.is_paused and each.plan.name == "node-3" for each in sim.processes.running.values()):
+            sim.api.delete(gvr("pods"), "web", "default")
+
+    sim.up(f"{SMALL} --nodes 3")
+    sim.put("pods", "web", spec={"nodeName": "node-3"})
+    for name in ("node-1", "node-3"):
+        sim.balsa(f"pause {name}")
+    for count in (2, 4):
+        assert "node-1 is paused, and nothing was changed; type `balsa resume node-1`" in sim.balsa(
+            f"up --nodes {count}"
+        )
+    sim.balsa("resume node-1")
+    sim.clock.after(3, end_pod_unless_paused)
+    output = sim.balsa("up --nodes 2")
+    assert ("node-3 is resumed" in output, "node-3 removed" in output) == (True, True), output
+
+
+def test_a_node_that_is_cut_off_is_not_drained(sim, monkeypatch):
+    sim.up(f"{SMALL} --nodes 2")
+    monkeypatch.setattr(health, "_is_cut_off", lambda row: row["name"] == "node-2")
+    assert "node-2 is cut off, and nothing was changed; type `balsa chaos heal`" in sim.balsa("up --nodes 1")
+    assert sim.spec.counts["nodes"] == 2
 
 
 def test_a_node_with_local_volumes(sim):
