@@ -1,4 +1,5 @@
-"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests."""
+"""`balsa status`: every process of a cluster. The exit status is 1 if the cluster cannot answer requests, or has
+split in two."""
 
 from __future__ import annotations
 
@@ -7,7 +8,7 @@ from argparse import ArgumentParser, Namespace
 from dataclasses import asdict
 from typing import Any
 
-from cluster import control, health, machine_status, shortages
+from cluster import control, health, machine_status, shortages, store_damage
 from cluster.client import ClusterClient
 from cluster.cluster_spec import ClusterSpec, IpFamily
 from cluster.commands import targets
@@ -47,6 +48,8 @@ def run(args: Namespace) -> int:
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
     members, of_etcd = _etcd(home, spec)
+    problem = problem or machine_status.second_cluster(servers)
+    problem = store_damage.alarm(home, status["processes"]) or problem
     problem = problem or next(
         (f"the etcd reports: {each['alarms']}" for each in members if "alarms" in each), ""
     )
@@ -77,6 +80,7 @@ def run(args: Namespace) -> int:
     remarks = [
         *absent,
         *of_etcd,
+        *store_damage.replacements(home),
         *displaced,
         *ports,
         *_ingress(status, spec),
@@ -87,7 +91,7 @@ def run(args: Namespace) -> int:
     ]
     _print_processes(status["processes"], leaders, memory)
     if servers:
-        _print_machines(servers)
+        _print_machines(servers, problem)
     _print_summary(status, spec, remarks, memory)
     if problem:
         sys.stdout.flush()
@@ -209,7 +213,7 @@ def _print_processes(processes: list[health.Row], leaders: set[str], memory: dic
     output.print_table([header, *rows])
 
 
-def _print_machines(servers: list[Machine]) -> None:
+def _print_machines(servers: list[Machine], problem: str) -> None:
     def parts(machine: Machine) -> str:
         running = (name if count == 1 else f"{name} × {count}" for name, count in machine.parts.items())
         return "; ".join(filter(None, [", ".join(running), *machine.problems])) or "-"
@@ -217,7 +221,8 @@ def _print_machines(servers: list[Machine]) -> None:
     print()
     rows = [(each.name, each.address, each.state, each.store or "-", parts(each)) for each in servers]
     output.print_table([("MACHINE", "ADDRESS", "STATE", "STORE", "PARTS"), *rows])
-    print(as_typed(machine_status.verdict(servers)))
+    if (verdict := machine_status.verdict(servers)) != problem:  # which is printed last
+        print(as_typed(verdict))
 
 
 def _print_summary(

@@ -245,6 +245,8 @@ def prepare_join(facts: Facts | None, invitation: Invitation, *, is_again: bool)
             f"{_CANNOT_ASK}, which may need this machine; nothing was changed. Start its machines with `balsa up`, "
             "or if they are lost, type `balsa up --cluster-reset` here"
         )
+    if not invitation.is_of_own_cluster and facts.others and not facts.is_out and facts.is_alone:
+        return _last_copy("type `balsa leave --force` first, which sets its data aside")
     is_needed = bool(facts.others) and not (facts.is_out or facts.is_alone)
     leaving = _take_out(facts, facts.own, keeps_nodes=True) if is_needed else []
     retiring = _retire(

@@ -15,6 +15,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+import msgspec
+
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import other_servers, settings
@@ -190,6 +192,7 @@ class _Joining:
         self.progress.done("keys received")
 
     def _start(self, _: Step) -> None:
+        _await_notice(self._client(), self.progress)
         self.last_step()
         _start(self.home, self.progress)
 
@@ -237,6 +240,27 @@ def _write(home: Home, spec: ClusterSpec, servers: Roster) -> ClusterSpec:
     except (OSError, CertsError) as error:
         raise ClusterError(f"cannot write to {home.root}: {error}") from error
     return spec
+
+
+def _await_notice(client: ClusterClient, progress: Progress) -> None:
+    """Wait until a machine that was alone has this one on its disk: it would let itself be deleted unasked.
+    Raises ClusterError."""
+    own, deadline = client.spec.own_server(), Deadline(VOTE_TIMEOUT_S)
+    if len(others := roster.load(client.home).without(own).servers) != 1:
+        return
+    while not _has_listed(client, others[0], own):
+        if deadline.has_passed():
+            raise ClusterError(
+                f"{others[0].name} has not taken note of this machine; see `balsa status` there"
+            )
+        progress.waiting(others[0].name)
+        time.sleep(_POLL_S)
+
+
+def _has_listed(client: ClusterClient, asked: Server, own: Server) -> bool:
+    with suppress(ClusterError, msgspec.ValidationError):
+        return msgspec.convert(other_servers.ask(client, asked, "/roster"), Roster).has(own)
+    return False
 
 
 def _start(home: Home, progress: Progress) -> None:
@@ -324,12 +348,25 @@ def delete(
 ) -> None:
     """Delete this machine's part of the cluster. `delete_state` gets the names of the machines that have the rest.
     Raises ClusterError if they cannot do without it."""
+
+    def delete_part(_: Step) -> None:
+        if not command.facts.others and not is_forced:
+            _require_no_newcomer(home, spec)
+        delete_state([each.name for each in command.facts.others])
+
     command = _command(home, spec, progress)
-    own: steps.Actions = {
-        Act.STOP: lambda _: stop(),
-        Act.DELETE_STATE: lambda _: delete_state([each.name for each in command.facts.others]),
-    }
+    own: steps.Actions = {Act.STOP: lambda _: stop(), Act.DELETE_STATE: delete_part}
     command.run(partial(plan.delete, is_forced=is_forced), own)
+
+
+def _require_no_newcomer(home: Home, spec: ClusterSpec) -> None:
+    """Raise ClusterError if a machine has joined between the plan and the stop. It would be on this machine's
+    disk, since `_await_notice` lets none start before."""
+    for each in roster.load(home).without(spec.own_server()).servers:
+        raise ClusterError(
+            f"{each.name} has joined meanwhile, and needs this machine; nothing was deleted. Type `balsa up`, and "
+            "then this command again, or add --force"
+        )
 
 
 def remove_lost(client: ClusterClient, lost: Server, api: ApiClient | None) -> None:

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import control, health, machine_status, settings
+from cluster import control, health, machine_status, settings, stop
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
 from cluster.lifecycle import shared, up
@@ -297,6 +297,40 @@ def test_a_machine_goes_to_a_second_cluster_only_if_its_own_can_be_asked(site):
     third.runs = False
     assert "which may need this machine" in second.join(first, "--rejoin")
     assert (second.runs, second.kept()) == (True, [])
+
+
+def test_a_machine_goes_to_an_unrelated_cluster_only_after_its_own_has_let_it_go(site):
+    first, second = site.grow(2)
+    other, first.runs = site.machines[3], False
+    shutil.copytree(first.home.root, other.home.root)
+    spec_file.write(other.home, replace(other.spec, token="another"))
+    roster.write(other.home, Roster(servers=(machines.Server("m4", other.address, 0, "other"),)))
+    before = second.files()
+    assert "type `balsa leave --force` first" in second.join(other, "--rejoin")
+    assert (second.runs, second.files()) == (True, before)
+    second.balsa("leave --force")
+    second.join(other, "--rejoin", killed_at=Act.TAKE_KEYS)
+    assert second.kept() == DATA_AND_KEYS
+
+
+def test_the_only_voter_is_not_deleted_if_a_machine_joins_while_it_stops(site, monkeypatch):
+    def stop_after_a_join(home, now=False):
+        roster.write(home, site.record.with_server(machines.Server("m2", "192.0.2.2", 1, "new")))
+        return real_stop(home, now)
+
+    [first], real_stop = site.grow(1), stop.stop
+    monkeypatch.setattr(stop, "stop", stop_after_a_join)
+    assert "m2 has joined meanwhile" in first.balsa("down --delete")
+    assert (first.home.stores / "store-1").exists()
+    assert "deleted the cluster" in first.balsa("down --delete --force")
+
+
+def test_a_second_machine_starts_only_when_the_first_has_it_on_its_disk(site, monkeypatch):
+    [first], second = site.grow(1), site.machines[1]
+    monkeypatch.setattr(site, "follow", lambda: None)
+    monkeypatch.setattr(servers, "VOTE_TIMEOUT_S", 0)
+    assert "m1 has not taken note of this machine" in second.join(first)
+    assert (site.state(), len(site.members)) == (ONLY_M1, 1)
 
 
 def test_the_first_machine_joins_no_other_cluster(site):

@@ -16,6 +16,7 @@ import pytest
 from certs.kubeconfig import KubeConfig
 from cluster import control, machine_status
 from cluster.client import ClusterClient, store_context
+from cluster.commands import status
 from cluster.errors import ClusterError
 from cluster.lifecycle import store_size
 from cluster.machine_status import UP, Machine
@@ -347,6 +348,17 @@ async def test_two_clusters_that_meet_say_so_for_as_long_as_they_do(site, two):
     second.runs, now_s = False, 60.0
     await rivals.exchange(ClusterClient(first.home, first.spec))
     assert rivals.names() == []
+
+
+@pytest.mark.parametrize("form", ["table", "json"])
+def test_status_fails_while_there_is_a_second_cluster(site, two, monkeypatch, form):
+    found = [Machine("m1", "", UP, "leader", 1, {"apiserver": 1}, [], ["m2"])]
+    facts = {"processes": [], "supervisor_pid": 0, "network": "netns", "network_reason": ""}
+    monkeypatch.setattr(control, "call", lambda *_: facts)
+    monkeypatch.setattr(status, "_ask", lambda *_: ({}, [], ""))
+    monkeypatch.setattr(machine_status, "survey", lambda _: found)
+    output = two[0].balsa(f"status -o {form}")
+    assert (output.count("a second cluster has split"), output.endswith("exit 1\n")) == (1, True)
 
 
 def test_a_removed_machine_that_is_reset_does_not_end_the_cluster():
