@@ -84,19 +84,20 @@ def up(
     """Start the cluster, and return the seconds at which each stage was reached. A first start that fails leaves no
     cluster; one that is running already is changed as it runs, and waited for. `meanwhile` is work that the caller
     wants done while the processes start. Raises ClusterError."""
+    request = wish  # a release has offered the parameter's name
     began = progress.began_s if progress else time.monotonic()
     progress = progress or Progress(sys.stdout, began)
     if not home.is_running():
         stop.end_homeless(home)
     _check_directory(home)
     # A start from a saved cluster that fails deletes the directory itself.
-    with contextlib.nullcontext() if wish.fill else shortages.noticing_deletion(home):
+    with contextlib.nullcontext() if request.fill else shortages.noticing_deletion(home):
         instances.restore(home)
-        upgrade.upgrade(home, began, progress, check=lambda: specification(home, wish))
+        upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         _renew_running(home, progress)
-        _choose_store(home, wish, progress)
-        with _on_trial(home, wish):
-            return _start_or_join(home, wish, exec_, began, progress, meanwhile)
+        _choose_store(home, request, progress)
+        with _on_trial(home, request):
+            return _start_or_join(home, request, exec_, began, progress, meanwhile)
 
 
 def _on_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
@@ -109,7 +110,7 @@ def _on_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextM
 
 def _start_or_join(
     home: Home,
-    wish: ChangeRequest,
+    request: ChangeRequest,
     exec_: bool,
     began: float,
     progress: Progress,
@@ -118,17 +119,17 @@ def _start_or_join(
     try:
         lock = home.take_lock()
     except AlreadyRunning:
-        return _join(home, wish, began, progress)
+        return _join(home, request, began, progress)
     is_first = not layout.holds_cluster(home)
     try:
         with launch.interrupted_by_signals():
-            stored, spec, reached = _start(home, wish, lock, exec_, began, progress, meanwhile)
+            stored, spec, reached = _start(home, request, lock, exec_, began, progress, meanwhile)
     except Waiting:
         raise
     except BaseException as error:
         progress.clear()
         _tidy(home, is_first)
-        if is_first and wish.fill is not None:
+        if is_first and request.fill is not None:
             _remove_filling(home)
         if isinstance(error, KeyboardInterrupt):
             raise Interrupted("interrupted; the cluster was stopped again") from None
@@ -137,7 +138,7 @@ def _start_or_join(
         raise
     for each in () if spec.is_store_only else inherited.lasting():
         progress.warn(each)
-    _finish(home, stored, spec, wish, began, progress)
+    _finish(home, stored, spec, request, began, progress)
     return reached
 
 
@@ -166,7 +167,10 @@ def _choose_store(home: Home, request: ChangeRequest, progress: Progress) -> Non
 
     wanted = reconfigure.wanted(home, stored, request)
     if request.move_data and (stored.other_servers() or stored.role is Role.JOINED_SERVER):
-        raise ClusterError("--move-data needs the first machine as the only one of the control plane")
+        raise ClusterError(
+            "--move-data needs the first machine as the only one of the control plane; nothing was changed. Type "
+            "`balsa leave` on the others. If the first is gone, `balsa save` and `up --from` make one to move"
+        )
     if request.move_data:
         store_move.move(home, stored, wanted, progress)
     elif bool(stored.etcd_servers) != bool(wanted.etcd_servers):
@@ -396,22 +400,27 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
 
 def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
     """Return the specification that a request asks for, without writing it. Raises ClusterError."""
+    request = wish  # a release has offered the parameter's name
     spec = spec_file.load(home)
     if spec is not None:
-        return reconfigure.wanted(home, spec, wish)
+        return reconfigure.wanted(home, spec, request)
     if layout.holds_cluster(home):
         raise spec_file.lost(home)
-    is_store_only = wish.chosen.get(settings.STORE_ONLY.key) == ON
-    ranges = {} if is_store_only else network.ranges(wish.chosen.get("network", ""))
-    if ranges.keys() & wish.chosen.keys():
+    is_store_only = request.chosen.get(settings.STORE_ONLY.key) == ON
+    ranges = {} if is_store_only else network.ranges(request.chosen.get("network", ""))
+    if ranges.keys() & request.chosen.keys():
         raise ClusterError(
             "address ranges can be chosen only with network namespaces, and this cluster would use the loopback "
             "interface; see `balsa doctor`"
         )
-    spec = spec_file.create(**{**(ranges or wish.preferred_ranges), **wish.chosen})
-    if why := changes.refusal(spec, wish) or settings.conflict(spec) or settings.misplaced(spec, home.root):
+    spec = spec_file.create(**{**(ranges or request.preferred_ranges), **request.chosen})
+    if (
+        why := changes.refusal(spec, request)
+        or settings.conflict(spec)
+        or settings.misplaced(spec, home.root)
+    ):
         raise ClusterError(why)
-    if flags := wish.chosen.get("flags"):
+    if flags := request.chosen.get("flags"):
         flag_check.check(plan.preview(spec, home), flags)
     return spec
 
