@@ -18,6 +18,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import power
 from cluster.lifecycle.progress import Progress
+from cluster.role import Role
 from cluster.state import instances, spec_file
 from control_plane.api import meta
 from control_plane.cloud.local import state as states
@@ -78,8 +79,16 @@ def _fault_arguments(fault: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
+    if spec.role is Role.JOINED_SERVER:
+        raise ClusterError(_elsewhere(spec))
     args.act(home, spec, args)
     return 0
+
+
+def _elsewhere(spec: ClusterSpec) -> str:
+    for first in (each for each in spec.other_servers() if not each.number):
+        return f"the local cloud is that of the first machine, {first.name}; type this command there"
+    return "the local cloud has left with the first machine; only load balancers go on without it"
 
 
 # ---- instances

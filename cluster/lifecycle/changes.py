@@ -60,7 +60,8 @@ def _refusal_of_kind(spec: ClusterSpec, changed: ClusterSpec) -> str:
 
 def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:
     if spec.role is Role.JOINED_SERVER and setting.key in _OF_FIRST_MACHINE:
-        return "only the cluster's first machine has this setting"
+        instead = ", and `balsa join` on another machine adds a node" if setting.key == "nodes" else ""
+        return f"only the cluster's first machine has this setting{instead}"
     if setting.key == "stores" and (spec.other_servers() or spec.role is Role.JOINED_SERVER):
         return "the store has one member on each control-plane machine; `balsa join` adds one"
     if (

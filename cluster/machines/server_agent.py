@@ -24,6 +24,7 @@ from cluster.lifecycle import store_size
 from cluster.lifecycle.progress import Progress
 from cluster.machines import authors, server_api, settings_change, voters
 from cluster.machines.image_copies import ImageCopies
+from cluster.machines.load_balancers import StandIn
 from cluster.machines.registration import Registration
 from cluster.machines.rivals import Rivals
 from cluster.state import intents, pki, roster, shared_settings, spec_file, store_record, trial
@@ -77,6 +78,7 @@ class ServerAgent:
             group.create_task(self._keep_in_step(store))
             group.create_task(Registration(self._home, lambda: self._spec).run(store))
             group.create_task(self._keep_asking_others())
+            group.create_task(StandIn(self._home, lambda: self._spec).run())
 
     async def _watch(self, store: StoreClient) -> None:
         while True:

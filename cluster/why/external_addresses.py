@@ -25,11 +25,25 @@ def missing(world: World, service: Obj) -> Cause | None:
         return Cause(about, text)
     running = [each for name, each in world.processes.items() if name.startswith(COMPONENT)]
     if not any(each.state == "running" for each in running):
+        if holder := _holder_on_a_server(world):
+            return Cause(
+                about, f"{text} yet", (f"{holder} gives them out: it should have one within seconds",)
+            )
         step = "balsa up --cloud-controller-managers 1"
+        if "node" in world.processes:  # the process of a joined machine's node
+            step = f"on the first machine: {step}. If that is lost, another one takes over within a minute"
         if running:
             step = f"balsa resume {COMPONENT}, or balsa logs {COMPONENT}-1"
         return Cause(about, f"{text}, because no {COMPONENT} is running", do=(step,))
     return Cause(about, f"{text} yet", (f"a {COMPONENT} is running: it should have one within seconds",))
+
+
+def _holder_on_a_server(world: World) -> str:
+    """Return the MACHINE/PROCESS that holds and renews the cloud's Lease, or ""."""
+    holder = str(
+        ((world.lease(COMPONENT, "kube-system") or {}).get("spec") or {}).get("holderIdentity") or ""
+    )
+    return holder if "/" in holder and world.silence_s(COMPONENT, "kube-system") is None else ""
 
 
 def facts(service: Obj) -> tuple[str, ...]:

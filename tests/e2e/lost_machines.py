@@ -5,6 +5,7 @@ These take too long for CI, so the file has no test's name: `make interruptions`
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +14,7 @@ import pytest
 
 from cluster.machines import registration
 from tests.e2e.test_high_availability import ROLE, SURVIVES, machines, wait_until_whole
-from tests.e2e.test_machines import TIMEOUT_S
+from tests.e2e.test_machines import GET, SERVER, TIMEOUT_S, run
 from tests.interruption import Step, sweep
 from tests.lan import SMALL, Host, Lan
 from tests.waiting import until
@@ -106,6 +107,36 @@ def test_deleting_a_node_removes_only_a_machine_that_is_lost(lan: Lan, three: li
     until(lambda: third.kubectl("create", "configmap", "elected", check=False).endswith("created\n"))
     third.kubectl("delete", "node", "node-1")
     until(lambda: list(machines(third)) == ["m11", "m12"], timeout_s=TIMEOUT_S)
+
+
+def test_load_balancers_go_on_without_the_first_machine(lan: Lan, three: list[Host]) -> None:
+    def holder() -> str:
+        path = "-ojsonpath={.spec.holderIdentity}"
+        return second.kubectl("get", "lease/cloud-controller-manager", "-nkube-system", path, check=False)
+
+    def expose(name: str) -> str:
+        """Return the address of a new load balancer, once it answers on the second machine."""
+        words = ("expose", "pod/web", f"--name={name}", "--port=8080", "--type=LoadBalancer")
+        until(lambda: any(map(second.kubectl(*words, check=False).count, ("exposed", "already exists"))))
+        status = until(lambda: second.get("service", name)["status"]["loadBalancer"], timeout_s=TIMEOUT_S)
+        fetch = (sys.executable, "-c", GET, "3", f"http://{status['ingress'][0]['ip']}:8080")
+        until(lambda: second.run(*fetch).startswith("web "), timeout_s=TIMEOUT_S)
+        return status["ingress"][0]["ip"]
+
+    first, second, _ = three
+    run(second, "web", "m11", "--image=python:3", "--", "python3", "-c", SERVER)
+    addresses = [expose("before")]
+    lan.switch_off(first)
+    addresses.append(expose("lost"))
+    assert holder().endswith("/machine-agent-1")
+    lan.switch_on(first)
+    wait_until_whole(first)
+    until(lambda: holder() == "m10/cloud-controller-manager-1", timeout_s=TIMEOUT_S)
+    first.balsa("leave")
+    addresses.append(expose("left"))
+    assert len(set(addresses)) == 3
+    second.kubectl("delete", "service", "before", f"--timeout={TIMEOUT_S}s")
+    assert "has left with the first machine" in second.balsa("cloud", "ls", check=False)
 
 
 def test_two_clusters_that_meet_say_so_and_the_one_that_gives_way_keeps_its_writes(

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from cluster.why import services
+from cluster.why import external_addresses, services
 from cluster.why.world import Process, World
+from control_plane.api import meta
 from tests.cluster.why.build import NOW_S, obj
 
 CLOUD = "cloud-controller-manager-1"
@@ -44,6 +45,17 @@ def explain(events: list[dict[str, Any]], state: str, ingress: list[dict[str, An
 )
 def test_no_address(events: list[dict[str, Any]], state: str, spec: dict[str, str], expected: str) -> None:
     assert expected in explain(events, state, [], **spec)
+
+
+@pytest.mark.parametrize(
+    ("age_s", "expected"), [(1, "m2/machine-agent-1 gives them out"), (99, "on the first machine: balsa up")]
+)
+def test_on_a_joined_machine_the_lease_tells_who_gives_addresses(age_s: int, expected: str) -> None:
+    spec = {"holderIdentity": "m2/machine-agent-1", "renewTime": meta.rfc3339(NOW_S - age_s)}
+    lease = {"metadata": {"name": "cloud-controller-manager", "namespace": "kube-system"}, "spec": spec}
+    world = World("default", {"leases": [lease], "events": []}, NOW_S, (), {"node": Process("running", 9, 0)})
+    found = external_addresses.missing(world, obj("web", spec={"type": "LoadBalancer"}))
+    assert expected in " ".join((*found.facts, *found.do))
 
 
 def test_a_port_that_is_elsewhere() -> None:
