@@ -3,7 +3,8 @@
 The leader notes its commit index, sends a round number with the next messages to its followers, and knows when a
 quorum has acknowledged that round *in its own term* that nobody else could have committed anything before it began.
 It may do so only after an entry of its own term is committed (or its commit index may be behind). A follower asks
-the leader for the index. Either way the read is served from the local state once that is applied.
+the leader for the index; where two voters are a quorum, its request can stand for the round (see `requests`).
+Either way the read is served from the local state once that is applied.
 
 `Rounds` is the leader's part, `Reads` the part of every member: waiting → asked → confirmed(index) → applied.
 """

@@ -148,7 +148,7 @@ class Replica:
             "pre_vote_reply": self._candidacy.on_pre_vote_reply,
             "propose": self.requests.on_propose,
             "propose_change": self.requests.on_propose_change,
-            "read_request": self.requests.on_read_request,
+            "read_request": self._on_read_request,
             "read_reply": self.requests.on_read_reply,
             "snapshot_chunk": self._on_snapshot_chunk,
             "snapshot_reply": self._on_snapshot_reply,
@@ -379,6 +379,9 @@ class Replica:
             self.requests.rounds.acknowledge(peer, message["round"])
             self._replication.acknowledged(peer, message)
             self._replication.snapshot_done(peer)
+
+    def _on_read_request(self, peer: int, message: Message) -> None:
+        self.requests.on_read_request(peer, message, self._replication.index_known_to(peer))
 
     def _on_snapshot_chunk(self, peer: int, message: Message) -> None:
         self.installer.on_chunk(peer, message)

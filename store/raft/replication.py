@@ -167,6 +167,11 @@ class Replication:
                 self.vouched = max(self.vouched, index)
                 self._send(peer, self._message(index + 1, (), read_round, index))
 
+    def index_known_to(self, peer: int) -> int | None:
+        """Return the index that a read has to wait for, if this follower has been told that it is committed."""
+        index, progress = max(self._core.commit, self.vouched), self._progress.get(peer)
+        return index if progress is not None and progress.commit_sent >= index else None
+
     def _is_burst(self, last_index: int, now: float) -> bool:
         if last_index != self._last_index:
             self._last_index = last_index

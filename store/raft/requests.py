@@ -236,10 +236,21 @@ class Requests:
     def _confirm_with_round(self, number: int) -> None:
         self.rounds.request(lambda index: self.reads.confirm(number, index))
 
-    def on_read_request(self, peer: int, message: Message) -> None:
-        if self._core.is_leader:
-            number = message["number"]
+    def on_read_request(self, peer: int, message: Message, known_index: int | None = None) -> None:
+        """Answer a follower's read. If it knows the read index to be committed already, as `known_index`, no round
+        may be needed; otherwise the round's message tells it."""
+        number = message["number"]
+        if known_index is not None and self._is_own_round(peer, message):
+            self._reply(peer, number, known_index)
+        elif self._core.is_leader:
             self.rounds.request(lambda index: self._reply(peer, number, index))
+
+    def _is_own_round(self, peer: int, message: Message) -> bool:
+        """Say whether the request itself proves this leadership. It was sent after its reads began, so a voter that
+        names this term had elected nobody else by then; nor has this leader, and the two may be a quorum."""
+        core, electorate = self._core, self._electorate
+        is_quorum = electorate.quorum == 2 and peer in electorate.voters
+        return is_quorum and self._leads_in(message) and core.commit >= core.noop_index
 
     def on_read_reply(self, peer: int, message: Message) -> None:
         self.reads.confirm(message["number"], message["index"])
