@@ -193,6 +193,7 @@ NAMES = {
     "cluster.state.spec_file": {"*": "cluster.cluster_spec"},
     "cluster.supervisor": {"*": "cluster.supervisor.loop"},
     "cluster.supervisor.fork": {"PR_SET_NAME": "node.linux"},
+    "cluster.supervisor.loop": {"*": "cluster.supervisor.restarts"},
     "cluster.why.fetch": {"run": "cluster.commands.why"},
     "control_plane.api.body": {"MAX_YAML_NODES": "certs.yaml_text:MAX_NODES"},
     "control_plane.api.defaults.policy": {"runtime_class": "balsa_compat.unused_control_plane"},

@@ -1,7 +1,10 @@
 """The supervisor: the background process that starts, restarts and stops every other process of a cluster.
 
 main           its set-up and teardown: the systemd `scope`, the cluster's `network`, the listening sockets
-loop           its event loop: restarts with backoff, the control socket, rolling changes, shutdown
+loop           its event loop, signals and shutdown
+restarts       its state; starts, and restarts with backoff
+replacements   replace the processes that differ from the plan
+answers        answer the control socket
 succession     how it is replaced itself: by its `standby` when it is killed, by new code with its `record`
 requests       check what comes through the control socket
 listeners      sockets that it holds for nodes and the ingress controller

@@ -27,7 +27,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import pki
 from cluster.supervisor import fork, rolling
-from cluster.supervisor.loop import STOP_GRACE_S
+from cluster.supervisor.restarts import STOP_GRACE_S
 from cluster.supervisor.succession import ReplaceableSupervisor
 from store.component import logs
 

@@ -18,7 +18,7 @@ from cluster.past import journals
 from cluster.saved import file, load, objects
 from cluster.snapshots import restore
 from cluster.state import shared_settings
-from cluster.supervisor import loop, watchdog
+from cluster.supervisor import loop, restarts, watchdog
 from cluster.sweep import faults, injection, programs
 from control_plane.api import machines
 from node.network.links import MTU_BYTES
@@ -54,7 +54,7 @@ PROMISED = {
         file.MAX_INDEX_BYTES,
     ],
     "log of a process": [loop.LOG_SIZE_LIMIT_BYTES],
-    "restarts of a process": [loop.RESTART_DELAY_S, loop.RESTART_DELAY_LIMIT_S],
+    "restarts of a process": [restarts.RESTART_DELAY_S, restarts.RESTART_DELAY_LIMIT_S],
     "silence of a process": [watchdog._SILENT_S],
     "each stage of `balsa up`": [up.START_TIMEOUT_S, MOST_SLOWDOWN],
     "the journal in an export": [journals.MAX_COPY_BYTES],

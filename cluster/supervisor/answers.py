@@ -1,0 +1,133 @@
+"""How the supervisor answers the requests of its control socket, whose types are in `cluster.control`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Any, cast
+
+from cluster import control, source
+from cluster.components import AT_FIRST_USE, COMPONENTS
+from cluster.components.child import Child
+from cluster.errors import ClusterError
+from cluster.faults.leases import Leases
+from cluster.supervisor import fork, requests, spawn
+from cluster.supervisor.replacements import ReplacingSupervisor
+from store.component import logs
+
+log = logs.get("supervisor")
+
+
+class AnsweringSupervisor(ReplacingSupervisor):
+    def _serve(self) -> None:
+        assert self.listener is not None
+        try:
+            control.serve_one(self.listener, self._answer)
+        except OSError:  # no descriptor is left for the connection
+            self._spare.close()
+            control.serve_one(self.listener, self._answer)
+
+    def _answer(self, request: control.Message) -> Mapping[str, Any]:
+        """Handle a request. A successor knows what it has changed before the client hears of it."""
+        try:
+            return self._handle(request)
+        except ClusterError:
+            raise
+        except Exception as error:
+            log.exception("a request has failed", op=request.get("op"))
+            raise ClusterError(f"the supervisor cannot do that: {error!r}") from error
+        finally:
+            self._checkpoint()
+
+    def _handle(self, message: control.Message) -> Mapping[str, Any]:
+        request = requests.checked(message)
+        match request["op"]:
+            case "status":
+                return self._status()
+            case "signal":
+                return self._signal(request["process"], request["signal"], request.get("for_s", 0.0))
+            case "inject":
+                return self._inject(request)
+            case "heal" | "faults":
+                return self._leases().handle(dict(request))
+            case "pending":
+                return {"processes": list(self._pending())}
+            case "use":
+                return self._use(request["component"])
+            case "change":
+                return self._change(request["process"])
+            case "start":
+                return self._start_besides(request["program"], request["argv"])
+            case "freezing":
+                self._freezers.append(spawn.pidfd_of(request["holder"]))
+            case "listen":
+                return self.listeners.listen(request, self.children)
+            case "release":
+                return self.listeners.release(request, self.children)
+            case "handover":
+                return self.listeners.handover(request, self.children)
+            case "upgrade":
+                return self._upgrade(request["argv"])
+            case "renew":  # nothing here has certificates
+                return {"restarted": []}
+            case "stop":
+                self.stopping, self.is_graceful = True, not request.get("now")
+        return {}
+
+    def _status(self) -> control.Status:
+        return {
+            **cast(control.Status, self.facts),
+            "by_load": self.numbers.shown(),
+            "processes": [self._show(each) for each in self.children.values()],
+        }
+
+    def _show(self, child: Child) -> control.ProcessStatus:
+        process, leases = child.process, self.leases
+        return {
+            **process.as_json(),
+            "state": "stopping" if child.kill_at else child.state,
+            "pid": child.pid,
+            "restarts": child.restarts,
+            "uptime_s": round(time.monotonic() - child.started_at, 1) if child.pid else 0,
+            "last_exit": child.last_exit,
+            "crashed": child.has_crashed,
+            "outdated": child.is_outdated and bool(child.pid),
+            "faults": leases.of(process.name) if leases is not None else [],
+            "cut_off": leases is not None and leases.is_cut_off(process.name),
+            "shortage": child.shortage or "",
+        }
+
+    def _leases(self) -> Leases:
+        if self.leases is None:
+            self.leases = Leases(
+                self.home, lambda: self.children, self._signal, self.facts.get("network") == "netns"
+            )
+        return self.leases
+
+    def _inject(self, request: control.Inject) -> dict[str, Any]:
+        return self._leases().handle(dict(request))
+
+    def _start_besides(self, program: str, argv: list[str]) -> dict[str, Any]:
+        if program not in AT_FIRST_USE:
+            raise ClusterError(f"unknown program {program!r}")
+        log_file, exec_ = self.home.log_of(program), self.exec_ or not source.is_same(self.facts.get("code"))
+
+        def start(lifeline: int) -> int:
+            return fork.start(program, argv, log_file, (), title=program, exec_=exec_, lifeline=lifeline)
+
+        return {"pid": self._start_helper(program, start)}
+
+    def _use(self, component: str) -> dict[str, Any]:
+        if component not in COMPONENTS:
+            raise ClusterError(f"unknown component {component!r}")
+        self.numbers.use(component)
+        self._change_number(component)
+        return {}
+
+    # For a supervisor that can be replaced; see succession.py
+
+    def _checkpoint(self) -> None:
+        """Let a successor know all that has changed."""
+
+    def _upgrade(self, argv: list[str]) -> dict[str, Any]:
+        raise ClusterError("this supervisor cannot be upgraded")

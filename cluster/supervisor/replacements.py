@@ -1,0 +1,96 @@
+"""How the supervisor makes its processes those of the plan.
+
+A cluster that changes is changed process by process: whoever changes it writes down what it is to be, asks which
+processes differ from that (`pending`) and names them one after another (`change`). Numbers of processes that follow
+the load are changed by the supervisor itself.
+"""
+
+from __future__ import annotations
+
+import signal
+import time
+from typing import Any
+
+from cluster.components.child import Child, State
+from cluster.components.plan import Process
+from cluster.errors import ClusterError
+from cluster.supervisor import autoscale
+from cluster.supervisor.restarts import STOP_GRACE_S, RestartingSupervisor, kill
+from store.component import logs
+
+_ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
+
+log = logs.get("supervisor")
+
+
+class ReplacingSupervisor(RestartingSupervisor):
+    def _pending(self) -> dict[str, Process | None]:
+        """Map each outdated process to its replacement, or to None if it is to end, in the order of starting."""
+        wanted = {each.name: each for each in self.plan()}
+        now = {
+            name: child.successor if child.kill_at else child.process for name, child in self.children.items()
+        }
+        old = {
+            name for name, each in self.children.items() if each.is_outdated and each.pid and not each.kill_at
+        }
+        gone = dict.fromkeys(name for name in now if name not in wanted)
+        return {
+            **{name: each for name, each in wanted.items() if now.get(name) != each or name in old},
+            **gone,
+        }
+
+    def _change(self, name: str) -> dict[str, Any]:
+        pending = self._pending()
+        if name not in pending:
+            return {}
+        successor, child = pending[name], self.children.get(name)
+        log.info("changing", process=name, to_end=successor is None)
+        if child is None and successor is not None:
+            self._add(successor)
+            return {}
+        assert child is not None  # what is there neither now nor later is not pending
+        replicas = sum(each.process.component == child.process.component for each in self.children.values())
+        parting_s = child.process.parting_s * (1.0 if replicas > 1 else _ALONE_PARTING)
+        now = time.monotonic()
+        child.successor, child.kill_at = successor, now + parting_s + STOP_GRACE_S
+        child.end_at = now + parting_s if parting_s else 0.0
+        if child.pid:
+            kill(child, signal.SIGCONT)
+            kill(child, signal.SIGUSR1 if parting_s else signal.SIGTERM)
+        else:
+            self._succeed(child)
+        return {}
+
+    def _follow_load(self, now: float) -> None:
+        if not self.numbers.components or now < self.look_at:
+            return
+        self.look_at = now + autoscale.SAMPLE_INTERVAL_S
+        for component in self.numbers.components:
+            children = [each for each in self.children.values() if each.process.component == component]
+            settled = all(_is_settled(each, now) for each in children)
+            if self.numbers.look(component, now, [each.pid for each in children] if settled else []):
+                self._change_number(component)
+
+    def _change_number(self, component: str) -> None:
+        """Start or end processes of one component; other pending changes are left to the command that made them."""
+        try:
+            for name, successor in self._pending().items():
+                child = self.children.get(name)
+                process = successor or (child.process if child else None)
+                if process and process.component == component and (child is None or successor is None):
+                    self._change(name)
+        except ClusterError as error:
+            log.error("cannot follow the load", component=component, reason=error)
+
+    def _add(self, process: Process) -> None:
+        child = Child(process, State.RESTARTING)
+        order = {name: place for place, name in enumerate([each.name for each in self.plan()])}
+        everyone = {**self.children, process.name: child}
+        self.children = {
+            name: everyone[name] for name in sorted(everyone, key=lambda name: order.get(name, 0))
+        }
+        self._start(child)
+
+
+def _is_settled(child: Child, now: float) -> bool:
+    return child.state is State.RUNNING and not child.kill_at and now - child.started_at >= autoscale.SETTLE_S

@@ -1,0 +1,255 @@
+"""What the supervisor knows, and how it starts processes and restarts those that die.
+
+A process that dies is started again at once the first time, then after a delay that doubles from
+`RESTART_DELAY_S` to `RESTART_DELAY_LIMIT_S`; one that has run for `STABLE_S` starts with no delay again. One that
+ends for good, as its exit status says, is left alone; one that must not be started now waits until it may.
+One that the kernel cannot start counts as having ended.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import selectors
+import signal
+import socket
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from cluster import shortages, source
+from cluster.components.child import Child, State
+from cluster.components.plan import Process
+from cluster.errors import NoSuchProcess
+from cluster.faults.leases import Leases
+from cluster.home import Home
+from cluster.supervisor import process_table, reserves, spawn, watchdog
+from cluster.supervisor.autoscale import Numbers
+from cluster.supervisor.listeners import Listeners
+from cluster.supervisor.owner import Owner
+from cluster.supervisor.watchdog import Watchdog
+from node import linux
+from store.component import logs, shortage
+from store.component.shortage import Shortage
+
+RESTART_DELAY_S = 0.1
+RESTART_DELAY_LIMIT_S = 10.0
+STABLE_S = 30.0
+STOP_GRACE_S = 10.0
+_DISK_TRIES, _DISK_RETRY_S = 3, 60.0  # after 3 restarts on a disk that is still short, one in each interval
+
+log = logs.get("supervisor")
+
+
+@dataclass(slots=True)
+class RestartingSupervisor:
+    home: Home
+    children: dict[str, Child]
+    sockets: dict[str, socket.socket]
+    facts: dict[str, Any]  # shown by status: network mode, why, …
+    exec_: bool = False
+    housekeeping: Callable[[], None] = lambda: None
+    plan: Callable[[], list[Process]] = list  # what the cluster is to be made of at this moment
+    objection: Callable[[Process], str] = lambda _: ""  # why a process must not be started again now
+    is_at_home: Callable[[], bool] = lambda: True  # the state directory is still the one it started in
+    owner: Owner | None = None  # the process with which the cluster ends
+    numbers: Numbers = field(default_factory=Numbers)  # of processes, where they follow the load
+    look_at: float = 0.0  # when to look at the load next
+    leases: Leases | None = None  # of faults; None until somebody asks for one
+    stopping: bool = False
+    hurried: bool = False
+    is_graceful: bool = True  # at the end, nodes stop their containers before these are killed
+    wakeup: socket.socket = field(init=False)
+    # Not epoll, whose list of descriptors a fork would share.
+    selector: selectors.BaseSelector = field(default_factory=selectors.PollSelector)
+    listener: socket.socket | None = None  # the control socket
+    listeners: Listeners = field(default_factory=Listeners)
+    repair_network: Callable[[], bool] = lambda: False  # makes it again if it is lost, and says so
+    helpers: list[Child] = field(default_factory=list)  # they are not restarted
+    _watchdog: Watchdog = field(init=False, default_factory=Watchdog)
+    _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
+    _spare: reserves.SpareDescriptors = field(init=False, default_factory=reserves.SpareDescriptors)
+    _oom_kills: reserves.OomKills = field(init=False, default_factory=reserves.OomKills)
+    _wakeup_writer: int = field(init=False, default=-1)
+    _check_at: float = field(init=False, default=0.0)
+    _tidy_at: float = field(init=False, default=0.0)
+
+    def _start(self, child: Child) -> None:
+        process = child.process
+        passed = [self.sockets[name].fileno() for name in process.listen if name in self.sockets]
+        argv = [*process.argv, *(f"--listen-fd={descriptor}" for descriptor in passed)]
+        child.is_executed = self._needs_exec(child)
+        try:
+            child.pid, child.handles = spawn.component(self.home, process, argv, passed, child.is_executed)
+        except OSError as error:
+            child.shortage, child.has_crashed = shortage.behind(error), True
+            child.last_exit = f"not started ({child.shortage or error.strerror})"
+            self._restart_later(child, is_stable=False)
+            return
+        self.selector.register(child.handles.pidfd, selectors.EVENT_READ)
+        child.state, child.started_at, child.is_outdated = State.RUNNING, time.monotonic(), False
+
+    def _needs_exec(self, child: Child) -> bool:
+        """After a `git pull`, a fork would mix our code with the modules that it imports later. So the process runs
+        what is on the disk; but if that has just crashed, ours gets a try."""
+        if self.exec_ or "code" not in self.facts:
+            return self.exec_
+        return not (child.is_executed and child.has_crashed) and not source.is_same(self.facts["code"])
+
+    def _start_helper(self, name: str, start: Callable[[int], int]) -> int:
+        """Start a process that is not restarted, and ends with the cluster at the latest; return its PID."""
+        pid, handles = spawn.tied(lambda lifeline, _: start(lifeline))
+        self.helpers.append(Child(Process(name, name, (), 0), State.RUNNING, pid, handles=handles))
+        self.selector.register(handles.pidfd, selectors.EVENT_READ)
+        return pid
+
+    def _start_due(self) -> None:
+        now = time.monotonic()
+        for child in self.children.values():
+            if child.state is State.RESTARTING and child.due <= now and not self.stopping:
+                self._restart(child, now)
+            elif child.pid and 0 < child.end_at <= now:
+                child.end_at = 0.0
+                kill(child, signal.SIGTERM)
+            elif child.pid and 0 < child.kill_at <= now:
+                log.warning("did not stop in time", process=child.process.name)
+                kill(child, signal.SIGKILL)
+                child.kill_at = now + STOP_GRACE_S
+            elif child.pid and 0 < child.resume_at <= now:
+                self._signal(child.process.name, "SIGCONT")
+
+    def _restart(self, child: Child, now: float) -> None:
+        if self._waits_for_disk(child, now):
+            child.due = now + watchdog.LOOK_INTERVAL_S
+            return
+        if why := self.objection(child.process):
+            child.due = now + RESTART_DELAY_LIMIT_S
+            log.error("not started again", process=child.process.name, reason=why)
+            return
+        child.restarts += 1
+        child.due = now + RESTART_DELAY_LIMIT_S  # if the start fails in a way that nobody has foreseen
+        self._start(child)
+
+    def _waits_for_disk(self, child: Child, now: float) -> bool:
+        """Report whether a restart would be in vain. A store member reads all its data before its first write."""
+        return (
+            child.shortage in (Shortage.DISK, Shortage.READ_ONLY)
+            and child.restarts >= _DISK_TRIES
+            and now - child.started_at < _DISK_RETRY_S
+            and shortages.is_disk_short(self.home)
+        )
+
+    def _next_due(self) -> float:
+        due = [child.due for child in self.children.values() if child.state is State.RESTARTING]
+        due += [child.end_at or child.kill_at for child in self.children.values() if child.kill_at]
+        due += [child.resume_at for child in self.children.values() if child.pid and child.resume_at]
+        due += [self.look_at] if self.numbers.components else []
+        due += self.leases.due() if self.leases is not None else []
+        return min([*due, self._check_at])
+
+    def _reap(self) -> None:
+        """Find the processes that have ended. Those that we have adopted are not our children."""
+        statuses: dict[int, int] = {}
+        with contextlib.suppress(ChildProcessError):
+            while (reaped := os.waitpid(-1, os.WNOHANG))[0]:
+                statuses[reaped[0]] = reaped[1]
+        for child in filter(_has_ended, list(self.children.values())):
+            self._died(child, statuses.get(child.pid, process_table.exit_status(child.pid)))
+        for helper in list(filter(_has_ended, self.helpers)):
+            self._let_go(helper)
+            self.helpers.remove(helper)
+
+    def _let_go(self, child: Child) -> None:
+        if child.handles is not None:
+            self.selector.unregister(child.handles.pidfd)
+            for descriptor in child.handles:
+                os.close(descriptor)
+        child.pid, child.handles = 0, None
+
+    def _died(self, child: Child, status: int | None) -> None:
+        """`status`: the wait status, if it is known."""
+        was_killed = 0 < child.killed_pid == child.pid
+        status = signal.SIGKILL if was_killed and status is None else status
+        child.shortage = None if was_killed else self._shortage_of(status)
+        child.last_exit = "hung" if child.is_hung else _describe(status)
+        child.last_exit += f" ({child.shortage})" if child.shortage else ""
+        child.has_crashed, child.is_hung = _is_crash(status) or child.shortage is not None, False
+        self._let_go(child)
+        if self.stopping:
+            child.state = State.STOPPED
+            return
+        if child.kill_at:
+            self._succeed(child)
+            return
+        if status is not None and (meaning := child.process.final.get(os.waitstatus_to_exitcode(status))):
+            child.state, child.last_exit = State.STOPPED, f"{child.last_exit} ({meaning})"
+            log.warning("process ended for good", process=child.process.name, how=child.last_exit)
+            return
+        ran_s = time.monotonic() - child.started_at
+        self._restart_later(child, is_stable=ran_s >= STABLE_S or child.restarts == 0 or was_killed)
+
+    def _shortage_of(self, status: int | None) -> Shortage | None:
+        """Return what a process has run out of, by its wait status."""
+        code = None if status is None else os.waitstatus_to_exitcode(status)
+        if code in (None, -signal.SIGKILL) and self._oom_kills.are_recent():
+            return Shortage.MEMORY
+        return shortage.of_exit_status(code or 0)
+
+    def _restart_later(self, child: Child, is_stable: bool) -> None:
+        backoff_s = min(max(child.delay_s * 2, RESTART_DELAY_S), RESTART_DELAY_LIMIT_S)
+        child.delay_s = 0.0 if is_stable else backoff_s
+        child.state, child.due = State.RESTARTING, max(time.monotonic() + child.delay_s, child.down_until)
+        log.warning(
+            "process ended", process=child.process.name, how=child.last_exit, restart_in_s=child.delay_s
+        )
+
+    def _succeed(self, child: Child) -> None:
+        """Start the replacement of a process that has ended on request, or forget the process."""
+        if child.successor is None:
+            del self.children[child.process.name]
+            return
+        self.children[child.process.name] = successor = Child(child.successor, State.RESTARTING)
+        self._start(successor)
+
+    def _signal(self, name: str, text: str, for_s: float = 0.0) -> dict[str, Any]:
+        """Send a signal to a process. A pause ends after `for_s` at the latest."""
+        number = signal.Signals[text]
+        child = self.children.get(name)
+        if child is None:
+            raise NoSuchProcess(f"there is no process {name!r}; `balsa status` lists the processes")
+        if not child.pid:
+            raise NoSuchProcess(f"{name} is not running ({child.state})")
+        kill(child, number)
+        child.resume_at = time.monotonic() + for_s if for_s else 0.0
+        if number is signal.SIGSTOP:
+            child.state = State.PAUSED
+        elif number is signal.SIGCONT:
+            child.state = State.RUNNING
+        elif number is signal.SIGKILL:
+            child.killed_pid = child.pid
+        log.info("signalled", process=name, signal=text)
+        return {"pid": child.pid}
+
+
+def kill(child: Child, number: signal.Signals) -> None:
+    with contextlib.suppress(ProcessLookupError):  # an adopted process is reaped by somebody else
+        os.kill(child.pid, number)
+
+
+def _has_ended(child: Child) -> bool:
+    return child.handles is not None and linux.has_ended(child.handles.pidfd)
+
+
+def _describe(status: int | None) -> str:
+    if status is None:
+        return "ended"
+    if os.WIFSIGNALED(status):
+        number = os.WTERMSIG(status)
+        return signal.Signals(number).name if number in tuple(signal.Signals) else f"signal {number}"
+    return f"exit {os.WEXITSTATUS(status)}"
+
+
+def _is_crash(status: int | None) -> bool:
+    faults = (signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGABRT)
+    return status is not None and (os.WIFEXITED(status) or os.WTERMSIG(status) in faults)
