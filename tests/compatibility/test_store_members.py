@@ -1,4 +1,4 @@
-"""Members of the last release without named writes, replaced one at a time while a client writes."""
+"""Members of earlier releases beside today's, replaced one at a time while clients write."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from store.client import Compare, Op
-from tests.compatibility.release import THIRD, is_known, unpack
+from tests.compatibility.release import FOURTH, THIRD, is_known, unpack
 from tests.ports import free_port
 from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
 from tests.waiting import eventually
@@ -76,6 +76,74 @@ async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(t
             await third.start()
             assert await asyncio.wait_for(third.process.wait(), 60) != 0
             await client.put(b"k", b"the others go on")
+    finally:
+        for member in cluster.members:
+            await member.kill()
+
+
+@pytest.mark.skipif(not is_known(FOURTH), reason=f"the git history here does not reach {FOURTH}")
+async def test_members_without_repair_and_hashes_are_upgraded_under_load_and_never_suspected(tmp_path, tls):  # noqa: F811
+    (old := tmp_path / "source").mkdir()
+    unpack(FOURTH, old)
+    cluster = BalsaCluster(tmp_path, tls, 3)
+    counts, is_done = dict.fromkeys((b"a", b"b", b"c", b"d"), 0), False
+
+    async def write(key):
+        while not is_done:
+            revision = (await client.put(key, bytes(600), lease=lease.id)).revision
+            counts[key] += 1
+            assert (await client.range(key)).kvs[0].version == counts[key]
+            if key == b"a" and counts[key] % 50 == 0:
+                await client.compact(revision)
+
+    async def more_writes():
+        enough = sum(counts.values()) + 300
+        await eventually(lambda: sum(counts.values()) > enough or writers.done())
+
+    async def restart(member, source):
+        await member.terminate()
+        await more_writes()
+        member.source = source
+        member.flags = ["--snapshot-count=20", *([] if source else ["--corrupt-check-time=100ms"])]
+        await member.start()
+        async with cluster.client(member.url) as alone:
+            await wait_ready(alone, member.process)
+        await more_writes()
+
+    async def compares(member, silent):
+        """Make the member lead, and wait for a comparison in which so many others give no hash."""
+        began = len(member.log.read_text())
+        status = await client.status(member.url)
+        if status.leader != status.member_id:
+            await client.move_leader(status.member_id)
+
+        def has_compared():
+            lines = member.log.read_text()[began:].splitlines()
+            return any("compared hashes" in each and each.count(":none") == silent for each in lines)
+
+        await eventually(has_compared)
+
+    try:
+        for member in cluster.members:
+            member.source, member.flags = old, ["--snapshot-count=20"]
+            await member.start()
+        async with cluster.client(named_writes=True, request_timeout_s=30) as client:
+            await wait_ready(client)
+            lease = await client.lease_grant(600)
+            writers = asyncio.gather(*map(write, counts))
+            first, second, third = cluster.members
+            await restart(first, None)
+            await compares(first, silent=2)
+            await restart(second, None)
+            await compares(second, silent=1)
+            await restart(first, old)
+            await restart(third, None)
+            await restart(first, None)
+            await compares(third, silent=0)
+            is_done = True
+            await writers
+            assert len({await client.hash_kv(url) for url in cluster.urls}) == 1
+            assert not [each.name for each in cluster.members if "differ" in each.log.read_text()]
     finally:
         for member in cluster.members:
             await member.kill()

@@ -1,5 +1,5 @@
-"""Requests from seeds to one member of the store and to one of etcd, by the JSON gateway. All answers are compared,
-and at the end what a watch from the first revision is told."""
+"""Requests from seeds to one member of the store and to one of etcd 3.7, by the JSON gateway. All answers are
+compared, and at the end what a watch from the first revision is told."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ import pytest
 from certs import tls
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.preparation import make_certificates
+from tests.peers import go_programs
 from tests.peers.api.comparing import differences
 from tests.peers.seeds import seeds
 from tests.waiting import until
@@ -28,7 +29,13 @@ KNOWN = {  # patterns of `path: etcd ≠ Balsa | request`, with their reasons
         "etcd misses that one nested transaction puts a key which a later one deletes. Balsa refuses that too."
     ),
     r"^\.code: .* (lease|key) not found ≠ .* required revision .* \| kv/txn": (
-        "Of two faults of a transaction, Balsa names the first. etcd 3.4 checks all puts before any range."
+        "Of two faults of a transaction, Balsa names the first. etcd checks all puts before any range."
+    ),
+    r"^\.code: 5 .* lease not found ≠ 3 etcdserver: key not found \| kv/txn": (
+        "Of a put's two faults in a transaction, Balsa names the key as etcd 3.4 does; 3.7 names the lease."
+    ),
+    r'kvs\[\d+\]\.lease: absent ≠ .*"keys_only": true': (
+        "etcd 3.7 answers keys_only from its index, which has no leases. Balsa names them, as earlier ones do."
     ),
 }
 _OF_THE_MEMBER = ("cluster_id", "member_id", "raft_term")
@@ -175,12 +182,12 @@ def _comparable(value):
 
 @pytest.fixture
 def members(tmp_path):
-    if not shutil.which("etcd"):
-        pytest.skip("etcd is not installed")
+    if not shutil.which("go"):
+        pytest.skip("go is not installed")
     with ExitStack() as stack:
         made = []
         for store in ("etcd", "balsa"):
-            harness = Harness(tmp_path / store, store=store)
+            harness = Harness(tmp_path / store, store=store, etcd_program=go_programs.built("etcd"))
             make_certificates(harness.directory / "pki", harness.server)
             stack.callback(harness.__exit__)
             harness.start_store()
@@ -211,6 +218,7 @@ def _differences_of(seed: int, members: list[Member]):
     yield from (f"{each} | watch {watch}" for each in differences(real, ours))
 
 
+@pytest.mark.timeout(900)
 def test_the_store_answers_as_etcd_does(members) -> None:
     found = []
     for seed in seeds(range(200)):

@@ -45,8 +45,10 @@ class Harness:
         endpoints: str = "",
         certificates: bool = True,
         store: str = "",
+        etcd_program: str = "etcd",
     ) -> None:
         self.store = store or os.environ.get("BALSA_TEST_STORE", "balsa")
+        self._etcd_program = etcd_program
         self.directory = directory
         self.port = free_port()
         self.server = f"https://127.0.0.1:{self.port}"
@@ -78,7 +80,9 @@ class Harness:
             return
         client, peer = free_port(), free_port()
         self.endpoints = f"https://127.0.0.1:{client}"
-        program = ["etcd", "--client-cert-auth=true"] if self.store == "etcd" else _program("store")
+        program = (
+            [self._etcd_program, "--client-cert-auth=true"] if self.store == "etcd" else _program("store")
+        )
         argv = [
             *program,
             *store_flags(self.directory, self.endpoints, peer),
