@@ -73,6 +73,12 @@ class BadFeatureForLearner(RequestError):
     message = "etcdserver: rpc not supported for learner"
 
 
+class NeedsVoter(BadFeatureForLearner):
+    """etcd's Go client asks another member only if the refusal has this code."""
+
+    code = Code.FAILED_PRECONDITION
+
+
 class WrongVersionFormat(RequestError):
     code = Code.INVALID_ARGUMENT
     message = "etcdserver: wrong downgrade target version format"

@@ -34,6 +34,7 @@ from store.api.errors import (
     BadFeatureForLearner,
     BadRequest,
     Corrupt,
+    NeedsVoter,
     NoLeader,
     RequestTooLarge,
     TooManyLeases,
@@ -201,7 +202,7 @@ class StoreService:
     def require_voter(self) -> None:
         """Refuse a request that etcd's learners refuse. A refusal is never taken from the cache."""
         if self.raft().role is _LEARNER and self.engine.status().role is _LEARNER:
-            raise BadFeatureForLearner
+            raise NeedsVoter
 
     # -- keys and values --
 

@@ -293,13 +293,10 @@ async def test_a_learner_refuses_what_etcds_does_until_it_is_promoted(tmp_path, 
         peer = await Peer.connect(learner.port, tls.client_context())
         assert (await peer.call("Range", key=b"k", serializable=True)).count == 1
         assert (await peer.call("Status")).isLearner
-        for name, fields in {
-            "Txn": {},
-            **{each: {"key": b"k"} for each in ("Range", "Put", "DeleteRange")},
-        }.items():
-            assert (await refusal(peer.call(name, **fields)))[
-                1
-            ] == "etcdserver: rpc not supported for learner"
+        refused = (9, "etcdserver: rpc not supported for learner")
+        assert await refusal(peer.call("Txn")) == refused
+        for name in ("Range", "Put", "DeleteRange"):
+            assert await refusal(peer.call(name, key=b"k")) == refused
         await client.member_promote(added.id)
         await learner.engine.read_index()
         await peer.call("Put", key=b"k")
