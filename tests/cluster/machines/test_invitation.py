@@ -108,6 +108,7 @@ def test_the_own_kubeconfig(sim):
     assert sim.balsa("kubeconfig") == "HOME/kubeconfig\n"
     assert sim.balsa("kubeconfig --content") == sim.home.kubeconfig.read_text()
     (sim.directory / "user/.kube").mkdir()
+    (sim.directory / "user/.kube/config").touch(0o600)
     (sim.directory / "user/.kube/config").write_text("current-context: at work\n")
     assert re.sub(r"is balsa\S*", "is …", sim.session("kubeconfig --merge", "kubeconfig --merge")) == text("""
         $ kubeconfig --merge
