@@ -40,7 +40,7 @@ store/raft/ → store/raft/ store/test_lost_data.py test_membership.py store/api
 store/mvcc/ store/bbolt/ → store/mvcc/ store/bbolt/ store/api/test_blackbox.py
 store/api/machine.py sessions.py named_writes.py → store/api/test_
 store/api/join.py rejoin.py recovery.py snapshot_ etcd_restore.py → store/api/test_ store/test_lost_ test_rejoin_
-store/api/new_cluster.py → store/api/test_
+store/api/new_cluster.py hash_check.py → store/api/test_
 store/client/failover.py fence.py → store/client/
 control_plane/apiserver/storage/ → control_plane/apiserver/storage/
 
