@@ -1,5 +1,5 @@
-"""What a member does beside answering: free compacted memory, compact by itself, notify progress, sweep
-connections.
+"""What a member does beside answering: free compacted memory, tend its scratch files, compact by itself, notify
+progress, sweep connections.
 
 Auto-compaction runs on the leader only. `periodic` samples the revision and compacts to the one that was
 current a period ago; `revision` keeps the last N.
@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 from collections import deque
 from collections.abc import Callable
+from typing import NoReturn
 
 from store.api.flags import Retention
 from store.api.http1 import Server
 from store.api.service import RELEASE_STEP, StoreService
 from store.component import logs
+from store.component.scratch import ScratchSpace
 from store.component.ticks import tick
 from store.mvcc.errors import Compacted, RequestError
 from store.mvcc.messages import CompactionRequest
@@ -23,6 +26,7 @@ from store.raft.interface import Role
 
 RELEASE_INTERVAL_S = 2.0
 RELEASE_PAUSE_S = 0.005  # between steps, for others to run
+SCRATCH_PAUSE_S = 0.05  # between steps, for the WAL to have the disk
 SHRINK_INTERVAL_S = 60.0
 SWEEP_INTERVAL_S = 4.0
 FREEZE_INTERVAL_S = 0.25
@@ -39,6 +43,20 @@ async def release_memory(service: StoreService) -> None:
     while True:
         more = service.machine.release_some(RELEASE_STEP)
         await (asyncio.sleep(RELEASE_PAUSE_S) if more else tick(RELEASE_INTERVAL_S))
+
+
+async def tend_scratch(scratch: ScratchSpace) -> None:
+    while True:
+        while scratch.needs_tending:
+            await asyncio.to_thread(scratch.tend)
+            await asyncio.sleep(SCRATCH_PAUSE_S)
+        await tick(IDLE_INTERVAL_S)
+
+
+def exit_on_damage(why: str) -> NoReturn:
+    """End the process at once, as a crash would: an exception could leave a gap in a watch."""
+    log.error("cannot go on", reason=f"{why}. No data is lost: start the member again, and check its disk")
+    os._exit(1)
 
 
 async def shrink_log(service: StoreService) -> None:

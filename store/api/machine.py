@@ -29,6 +29,7 @@ from store.auth import messages as auth
 from store.auth.errors import OldRevision, UserEmpty
 from store.auth.table import AuthTable
 from store.client.channel_codec import Refusal
+from store.component.scratch import ScratchSpace
 from store.lease.table import Lease, LeaseTable
 from store.mvcc import slices, snapshot
 from store.mvcc.errors import NoSpace, RequestError
@@ -81,9 +82,16 @@ class AuthObserver(Protocol):
 
 
 class StoreMachine:
-    def __init__(self, observer: LeaseObserver, auth_observer: AuthObserver | None = None) -> None:
+    def __init__(
+        self,
+        observer: LeaseObserver,
+        auth_observer: AuthObserver | None = None,
+        scratch: ScratchSpace | None = None,
+    ) -> None:
+        """With `scratch`, a large store keeps its values there."""
+        self._scratch = scratch
         self.leases = LeaseTable()
-        self.store = MvccStore(self.leases)
+        self.store = MvccStore(self.leases, scratch)
         self.hub = WatchHub(self.store)
         self.alarms: set[Alarm] = set()
         self.downgrade = ""  # the version to which it is enabled
@@ -126,7 +134,7 @@ class StoreMachine:
         keys = _split(chunks, head)
         first = next(keys, None)
         table = LeaseTable.load(head.leases)
-        store = yield from snapshot.loading(_prepend(first, keys), table)
+        store = yield from snapshot.loading(_prepend(first, keys), table, self._scratch)
 
         def put_in_place() -> None:
             self._retired.append(self.store)

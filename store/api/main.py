@@ -50,10 +50,12 @@ from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
 from store.component import logs, process, tls_layer, watchdog
 from store.component.process import FatalError, Lifecycle
+from store.component.scratch import ScratchSpace
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
 from store.raft.config import Limits as RaftLimits
 from store.raft.errors import Differs
 from store.raft.measured import MeasuredDisk, PeerStats
+from store.raft.packed_entries import BlockFiles
 from store.raft.transport import PeerTransport
 
 STOP_GRACE_S = 2.0
@@ -114,13 +116,15 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time)
     tokens = TokenKeeper(loop.time, args.auth_token_ttl)
-    machine = StoreMachine(leases, tokens)
+    scratch = ScratchSpace(flags.data_dir(args), housekeeping.exit_on_damage)
+    machine = StoreMachine(leases, tokens, scratch)
     disk = MeasuredDisk()
     engine = RaftNode(
         await _raft_config(args, reloaders),
         machine,
         disk=disk,
         version=lambda: machine.version,
+        block_files=BlockFiles(scratch, lambda: machine.store.size_bytes),
         answer_hash=lambda revision, is_suspected: hashes.answer(revision, is_suspected),
     )
     service = StoreService(engine, machine, leases, _limits(args))
@@ -155,7 +159,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         work = _background(args, service, server, leases, reloaders, loop.time)
         work.append(_forever(hashes.compare_periodically(args.corrupt_check_time)))
         work.append(hashes.examine_suspicions(rejoin.is_possible(args)))
-        tasks += [asyncio.create_task(each) for each in work]
+        tasks += [asyncio.create_task(each) for each in (*work, housekeeping.tend_scratch(scratch))]
         await lifecycle.until_stopped(*tasks)
     finally:
         for listener in listeners:

@@ -14,7 +14,7 @@ from weakref import WeakSet
 import msgspec
 
 from store.component.dictionary import Compressor, decompressor
-from store.mvcc.messages import CompressedRecord, KeptRecord, Record
+from store.mvcc.messages import CompressedRecord, Record
 
 SMALL_STORE_BYTES = 4 * 1024 * 1024  # up to which the dictionaries would cost more than they save
 SMALL_VALUE_BYTES = 512
@@ -47,7 +47,7 @@ class Compression:
         self._readers.add(reader)
         return reader
 
-    def kept(self, record: Record, store_bytes: int) -> KeptRecord:
+    def kept(self, record: Record, store_bytes: int) -> Record | CompressedRecord:
         """Return the form in which a store of this size holds a record."""
         value = record.value
         if len(value) < SMALL_VALUE_BYTES or store_bytes < SMALL_STORE_BYTES:

@@ -125,7 +125,7 @@ class KeyIndex:
         return max(0, last - first)
 
     def records_before(
-        self, revision: int, after_key: bytes | None, limit: int
+        self, revision: float, after_key: bytes | None, limit: int
     ) -> tuple[list[KeptRecord], bytes | None]:
         """Look at `limit` keys beyond `after_key`: of each the oldest record, if that is older than `revision`.
 
@@ -165,6 +165,16 @@ class KeyIndex:
             self._live.remove(key)
             self._dead.add(key)
 
+    def insert_new_keys(self, records: Iterable[KeptRecord]) -> Iterator[KeptRecord]:
+        """Add the records that create a key, and yield the others. The caller deals with each before the next."""
+        shards, add = self._shards, self._live.add
+        for record in records:
+            key = record.key
+            if record.version and shards[hash(key) >> _SHIFT & _MASK].setdefault(key, record) is record:
+                add(key)
+            else:
+                yield record
+
     def compact(self, key: bytes, revision: int) -> int:
         """Drop what no read at or after `revision` can see of a key; returns the freed payload in bytes."""
         shard = self._shard(key)
@@ -186,13 +196,15 @@ class KeyIndex:
             shard[key] = kept[0] if len(kept) == 1 and kept[0].version else _History(kept)
         return sum(record_size_bytes(record) for record in dropped)
 
-    def replace_oldest(self, record: KeptRecord) -> None:
-        """Hold the oldest record of a key in another form."""
+    def replace(self, record: KeptRecord) -> None:
+        """Hold a record in another form, unless it is compacted already."""
         shard = self._shard(record.key)
-        entry = shard[record.key]
+        entry = shard.get(record.key)
         if isinstance(entry, _History):
-            entry.records[0] = record
-        else:
+            position = bisect_right(entry.records, record.mod_revision, key=_mod_revision) - 1
+            if entry.records[position].mod_revision == record.mod_revision:
+                entry.records[position] = record
+        elif entry is not None and entry.mod_revision == record.mod_revision:
             shard[record.key] = record
 
     def load(self, records: Iterable[KeptRecord]) -> None:

@@ -9,12 +9,16 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
 from math import inf
 from operator import attrgetter
 from struct import Struct
 from zlib import crc32
 
 from store.mvcc.messages import KeptRecord, Record
+
+Checksum = tuple[int, int]
+"""The number from which a value's CRC-32 is continued, and the result."""
 
 _numbers = Struct("<qqqq")
 _mod_revision = attrgetter("mod_revision")
@@ -26,6 +30,7 @@ class RevisionLog:
         self._hashes = array("I")
         self._base_hash = self.last_hash = base_hash
         self.last_revision = 0  # of the newest change, which may be unfinished
+        self.dropped = 0  # changes; added to a position, it names a change whatever is dropped later
 
     def __len__(self) -> int:
         return len(self._records)
@@ -47,6 +52,27 @@ class RevisionLog:
         self.last_revision = record.mod_revision
         self._hashes.append(self.last_hash)
         self._records.append(kept or record)
+
+    def checksums(self, records: Sequence[Record]) -> list[Checksum]:
+        """Return the hash before and after the value of each change, if these come next."""
+        checksums, last, pack = [], self.last_hash, _numbers.pack
+        for each in records:
+            seed = crc32(
+                pack(each.mod_revision, each.create_revision, each.version, each.lease) + each.key, last
+            )
+            checksums.append((seed, last := crc32(each.value, seed)))
+        return checksums
+
+    def extend(self, records: Sequence[KeptRecord], checksums: Sequence[Checksum]) -> None:
+        """Do what `append` does, for many changes."""
+        self._records += records
+        self._hashes.extend([after for _, after in checksums])
+        if records:
+            self.last_hash, self.last_revision = self._hashes[-1], records[-1].mod_revision
+
+    def replace(self, position: int, record: KeptRecord) -> None:
+        """Hold a change in another form."""
+        self._records[position] = record
 
     def position(self, revision: int) -> int:
         """The position of the first change at or after `revision`."""
@@ -78,5 +104,6 @@ class RevisionLog:
         """Forget the oldest changes; `count` must end at the end of a revision."""
         if count:
             self._base_hash = self._hashes[count - 1]
+            self.dropped += count
             del self._records[:count]
             del self._hashes[:count]

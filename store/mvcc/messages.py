@@ -9,7 +9,7 @@ Responses in msgpack are what sessions keep of named writes, in snapshots too.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated, Literal
+from typing import Annotated, Literal, Protocol
 
 import msgspec
 
@@ -61,7 +61,31 @@ class CompressedRecord(msgspec.Struct, frozen=True, gc=False):
         return Record(self.key, self.value, self.create_revision, self.mod_revision, self.version, self.lease)
 
 
-KeptRecord = Record | CompressedRecord
+class KeptRecord(Protocol):
+    """A record in whichever form the store holds it: plain, compressed, or with its value in a file (`cold`)."""
+
+    @property
+    def key(self) -> bytes: ...
+
+    @property
+    def value(self) -> bytes: ...
+
+    @property
+    def value_bytes(self) -> int: ...
+
+    @property
+    def create_revision(self) -> int: ...
+
+    @property
+    def mod_revision(self) -> int: ...
+
+    @property
+    def version(self) -> int: ...
+
+    @property
+    def lease(self) -> int: ...
+
+    def plain(self) -> Record: ...
 
 
 class Event(msgspec.Struct, gc=False):

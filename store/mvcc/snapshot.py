@@ -14,13 +14,15 @@ The end carries the number of records, so that a snapshot that lost its tail is 
 from __future__ import annotations
 
 import struct
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Any, TypeVar
 
 import msgspec
 
+from store.component.scratch import ScratchSpace
 from store.mvcc import slices
-from store.mvcc.index import record_size_bytes
+from store.mvcc.index import RECORD_OVERHEAD_BYTES, record_size_bytes
 from store.mvcc.log import RevisionLog
 from store.mvcc.messages import KeptRecord, Record
 from store.mvcc.store import MvccStore
@@ -140,7 +142,9 @@ T = TypeVar("T")
 finished = slices.finished
 
 
-def loading(chunks: Iterable[bytes], leases: Leases) -> Generator[None, None, MvccStore]:
+def loading(
+    chunks: Iterable[bytes], leases: Leases, scratch: ScratchSpace | None = None
+) -> Generator[None, None, MvccStore]:
     """A new store from a view's chunks, one at each `next`. Key-to-lease bindings are the lease table's own to
     restore. Raises Damaged."""
     iterator = iter(chunks)
@@ -149,23 +153,27 @@ def loading(chunks: Iterable[bytes], leases: Leases) -> Generator[None, None, Mv
         raise Damaged("the snapshot does not begin with its header")
     if header.format != FORMAT:
         raise Damaged(f"the snapshot has format {header.format}; this version reads {FORMAT}")
-    store = MvccStore(leases)
+    store = MvccStore(leases, scratch)
     store.revision, store.compact_revision = header.revision, header.compact_revision
     store.log = RevisionLog(header.base_hash)
     count = 0
     chunk = _next(iterator)
     while isinstance(chunk, Base):
         try:
-            store.index.load(store.compression.kept(each, store.size_bytes) for each in chunk.records)
+            store.index.load(store.all_kept(chunk.records))
         except AssertionError as error:
             raise Damaged("the snapshot holds a key twice that has one record") from error
-        store.size_bytes += sum(map(record_size_bytes, chunk.records))
+        except struct.error as error:
+            raise Damaged("a record of the snapshot has impossible numbers") from error
+        store.size_bytes += _size_bytes(chunk.records)
         count += len(chunk.records)
+        store.move_some(slices.SLICE_KEYS)
         yield
         chunk = _next(iterator)
     while isinstance(chunk, Log):
         _replay(store, chunk.records)
         count += len(chunk.records)
+        store.move_some(slices.SLICE_KEYS)
         yield
         chunk = _next(iterator)
     _check_end(store, chunk, count)
@@ -182,7 +190,9 @@ def rebuild(
     oldest = list(base)
     store.index.load(oldest)
     store.size_bytes = sum(map(record_size_bytes, oldest))
-    _replay(store, log)
+    changes = iter(log)
+    while records := list(islice(changes, CHUNK_RECORDS)):
+        _replay(store, records)
     return store
 
 
@@ -197,27 +207,34 @@ def _next(chunks: Iterator[bytes]) -> Chunk:
     return chunk
 
 
-def _replay(store: MvccStore, records: Iterable[Record]) -> None:
-    for record in records:
-        if not 0 < record.mod_revision <= store.revision:
-            raise Damaged(f"the snapshot has a change at revision {record.mod_revision}, beyond its own")
-        kept = store.compression.kept(record, store.size_bytes)
-        try:
-            store.log.append(record, kept)
-        except struct.error as error:
-            raise Damaged(
-                f"the snapshot's change at revision {record.mod_revision} has impossible numbers"
-            ) from error
+def _replay(store: MvccStore, records: Sequence[Record]) -> None:
+    """Add changes to the log and the index, each step for all of them: this is most of the time of a start."""
+    newest = store.revision
+    if beyond := [each.mod_revision for each in records if not 0 < each.mod_revision <= newest]:
+        raise Damaged(f"the snapshot has a change at revision {beyond[0]}, beyond its own")
+    try:
+        checksums = store.log.checksums(records)
+        kept = store.all_kept(records, checksums)
+    except struct.error as error:
+        raise Damaged("a change in the snapshot has impossible numbers") from error
+    store.log.extend(kept, checksums)
+    store.size_bytes += _size_bytes(records)
+    for record in store.index.insert_new_keys(kept):
         if record.version == 0 and record.key not in store.index:
             # what it deleted is compacted and gone; only a watch from the compact revision still wants it
             if record.mod_revision > store.compact_revision:
                 raise Damaged(f"the snapshot deletes a key at revision {record.mod_revision} that never was")
+            store.size_bytes -= record_size_bytes(record)
             continue
         try:
-            store.index.insert(kept)
+            store.index.insert(record)
         except (AssertionError, ValueError) as error:
             raise Damaged(f"the snapshot contradicts itself at revision {record.mod_revision}") from error
-        store.size_bytes += record_size_bytes(record)
+
+
+def _size_bytes(records: Sequence[Record]) -> int:
+    """Return the sum of `record_size_bytes`, without a call for each."""
+    return sum([len(each.key) + len(each.value) for each in records]) + len(records) * RECORD_OVERHEAD_BYTES
 
 
 def _check_end(store: MvccStore, end: Chunk, count: int) -> None:

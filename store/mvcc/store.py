@@ -1,8 +1,9 @@
 """The multi-version key-value store: a pure, deterministic state machine.
 
 Every request that changes something is one revision; the changes inside it keep their order. Nothing is
-ever overwritten: an old revision can be read until it is compacted. There is no clock, no randomness and no
-I/O here, so the same requests in the same order give the same bytes on every member; `hash_at` proves it.
+ever overwritten: an old revision can be read until it is compacted. There is no clock and no randomness here,
+and no I/O but that of `cold`, which changes no result. So the same requests in the same order give the same bytes
+on every member; `hash_at` proves it.
 
 Methods raise `RequestError`s; the state is then unchanged. Invariants: the revision only grows; a record's
 create revision never exceeds its mod revision; what was live at a revision that is not compacted can be
@@ -20,11 +21,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from store.mvcc import slices
+from store.component.scratch import ScratchSpace
+from store.mvcc import repacking, slices
+from store.mvcc.cold import ColdValues
 from store.mvcc.compression import Compression
 from store.mvcc.errors import Compacted, FutureRevision, LeaseNotFound
 from store.mvcc.index import RECORD_OVERHEAD_BYTES, KeyIndex
-from store.mvcc.log import RevisionLog
+from store.mvcc.log import Checksum, RevisionLog
 from store.mvcc.messages import (
     CompactionRequest,
     CompactionResponse,
@@ -59,20 +62,22 @@ FIRST_REVISION = 1  # of an empty store, as etcd's
 
 
 class MvccStore:
-    def __init__(self, leases: Leases) -> None:
+    def __init__(self, leases: Leases, scratch: ScratchSpace | None = None) -> None:
         self.revision = FIRST_REVISION
         self.compact_revision = 0
         self.size_bytes = 0
         self.index = KeyIndex()
         self.log = RevisionLog()
         self.compression = Compression()
+        self.cold = ColdValues(scratch)
         self.leases = leases
         self.pins = 0  # snapshot views in progress: nothing is released meanwhile
         self._events: list[Event] = []
         self._read_floors: list[int] = []  # for each read in slices, the compact revision when it began
         self._released = 0  # changes at the start of the log whose keys are compacted already
         self._to_free: list[list[KeptRecord]] = []  # of one long revision, which leaves the log at once
-        self._repacking: Steps[None] | None = None
+        self._repacking: repacking.Work | None = None
+        self._moving: repacking.Work | None = None  # of older values to files
 
     @property
     def is_in_use(self) -> bool:
@@ -213,11 +218,22 @@ class MvccStore:
 
     # -- memory --
 
+    def kept(self, record: Record) -> KeptRecord:
+        """Return the form in which a store of this size holds a record."""
+        return self.cold.kept(self.compression.kept(record, self.size_bytes), self.size_bytes)
+
+    def all_kept(self, records: Sequence[Record], checksums: Sequence[Checksum] = ()) -> list[KeptRecord]:
+        """Do what `kept` does, for a piece of a snapshot. `checksums` are those of the values, if known."""
+        compressed, size_bytes = self.compression.kept, self.size_bytes
+        return self.cold.all_kept([compressed(each, size_bytes) for each in records], checksums, size_bytes)
+
     def release_some(self, limit: int) -> bool:
         """Free about `limit` compacted changes; False when there is nothing (more) to do.
 
         The changes of the compact revision itself stay in the log: a watch may start there.
         """
+        if self.move_some(limit):
+            return True
         if self.pins or any(floor < self.compact_revision for floor in self._read_floors):
             return False
         if self._to_free and self._to_free[0][0].mod_revision < self.log.first_revision:
@@ -225,7 +241,7 @@ class MvccStore:
             return True
         end = self.log.position(self.compact_revision)
         if end == 0:
-            return self._repack_some()
+            return self._repack_some(limit)
         batch = self.log.slice(self._released, min(limit, end - self._released))
         for key in {record.key for record in batch}:
             self.size_bytes -= self.index.compact(key, self.compact_revision)
@@ -236,32 +252,35 @@ class MvccStore:
         self._released -= whole
         if not whole:
             self._to_free.append(batch)
-        if whole == end and self._repacking is None and self.compression.is_wasteful(self.size_bytes):
-            self._repacking = self._repack(limit)
+        if whole == end and self._repacking is None and self._is_wasteful():
+            self._repacking = repacking.repacking(self.index, self.compact_revision, self.kept)
         return True
 
-    def _repack_some(self) -> bool:
+    def _is_wasteful(self) -> bool:
+        return self.compression.is_wasteful(self.size_bytes) or self.cold.is_wasteful(self.size_bytes)
+
+    def _repack_some(self, limit: int) -> bool:
         if self._repacking is None:
             return False
-        if next(self._repacking, False) is False:
+        if not repacking.do_some(self._repacking, limit):
             self._repacking = None
         return True
 
-    def _repack(self, limit: int) -> Steps[None]:
-        """Compress anew what compactions have left over, so that its old dictionaries are freed."""
-        after = None
-        while True:
-            records, after = self.index.records_before(self.compact_revision, after, limit)
-            for record in records:
-                if isinstance(record, CompressedRecord):
-                    self.index.replace_oldest(self.compression.kept(record.plain(), self.size_bytes))
-            if after is None:
-                return
-            yield
+    def move_some(self, limit: int) -> bool:
+        """Move about `limit` older values from memory to files; False when there is nothing (more) to do."""
+        if self._moving is None and self.cold.may_take_older:
+            self.cold.may_take_older = False
+            self._moving = repacking.moving(self.index, self.log, self.compact_revision, self._filed)
+        if self._moving is not None and not repacking.do_some(self._moving, limit):
+            self._moving = None
+        return self._moving is not None
+
+    def _filed(self, record: Record | CompressedRecord) -> KeptRecord:
+        return self.cold.kept(record, self.size_bytes)
 
     def dismantle(self, limit: int) -> bool:
         """Free about `limit` records of a store that nobody uses any more; False at the end."""
-        self._repacking = None  # it refers to the store
+        self._repacking = self._moving = None  # they refer to the store
         self.log.drop_last(limit)
         return self.index.drop_some(limit) or len(self.log) > 0
 
@@ -378,7 +397,7 @@ class MvccStore:
 
     def _write(self, record: Record, before: KeptRecord | None) -> None:
         assert record.create_revision <= record.mod_revision
-        kept = self.compression.kept(record, self.size_bytes)
+        kept = self.kept(record)
         self.index.insert(kept)
         self.log.append(record, kept)
         self.size_bytes += len(record.key) + len(record.value) + RECORD_OVERHEAD_BYTES  # `record_size_bytes`

@@ -40,6 +40,7 @@ from store.raft.interface import (
     Stopped,
 )
 from store.raft.membership import Change, Membership, Operation
+from store.raft.packed_entries import BlockFiles
 from store.raft.repair import answers, exchange, scrub
 from store.raft.replica import Replica
 from store.raft.storage import Storage, has_log, lock_directory, open_storage
@@ -68,10 +69,12 @@ class RaftNode:
         clock: Callable[[], float] = time.monotonic,
         rng: random.Random | None = None,
         version: Callable[[], int] = lambda: PROTOCOL_VERSION,
+        block_files: BlockFiles | None = None,
         answer_hash: AnswerHash | None = None,
     ) -> None:
         """`version` tells the version of the protocol that the state machine's data needs."""
         self._version = version
+        self._block_files = block_files
         self._answer_hash = answer_hash
         self.disk: Disk = disk or FaultyDisk()
         self._config = config
@@ -154,6 +157,7 @@ class RaftNode:
             lambda: self._turns.wake(),
         )
         replica.leadership.callbacks = self._leadership
+        self._storage.log.block_files = self._block_files
         replica.on_members = self._members_changed
         replica.greeter.on_expelled = self._expel
         replica.greeter.version = self._version

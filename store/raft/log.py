@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import cast
 
-from store.raft.packed_entries import PackedData, packed
+from store.raft.packed_entries import BlockFiles, PackedData, packed
 from store.raft.wal import Entry, Wal, WalState
 from store.raft.watermark import Position
 
@@ -37,6 +37,7 @@ class RaftLog:
         # By a snapshot. To free them takes a while, so that is left to `Compaction`.
         self.replaced: list[_Held] = []
         self.on_truncate: Callable[[int, int, int], None] = lambda first, last, term: None
+        self.block_files: BlockFiles | None = None
         self._packed_index = self.base_index  # up to which entries are compressed
         self._plain_bytes = sum(len(each[0]) for each in self.entries)  # of those after it, or more
 
@@ -102,7 +103,9 @@ class RaftLog:
         if self._packed_index >= self.commit:
             return
         block = [each for each in self.batch(self._packed_index + 1, size_bytes) if each[1] <= self.commit]
-        for data, (_, index, term) in zip(packed([each[0] for each in block]), block, strict=True):
+        for data, (_, index, term) in zip(
+            packed([each[0] for each in block], self.block_files), block, strict=True
+        ):
             self.entries[index - self.base_index] = (data, index, term)
             self._packed_index = index
             self._plain_bytes -= len(data)

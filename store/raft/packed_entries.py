@@ -1,21 +1,57 @@
-"""The data of the log's older entries in memory, compressed in blocks. Only a follower that lags reads it."""
+"""The data of the log's older entries, compressed in blocks. Only a follower that lags reads it.
+
+A member with a large state has a long log, and keeps the blocks in scratch files.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from itertools import accumulate, pairwise
+from zlib import crc32
 
 import msgspec
 import zstandard
 
+from store.component import scratch
+from store.component.scratch import ScratchFile, ScratchSpace
+
 LEVEL = -1
+
+
+class _FiledBlock(msgspec.Struct, frozen=True, gc=False):
+    file: ScratchFile
+    offset: int
+    size_bytes: int
+    checksum: int
+
+    def __bytes__(self) -> bytes:
+        return self.file.read(self.offset, self.size_bytes, self.checksum)
+
+
+class BlockFiles:
+    """Where the blocks of a large member go. `state_bytes` tells the size of its state machine."""
+
+    def __init__(self, space: ScratchSpace, state_bytes: Callable[[], int]) -> None:
+        self._space = space
+        self._state_bytes = state_bytes
+        self._file: ScratchFile | None = None
+
+    def kept(self, block: bytes) -> bytes | _FiledBlock:
+        """Write a block and return its place, or return the block itself if it is to stay in memory."""
+        if (state_bytes := self._state_bytes()) < scratch.LARGE_STATE_BYTES:
+            self._file = None
+        elif self._file is None or self._file.size_bytes >= scratch.FILE_BYTES:
+            self._file = self._space.create(state_bytes)
+        if self._file is None or (offset := self._file.append(block)) is None:
+            return block
+        return _FiledBlock(self._file, offset, len(block), crc32(block))
 
 
 class PackedData(msgspec.Struct, frozen=True, gc=False):
     """It stands for the bytes from `start` to `end` of a block."""
 
-    block: bytes
+    block: bytes | _FiledBlock
     start: int
     end: int
 
@@ -26,13 +62,14 @@ class PackedData(msgspec.Struct, frozen=True, gc=False):
         return _unpacked(self.block)[self.start : self.end]
 
 
-def packed(data: Sequence[bytes]) -> list[PackedData]:
+def packed(data: Sequence[bytes], files: BlockFiles | None = None) -> list[PackedData]:
     block = bytes(
         memoryview(zstandard.compress(b"".join(data), LEVEL))
     )  # a copy frees the rest of the buffer
-    return [PackedData(block, *span) for span in pairwise(accumulate(map(len, data), initial=0))]
+    kept = files.kept(block) if files else block
+    return [PackedData(kept, *span) for span in pairwise(accumulate(map(len, data), initial=0))]
 
 
 @lru_cache(maxsize=2)  # entries are read in their order
-def _unpacked(block: bytes) -> bytes:
-    return zstandard.decompress(block)
+def _unpacked(block: bytes | _FiledBlock) -> bytes:
+    return zstandard.decompress(bytes(block))

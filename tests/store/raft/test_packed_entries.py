@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
+import os
 import random
 from pathlib import Path
 
 import pytest
 
+from store.component.scratch import ScratchSpace
 from store.raft import log as raft_log
 from store.raft.log import FIRST, RaftLog
+from store.raft.packed_entries import BlockFiles
 from store.raft.wal import Wal, WalState
+from tests.store import scratch_files
 from tests.store.raft.memory_disk import MemoryDisk
+from tests.store.scratch_files import LARGE_BYTES, Ended, flip_bit, open_files, tend
+
+space = scratch_files.space
 
 PLAIN_BYTES, BLOCK_BYTES = 2000, 500
 
@@ -29,8 +36,11 @@ def plain_bytes(log: RaftLog) -> int:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_through_appends_truncations_compactions_and_snapshots(log: RaftLog, seed: int) -> None:
+def test_through_appends_truncations_compactions_and_snapshots(
+    log: RaftLog, space: ScratchSpace, seed: int
+) -> None:
     draw, given, most_packed = random.Random(seed), {}, 0
+    log.block_files = BlockFiles(space, lambda: LARGE_BYTES * (seed % 2))
     for _ in range(600):
         match draw.choices(["append", "commit", "truncate", "compact", "reset"], [80, 25, 3, 1, 0.3])[0]:
             case "append":
@@ -63,3 +73,40 @@ def test_only_the_newest_entries_stay_plain(log: RaftLog) -> None:
             log.compact(index)
         if index % 100 == 99:
             assert PLAIN_BYTES <= plain_bytes(log) <= PLAIN_BYTES + BLOCK_BYTES
+
+
+def fill(log: RaftLog) -> list[tuple[bytes, int, int]]:
+    entries = [(random.Random(index).randbytes(400), index, 1) for index in range(2, 200)]
+    for entry in entries:
+        log.append(entry)
+        log.set_commit(entry[1])
+    return entries
+
+
+@pytest.mark.parametrize(("state_bytes", "files"), [(LARGE_BYTES - 1, 0), (LARGE_BYTES, 5)])
+def test_only_a_large_member_has_its_blocks_in_files(
+    log: RaftLog, space: ScratchSpace, state_bytes: int, files: int
+) -> None:
+    log.block_files = BlockFiles(space, lambda: state_bytes)
+    fill(log)
+    assert space.files == files
+    log.compact(log.commit)
+    tend(space)
+    assert space.files == min(files, 1)
+
+
+def test_blocks_that_the_disk_does_not_take_stay_in_memory(
+    log: RaftLog, space: ScratchSpace, monkeypatch
+) -> None:
+    log.block_files = BlockFiles(space, lambda: LARGE_BYTES)
+    monkeypatch.setattr(os, "pwrite", lambda *_: 0)
+    assert fill(log) == log.batch(2, 1 << 30)
+
+
+def test_a_damaged_block_is_never_sent(log: RaftLog, space: ScratchSpace, tmp_path: Path) -> None:
+    log.block_files = BlockFiles(space, lambda: LARGE_BYTES)
+    fill(log)
+    for path in open_files(tmp_path):
+        flip_bit(path, 100)
+    with pytest.raises(Ended):
+        log.entry(2)

@@ -1,0 +1,76 @@
+"""Background work that changes the form in which a store holds its records, and nothing that can be observed.
+
+Such work yields the bytes that it has handled. The store may change in any way between two of its steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from store.mvcc import slices
+from store.mvcc.index import KeyIndex
+from store.mvcc.log import RevisionLog
+from store.mvcc.messages import CompressedRecord, KeptRecord, Record
+
+STEP_BYTES = 2 * 1024 * 1024  # a few milliseconds
+
+Work = Iterator[int]
+
+
+def do_some(work: Work, limit: int) -> bool:
+    """Handle up to `limit` records or about `STEP_BYTES`, and return whether there may be more."""
+    done_bytes = 0
+    for count, size_bytes in enumerate(work, 1):
+        done_bytes += size_bytes
+        if count >= limit or done_bytes >= STEP_BYTES:
+            return True
+    return False
+
+
+def repacking(index: KeyIndex, compact_revision: int, kept: Callable[[Record], KeptRecord]) -> Work:
+    """Store anew what compactions have left over, so that its old dictionaries and files are freed."""
+
+    def repack(record: KeptRecord) -> None:
+        if not isinstance(record, Record):
+            index.replace(kept(record.plain()))
+
+    return _changing_older(index, compact_revision, repack)
+
+
+def moving(
+    index: KeyIndex,
+    log: RevisionLog,
+    compact_revision: int,
+    filed: Callable[[Record | CompressedRecord], KeptRecord],
+) -> Work:
+    """Move to files what stayed in memory while the store was small or the disk had no room.
+
+    The log comes first, so that a record which a compaction takes out of it meanwhile is not missed.
+    """
+
+    def move(record: KeptRecord) -> KeptRecord:
+        if isinstance(record, Record | CompressedRecord):
+            index.replace(record := filed(record))
+        return record
+
+    number, end = 0, log.dropped + len(log)
+    while (number := max(number, log.dropped)) < end:
+        (record,) = log.slice(number - log.dropped, 1)
+        log.replace(number - log.dropped, move(record))
+        number += 1
+        yield record.value_bytes
+    if compact_revision or log.dropped:
+        yield from _changing_older(index, log.first_revision, move)
+
+
+def _changing_older(index: KeyIndex, revision: float, change: Callable[[KeptRecord], object]) -> Work:
+    """Call `change` with each key's oldest record, if that is older than a revision."""
+    after = None
+    while True:
+        records, after = index.records_before(revision, after, slices.SLICE_KEYS)
+        for record in records:
+            change(record)
+            yield record.value_bytes
+        if after is None:
+            return
+        yield STEP_BYTES  # for the keys that were looked at

@@ -1,0 +1,214 @@
+"""A store that keeps its values in files answers, hashes and snapshots as one that does not."""
+
+from __future__ import annotations
+
+import errno
+import os
+import random
+import tracemalloc
+from pathlib import Path
+
+import pytest
+
+from store.component import scratch
+from store.component.scratch import ScratchSpace
+from store.lease.table import LeaseTable
+from store.mvcc import cold, compression, repacking, snapshot
+from store.mvcc.cold import ColdRecord
+from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
+from store.mvcc.snapshot import MvccView, finished, loading
+from store.mvcc.store import MvccStore
+from tests.store import scratch_files
+from tests.store.mvcc.test_compression import ALL, history, value
+from tests.store.scratch_files import FILE_BYTES, Ended, flip_bit, open_files, tend
+
+space = scratch_files.space
+
+
+def fill(store: MvccStore, count: int, first: int = 0) -> None:
+    for number in range(first, first + count):
+        store.put(PutRequest(b"k%05d" % number, random.Random(number).randbytes(1000)))
+    store.take_events()
+
+
+def release(store: MvccStore) -> None:
+    while store.release_some(8):
+        pass
+
+
+def forms(store: MvccStore) -> set[type]:
+    live = map(store.index.current, store.index.live_keys(b"\0", b"\0"))
+    return set(map(type, (*live, *store.log.slice(0, len(store.log)))))
+
+
+@pytest.mark.parametrize("compresses", [False, True])
+def test_nothing_tells_that_values_are_in_files(space: ScratchSpace, monkeypatch, compresses: bool) -> None:
+    plain = MvccStore(LeaseTable())
+    expected, chunks = history(plain), list(MvccView(plain).chunks())
+    if compresses:
+        monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+        monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)
+    store = MvccStore(LeaseTable(), space)
+    assert history(store) == expected
+    loaded = finished(loading(chunks, LeaseTable(), space))
+    assert list(MvccView(loaded).chunks()) == chunks
+    assert (loaded.size_bytes, loaded.hash_at(0)) == (plain.size_bytes, plain.hash_at(0))
+    assert ColdRecord in forms(store) & forms(loaded)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_through_moves_compactions_and_a_disk_that_fails(space: ScratchSpace, monkeypatch, seed: int) -> None:
+    monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
+    monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)
+    draw, write = random.Random(seed), os.pwrite
+    monkeypatch.setattr(os, "pwrite", lambda *call: write(*call) if draw.random() < 0.9 else 0)
+    stores = plain, store = MvccStore(LeaseTable()), MvccStore(LeaseTable(), space)
+    for each in stores:
+        each.leases.grant(-7, 60)
+    for step in range(300):
+        key, past = b"k%02d" % draw.randrange(30), draw.randint(plain.compact_revision, plain.revision)
+        content = draw.choice([b"small", draw.randbytes(draw.randrange(3000)), value(draw, step // 9)])
+        put = PutRequest(key, content, draw.choice([0, -7]), prev_kv=True)
+        assert store.put(put) == plain.put(put)
+        if step % 7 == 0:
+            deletion = DeleteRangeRequest(b"k%02d" % draw.randrange(30), key, prev_kv=True)
+            assert store.delete_range(deletion) == plain.delete_range(deletion)
+        for each in stores:
+            if step % 11 == 0 and past > each.compact_revision:
+                each.compact(CompactionRequest(past))
+        store.release_some(3)
+        read = RangeRequest(**ALL, revision=past, keys_only=step % 3 == 0)
+        assert store.range(read) == plain.range(read)
+        assert store.history(past, 20) == plain.history(past, 20)
+    for each in stores:
+        release(each)
+    assert list(MvccView(store).chunks()) == list(MvccView(plain).chunks())
+    assert store.size_bytes == plain.size_bytes
+
+
+@pytest.mark.parametrize("room", ["enough", "none", "for some writes"])
+@pytest.mark.parametrize("compacted", [0, 300])
+def test_a_snapshot_is_loaded_into_files(space: ScratchSpace, monkeypatch, compacted: int, room: str) -> None:
+    draw, write, plain = random.Random(1), os.pwrite, MvccStore(LeaseTable())
+    for number in range(600):
+        plain.put(PutRequest(b"k%03d" % (number % 500), draw.randbytes(draw.randrange(64, 200))))
+    if compacted:
+        plain.compact(CompactionRequest(compacted))
+        release(plain)
+    monkeypatch.setattr(snapshot, "CHUNK_RECORDS", 25)
+    monkeypatch.setattr(cold, "_BLOCK_RECORDS", 10)
+    if room == "none":
+        monkeypatch.setattr(scratch, "SPARE_BYTES", 2**62)
+    elif room == "for some writes":
+        monkeypatch.setattr(os, "pwrite", lambda *call: write(*call) if draw.random() < 0.8 else 0)
+    chunks = list(MvccView(plain).chunks())
+    loaded = finished(loading(chunks, LeaseTable(), space))
+    assert list(MvccView(loaded).chunks()) == chunks
+    assert (ColdRecord if room != "none" else Record) in forms(loaded)
+    assert room != "enough" or forms(loaded) == {ColdRecord}
+
+
+def test_a_small_store_makes_no_file(space: ScratchSpace) -> None:
+    fill(store := MvccStore(LeaseTable(), space), 6)
+    release(store)
+    assert (forms(store), space.files) == ({Record}, 0)
+
+
+def test_what_a_store_held_while_it_was_small_follows_into_files(space: ScratchSpace) -> None:
+    fill(store := MvccStore(LeaseTable(), space), 5)
+    store.compact(CompactionRequest(4))
+    release(store)
+    view = MvccView(store)
+    expected = list(MvccView(store).chunks())
+    fill(store, 20, first=5)
+    assert forms(store) == {Record, ColdRecord}
+    release(store)
+    assert forms(store) == {ColdRecord}
+    assert list(view.chunks()) == expected
+
+
+def test_a_step_of_moving_is_bounded_in_bytes(space: ScratchSpace, monkeypatch) -> None:
+    monkeypatch.setattr(repacking, "STEP_BYTES", 2000)
+    fill(store := MvccStore(LeaseTable(), space), 20)
+    assert store.move_some(1000)
+    assert [type(each) for each in store.log.slice(0, 3)] == [ColdRecord, ColdRecord, Record]
+
+
+def test_without_room_values_stay_in_memory_until_there_is_some(space: ScratchSpace, monkeypatch) -> None:
+    store = MvccStore(LeaseTable(), space)
+    monkeypatch.setattr(scratch, "SPARE_BYTES", 2**62)
+    fill(store, 50)
+    release(store)
+    assert (forms(store), space.files) == ({Record}, 0)
+    monkeypatch.setattr(scratch, "SPARE_BYTES", 0)
+    fill(store, 20, first=50)
+    release(store)
+    assert forms(store) == {ColdRecord}
+
+
+def test_a_full_disk_loses_no_value(space: ScratchSpace, monkeypatch) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError(errno.ENOSPC, "full")
+
+    fill(plain := MvccStore(LeaseTable()), 80)
+    fill(store := MvccStore(LeaseTable(), space), 30)
+    monkeypatch.setattr(os, "pwrite", refuse)
+    fill(store, 50, first=30)
+    release(store)
+    assert store.range(RangeRequest(**ALL)) == plain.range(RangeRequest(**ALL))
+
+
+def test_the_few_records_that_a_compaction_leaves_do_not_keep_their_files(space: ScratchSpace) -> None:
+    store, draw = MvccStore(LeaseTable(), space), random.Random(1)
+    for step in range(600):
+        store.put(PutRequest(b"passing" if step % 10 else b"k%03d" % step, draw.randbytes(1000)))
+    store.take_events()
+    before, files = store.range(RangeRequest(**ALL)), space.files
+    store.compact(CompactionRequest(store.revision))
+    release(store)
+    tend(space)
+    assert files > 40
+    assert space.files <= store.size_bytes // FILE_BYTES + 3
+    assert (store.range(RangeRequest(**ALL)), forms(store)) == (before, {ColdRecord})
+
+
+def test_a_record_that_a_watcher_holds_outlives_its_store(space: ScratchSpace) -> None:
+    fill(store := MvccStore(LeaseTable(), space), 100)
+    held = store.index.current(b"k00050")
+    while store.dismantle(8):
+        pass
+    del store
+    tend(space)
+    assert (space.files, held.value) == (1, random.Random(50).randbytes(1000))
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        lambda store: store.range(RangeRequest(**ALL)),
+        lambda store: store.history(1, 100),
+        lambda store: list(MvccView(store).chunks()),
+        lambda store: store.put(PutRequest(b"k00007", ignore_value=True)),
+    ],
+    ids=["a read", "a watch", "a snapshot", "a write"],
+)
+def test_a_damaged_value_is_never_used(space: ScratchSpace, tmp_path: Path, use) -> None:
+    fill(store := MvccStore(LeaseTable(), space), 12)
+    flip_bit(*open_files(tmp_path), 500)
+    with pytest.raises(Ended):
+        use(store)
+
+
+def test_a_key_takes_less_than_250_bytes_of_memory(space: ScratchSpace, monkeypatch) -> None:
+    monkeypatch.setattr(scratch, "FILE_BYTES", 2**25)
+    monkeypatch.setattr(cold, "BLOCK_BYTES", 2**16)
+    store, count = MvccStore(LeaseTable(), space), 5000
+    tracemalloc.start()
+    try:
+        for number in range(count):
+            store.put(PutRequest(b"k%05d" % number, os.urandom(500)))
+            store.take_events()
+        used_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert used_bytes / count < 250
