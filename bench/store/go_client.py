@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -23,10 +24,12 @@ from tests.peers import go_programs
 _ROUNDS = len(NAMES)  # so a single client is at the leader in one of them
 _REST_S = 1.0
 _KEYS, _VALUE_BYTES = 500_000, 1024
+_VALUES = ("random", "pods")  # text that hardly compresses, and JSON as Kubernetes has it
 _SETTLE_S = 20.0  # for the snapshots and the garbage collection after a load
 _REQUESTS = {
     **{f"puts, {each} clients": ("--work=put", f"--clients={each}") for each in (1, 64, 256)},
     **{f"linearizable reads, {each} clients": ("--work=get", f"--clients={each}") for each in (1, 64)},
+    "puts, 1 client, 10,000 watches of other prefixes": ("--work=put", "--idle-watches=10000"),
     "watch events, 100 watchers": ("--work=watch", "--clients=16", "--watchers=100"),
 }
 
@@ -45,13 +48,13 @@ def run_start() -> dict[str, Any]:
 
 
 def run_large() -> dict[str, Any]:
-    figures = {kind: uvloop.run(_large(kind)) for kind in PROGRAMS}
-    return {
-        f"{_KEYS:,} keys of {_VALUE_BYTES} B: {row}": _compared(
-            [{kind: figures[kind][row] for kind in figures}]
-        )
-        for row in figures["etcd"]
-    }
+    rows = {}
+    for values in _VALUES:
+        figures = {kind: uvloop.run(_large(kind, values)) for kind in PROGRAMS}
+        for row in figures["etcd"]:
+            turn = {kind: figures[kind][row] for kind in figures}
+            rows[f"{_KEYS:,} keys of {_VALUE_BYTES} B, {values}: {row}"] = _compared([turn])
+    return rows
 
 
 def _programs() -> dict[str, list[str]]:
@@ -71,20 +74,48 @@ async def _requests() -> dict[str, Any]:
     return figures
 
 
-async def _large(kind: str) -> dict[str, float]:
+async def _large(kind: str, values: str) -> dict[str, float]:
+    """Fill a store, read all of it, and restart it. etcd's resident memory depends on what it has read."""
     async with both(DISK, (kind,), _programs()) as clusters:
-        cluster, flags = clusters[kind], (f"--total={_KEYS}", f"--keys={_KEYS}", f"--size={_VALUE_BYTES}")
-        await _load(cluster, 0, "--clients=256", *flags)
+        cluster, flags = clusters[kind], (f"--keys={_KEYS}", f"--size={_VALUE_BYTES}", f"--values={values}")
+        await _load(cluster, 0, "--clients=256", f"--total={_KEYS}", *flags)
         await asyncio.sleep(_SETTLE_S)
         fill_s = cluster.cpu_s()
-        memory_mib = statistics.median(cluster.memory_mib(each)["VmRSS"] for each in range(len(NAMES)))
+        figures = {
+            "CPU to fill, s": fill_s,
+            **_memory(cluster, ""),
+            "disk of a member, MiB": _disk_mib(cluster),
+        }
+        await _load(cluster, 0, "--work=scan", *flags)
+        figures |= {"CPU to read all, s": cluster.cpu_s() - fill_s, **_memory(cluster, " after reading all")}
         await cluster.stop()
         await asyncio.gather(*map(cluster.restart, range(len(NAMES))))
-        return {
-            "memory of a member, MiB": memory_mib,
-            "CPU to fill, s": fill_s,
-            "CPU to restart, s": cluster.cpu_s(),
-        }
+        figures["CPU to restart, s"] = cluster.cpu_s()
+        await asyncio.sleep(_SETTLE_S)
+        figures[f"CPU to restart and rest for {_SETTLE_S:g} s, s"] = cluster.cpu_s()
+        return figures | _memory(cluster, " after a restart")
+
+
+def _memory(cluster: Cluster, when: str) -> dict[str, float]:
+    """Return the median member's resident memory, and the part of it that is not mapped from a file."""
+    members = [cluster.memory_mib(each) for each in range(len(NAMES))]
+    return {
+        f"{name} of a member{when}, MiB": statistics.median(each[field] for each in members)
+        for name, field in (("memory", "VmRSS"), ("anonymous memory", "RssAnon"))
+    }
+
+
+def _disk_mib(cluster: Cluster) -> float:
+    """Return what the median member's files take, with those that are open and have no name."""
+    sizes = []
+    for directory, process in zip(cluster.directories, cluster.processes, strict=True):
+        blocks = {}
+        for path in (*directory.rglob("*"), *Path(f"/proc/{process.pid}/fd").iterdir()):
+            with suppress(FileNotFoundError):
+                if path.resolve().is_relative_to(directory):
+                    blocks[path.stat().st_ino] = path.stat().st_blocks
+        sizes.append(sum(blocks.values()) * 512 / 2**20)
+    return statistics.median(sizes)
 
 
 async def _start_etcd() -> float:

@@ -6,6 +6,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"flag"
@@ -13,6 +14,7 @@ import (
 	"log"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,18 +25,21 @@ import (
 )
 
 var (
-	work     = flag.String("work", "put", "put, get, or watch: puts that every watcher has to see")
+	work     = flag.String("work", "put", "put, get, scan: every key at every member, or watch: puts that every watcher has to see")
 	clients  = flag.Int("clients", 1, "how many requests are under way at once")
 	watchers = flag.Int("watchers", 100, "how many watches there are, for watch")
+	idle     = flag.Int("idle-watches", 0, "how many watches of other prefixes each member has meanwhile")
 	duration = flag.Duration("for", 3*time.Second, "how long to measure")
 	total    = flag.Int64("total", 0, "make so many requests instead, however long they take")
 	keys     = flag.Int64("keys", 10000, "how many different keys are used")
 	size     = flag.Int("size", 256, "bytes in a value")
+	values   = flag.String("values", "random", "random, or pods: JSON objects that differ in names, IDs and numbers")
 )
 
 const (
 	prefix  = "/load/"
 	timeout = 30 * time.Second
+	page    = 500 // keys in one answer of a scan, as in kubectl's lists
 )
 
 type result struct {
@@ -58,12 +63,15 @@ func main() {
 		}
 		cancel()
 	}
+	watchOtherPrefixes(members)
 	var measured result
 	switch *work {
 	case "put":
 		measured = measure(members, put)
 	case "get":
 		measured = measure(members, get)
+	case "scan":
+		measured = scan(members)
 	case "watch":
 		measured = measureEvents(members)
 	default:
@@ -74,13 +82,78 @@ func main() {
 	}
 }
 
-// put writes random text, which compresses only by a quarter.
+// watchOtherPrefixes opens watches that no request concerns. They end with the program.
+func watchOtherPrefixes(members []*clientv3.Client) {
+	for _, member := range members {
+		for number := range *idle {
+			other := fmt.Sprintf("/other/%d/", number)
+			created := <-member.Watch(context.Background(), other, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+			if !created.Created {
+				log.Fatalf("cannot watch %s: %v", other, created.Err())
+			}
+		}
+	}
+}
+
 func put(ctx context.Context, member *clientv3.Client, number int64) error {
-	raw := make([]byte, *size)
-	rand.Read(raw)
-	value := base64.StdEncoding.EncodeToString(raw)[:*size]
-	_, err := member.Put(ctx, fmt.Sprintf("%s%012d", prefix, number%*keys), value)
+	value := randomText
+	if *values == "pods" {
+		value = pod
+	}
+	_, err := member.Put(ctx, fmt.Sprintf("%s%012d", prefix, number%*keys), value(number))
 	return err
+}
+
+// randomText compresses only by a quarter.
+func randomText(int64) string {
+	return base64.StdEncoding.EncodeToString(randomBytes(*size))[:*size]
+}
+
+const podFormat = `{"kind":"Pod","apiVersion":"v1","metadata":{"name":"app-%[1]d-%[2]x","namespace":"team-%[3]d",` +
+	`"uid":"%[4]x","creationTimestamp":"%[5]s","labels":{"app":"app-%[1]d"},"ownerReferences":[{"apiVersion":"apps/v1",` +
+	`"kind":"ReplicaSet","name":"app-%[1]d","uid":"%[6]x","controller":true}]},"spec":{"containers":[{"name":"main",` +
+	`"image":"registry.example/app-%[1]d:1.0","resources":{"requests":{"cpu":"100m","memory":"128Mi"}},` +
+	`"terminationMessagePath":"/dev/termination-log","imagePullPolicy":"IfNotPresent"}],"restartPolicy":"Always",` +
+	`"dnsPolicy":"ClusterFirst","serviceAccountName":"default","nodeName":"node-%[7]d"},"status":{"phase":"Running",` +
+	`"podIP":"10.%[8]d.%[9]d.%[10]d","startTime":"%[5]s","containerStatuses":[{"name":"main","ready":true,` +
+	`"containerID":"containerd://%[11]x","restartCount":0}],"conditions":[{"type":"Ready","status":"True",` +
+	`"lastTransitionTime":"%[5]s"},{"type":"PodScheduled","status":"True","lastTransitionTime":"%[5]s"}]}}`
+
+// pod is one of a hundred replicas, repeated or cut to the size of a value.
+func pod(number int64) string {
+	app := number / 100
+	owner := sha256.Sum256(fmt.Append(nil, app))
+	text := fmt.Sprintf(podFormat, app, randomBytes(3), app%50, randomBytes(16), time.Now().UTC().Format(time.RFC3339),
+		owner[:16], number%5000, number>>16&255, number>>8&255, number&255, randomBytes(32))
+	return strings.Repeat(text, *size/len(text)+1)[:*size]
+}
+
+func randomBytes(count int) []byte {
+	raw := make([]byte, count)
+	rand.Read(raw)
+	return raw
+}
+
+// scan reads all keys from each member, a page at a time. etcd counts the keys up to the end of a range, so each
+// page is a range of its own.
+func scan(members []*clientv3.Client) result {
+	began, done := time.Now(), 0
+	for _, member := range members {
+		for first := int64(0); first < *keys; first += page {
+			ctx, cancel := context.WithTimeout(context.Background(), timeout)
+			end := clientv3.WithRange(fmt.Sprintf("%s%012d", prefix, first+page))
+			answer, err := member.Get(ctx, fmt.Sprintf("%s%012d", prefix, first), end)
+			cancel()
+			if err != nil {
+				log.Fatal(err)
+			}
+			done += len(answer.Kvs)
+		}
+	}
+	if wanted := int(*keys) * len(members); done != wanted {
+		log.Fatalf("%d keys in place of %d", done, wanted)
+	}
+	return result{PerS: float64(done) / time.Since(began).Seconds(), Done: done}
 }
 
 func get(ctx context.Context, member *clientv3.Client, _ int64) error {
