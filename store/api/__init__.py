@@ -5,8 +5,8 @@ the listener    http1 and http1_parser; behind them grpc/, channel (for our own 
                 version), and json_gateway with json_auth, json_encode, json_messages, json_names, json_streams
 the service     methods, service, messages, errors, long_answers; watch_session, leases, keep_alive, leader_check,
                 cluster (membership), auth and auth_messages, concurrency (locks and elections), downgrade,
-                named_writes
-the state       commands (entries of the Raft log), machine, sessions, recovery
+                named_writes, quota
+the state       commands (entries of the Raft log), machine, sessions, recovery, hash_check
 snapshots       snapshot_file; etcd_buckets and etcd_restore for etcd's own format
 metrics         metrics, metrics_listener, calls
 `balsa store`   status_command, snapshot_command, verify_command, certs_command, credentials

@@ -33,7 +33,7 @@ _WHOLE_CLUSTER = 0
 
 _log = logs.get("store")
 
-AskMember = Callable[[Member, int, bool], Awaitable[int | None]]
+_RequestHash = Callable[[Member, int, bool], Awaitable[int | None]]
 """It asks a member for its hash at a revision, tells it whether it is suspected, and returns None for no answer."""
 
 
@@ -43,8 +43,8 @@ class Verdict:
     is_split: bool = False  # all voters have answered, and no majority agrees
 
 
-def judge(hashes: Mapping[int, int], voters: Collection[int]) -> Verdict:
-    """Judge the hashes of the members that have answered. Only voters make up a majority."""
+def evaluate(hashes: Mapping[int, int], voters: Collection[int]) -> Verdict:
+    """Evaluate the hashes of the members that have answered. Only voters make up a majority."""
     votes = Counter(hashes[each] for each in voters if each in hashes)
     for agreed, count in votes.items():
         if count > len(voters) // 2:
@@ -53,9 +53,9 @@ def judge(hashes: Mapping[int, int], voters: Collection[int]) -> Verdict:
 
 
 class HashCheck:
-    def __init__(self, service: StoreService, ask: AskMember) -> None:
+    def __init__(self, service: StoreService, request_hash: _RequestHash) -> None:
         self._service = service
-        self._ask = ask
+        self._request_hash = request_hash
         self._turn = asyncio.Lock()  # one hash at a time; the transport bounds the requests that wait
         self._suspected_at: asyncio.Queue[int] = asyncio.Queue(1)  # more is dropped
 
@@ -108,12 +108,12 @@ class HashCheck:
         shown = (f"{each.name}:{'none' if answer is None else f'{answer:08x}'}" for each, answer in found)
         _log.info("compared hashes", revision=revision, hashes=",".join(shown))
         hashes = {each.id: answer for each, answer in found if answer is not None}
-        return judge(hashes, [each.id for each in members if not each.is_learner])
+        return evaluate(hashes, [each.id for each in members if not each.is_learner])
 
     def _hash_of(self, member: Member, revision: int, is_suspected: bool = False) -> Awaitable[int | None]:
         if member.id == self._service.engine.status().member_id:
             return self.answer(revision, is_suspected)
-        return self._ask(member, revision, is_suspected)
+        return self._request_hash(member, revision, is_suspected)
 
     async def _raise_alarm(self, member_id: int) -> None:
         try:

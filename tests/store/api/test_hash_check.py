@@ -7,7 +7,7 @@ import pytest
 
 from certs.tls import client_context
 from store.api import hash_check
-from store.api.hash_check import Verdict, judge
+from store.api.hash_check import Verdict, evaluate
 from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.client import StoreError
@@ -62,7 +62,7 @@ def alarms(cluster):
     ],
 )
 def test_only_a_majority_of_the_voters_decides(hashes, voters, verdict):
-    assert judge(hashes, voters) == verdict
+    assert evaluate(hashes, voters) == verdict
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
@@ -94,7 +94,7 @@ async def test_a_member_that_differs_gets_the_majoritys_state(tmp_path, tls, cap
 
 @pytest.mark.parametrize("has_users", [False, True], ids=["without --rejoin", "with authentication"])
 async def test_one_that_cannot_be_replaced_raises_the_alarm(tmp_path, tls, has_users):
-    flags = [OFTEN, *["--rejoin"] * has_users]
+    flags = [OFTEN, "--rejoin"] if has_users else [OFTEN]
     async with running_cluster(tmp_path, tls, 3, flags) as cluster, cluster.client() as client:
         odd = (await cluster.followers())[0]
         await diverge(cluster, client, odd)
