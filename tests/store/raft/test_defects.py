@@ -381,6 +381,7 @@ def test_an_answer_to_an_earlier_process_of_the_member_confirms_no_read() -> Non
     cluster = SimulatedCluster("ABC")
     a, c = cluster.elect("A"), cluster.members["C"]
     cluster.settle()
+    a.replica.requests._is_own_round = lambda *_: False  # as with five members, the request waits for a round
     cluster.held |= {("C", "A")}
     before = cluster.members["B"]
     before.read()
