@@ -1,0 +1,65 @@
+"""A member's scratch files: across an installed snapshot, in the background, and at damage."""
+
+from __future__ import annotations
+
+import os
+import random
+
+import pytest
+
+from store.api import commands as c
+from store.api import housekeeping
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
+from store.component.scratch import ScratchSpace
+from store.mvcc.cold import ColdRecord
+from store.mvcc.messages import PutRequest, RangeRequest
+from tests.store import scratch_files
+from tests.store.scratch_files import FILE_BYTES, Ended, tend
+
+space = scratch_files.space
+
+
+def filled(count: int, space: ScratchSpace | None = None) -> StoreMachine:
+    machine, draw = StoreMachine(LeaseKeeper(lambda: 0.0), scratch=space), random.Random(count)
+    machine.apply(1, [c.encode(PutRequest(b"k%03d" % each, draw.randbytes(1000))) for each in range(count)])
+    return machine
+
+
+def test_an_installed_snapshot_takes_the_place_of_the_old_files(space: ScratchSpace) -> None:
+    machine, leader, everything = filled(200, space), filled(30), RangeRequest(b"\0", b"\0")
+    files = space.files
+    machine.restore(leader.snapshot().chunks())
+    machine.apply(2, [put := c.encode(PutRequest(b"later", b"x" * 3000))])
+    leader.apply(2, [put])
+    while machine.release_some(8):
+        pass
+    tend(space)
+    assert files > 10
+    assert space.files <= machine.store.size_bytes // FILE_BYTES + 2
+    assert type(machine.store.index.current(b"k000")) is ColdRecord
+    assert machine.store.range(everything) == leader.store.range(everything)
+
+
+async def test_unused_files_are_closed_before_the_member_rests(space: ScratchSpace, monkeypatch) -> None:
+    async def rest(_: float) -> None:
+        raise TimeoutError
+
+    monkeypatch.setattr(housekeeping, "tick", rest)
+    monkeypatch.setattr(housekeeping, "SCRATCH_PAUSE_S", 0)
+    for _ in range(3):
+        space.create(0).append(b"value")
+    assert space.files == 3
+    with pytest.raises(TimeoutError):
+        await housekeeping.tend_scratch(space)
+    assert space.files == 0
+
+
+def test_damage_is_logged_and_ends_the_process(monkeypatch, caplog) -> None:
+    def end(status: int) -> None:
+        raise Ended(status)
+
+    monkeypatch.setattr(os, "_exit", end)
+    with pytest.raises(Ended, match="1"):
+        housekeeping.exit_on_damage("a file is damaged")
+    assert "cannot go on" in caplog.text
