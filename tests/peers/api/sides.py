@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from typing import NamedTuple
 
 from tests.conformance.client import Client
@@ -38,21 +39,36 @@ def client_of(side: Harness, protobuf: bool = False) -> closing[Client]:
     return closing(Client(side.directory / "pki" / "admin.kubeconfig", dynamic=not protobuf))
 
 
-@contextmanager
-def controller_manager(side: Harness) -> Iterator[None]:
+def controller_manager(side: Harness) -> AbstractContextManager[None]:
     pki = side.directory / "pki"
-    if isinstance(side, Kubernetes):
-        program = ["kube-controller-manager", f"--flex-volume-plugin-dir={side.directory}/plugins"]
-    else:
-        program = [sys.executable, "-m", "cluster.cli", "controller-manager"]
     flags = [
-        *(f"--kubeconfig={pki}/admin.kubeconfig", "--use-service-account-credentials=true"),
-        *("--leader-elect=false", "--secure-port=0", f"--root-ca-file={pki}/ca.crt"),
-        f"--service-account-private-key-file={pki}/sa.key",
-        "--node-monitor-grace-period=1h",
+        *("--use-service-account-credentials=true", f"--root-ca-file={pki}/ca.crt"),
+        *(f"--service-account-private-key-file={pki}/sa.key", "--node-monitor-grace-period=24h"),
     ]
-    with (side.directory / "controller-manager.log").open("ab") as log:
-        process = subprocess.Popen([*program, *flags], stdout=log, stderr=log)
+    if isinstance(side, Kubernetes):
+        flags += [f"--flex-volume-plugin-dir={side.directory}/plugins", "--pvclaimbinder-sync-period=2s"]
+        flags += ["--kube-api-qps=200", "--kube-api-burst=400"]
+    return _component(side, "controller-manager", flags)
+
+
+def scheduler(side: Harness) -> AbstractContextManager[None]:
+    return _component(side, "scheduler", [])
+
+
+@contextmanager
+def _component(side: Harness, name: str, flags: list[str]) -> Iterator[None]:
+    """Run one side's component. Balsa's is that of the checkout `BALSA_TEST_CHECKOUT`, if it is set."""
+    program = (
+        [f"kube-{name}"] if isinstance(side, Kubernetes) else [sys.executable, "-m", "cluster.cli", name]
+    )
+    common = [
+        f"--kubeconfig={side.directory}/pki/admin.kubeconfig",
+        "--leader-elect=false",
+        "--secure-port=0",
+    ]
+    with (side.directory / f"{name}.log").open("ab") as log:
+        checkout = os.environ.get("BALSA_TEST_CHECKOUT")
+        process = subprocess.Popen([*program, *common, *flags], stdout=log, stderr=log, cwd=checkout)
     try:
         yield
     finally:

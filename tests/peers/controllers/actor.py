@@ -1,0 +1,258 @@
+"""The user and the kubelets of one scenario on one side, and the picture of what has come of it."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from typing import Any
+
+from control_plane.api import meta
+from tests.conformance.client import ApiError, Client, Resource
+from tests.peers.api.comparing import plain
+from tests.peers.api.scenarios import CLAIM, CONTAINERS
+from tests.peers.api.stage import HASH_LABELS, START_TIMEOUT_S
+from tests.peers.controllers.drawing import LABELS, Step
+from tests.peers.controllers.mirror import KINDS, Mirror
+from tests.waiting import until
+
+Object = dict[str, Any]
+
+_CLUSTER_WIDE = ("Node", "PersistentVolume")
+_VOLUMES = 5
+_SUFFIX = re.compile(r"(?<=-)([bcdfghjklmnpqrstvwxz2456789]{5}|[0-9a-f]{8})\b")
+_ADDRESS = re.compile(r"\b(10\.96|192\.0)\.\d+\.\d+")
+_NOT_SHOWN = ("Node", "ServiceAccount", "ConfigMap", "Event")
+_BY_CHANCE = ("managedFields", "generateName", "volumeMounts", "volumes", "observedGeneration")
+
+
+class Actor:
+    def __init__(self, client: Client, mirror: Mirror, namespace: str, nodes: int) -> None:
+        self._client, self.mirror, self.namespace = client, mirror, namespace
+        self._hashes: dict[str, str] = {}
+        self._addresses = 0
+        self.answer = ""
+        client.of("v1", "namespaces", "Namespace").create({"metadata": {"name": namespace}})
+        for number in range(nodes):
+            self._add_node(f"{namespace}-n{number}")
+        until(
+            lambda: mirror.objects(namespace), "the namespace is set up", START_TIMEOUT_S, wanted=_is_set_up
+        )
+
+    def take(self, step: Step) -> None:
+        """Take a step, and note how the API server has answered."""
+        try:
+            getattr(self, step[0])(*step[1:])
+            self.answer = "accepted"
+        except ApiError as error:
+            self.answer = f"refused with {error.code}"
+
+    def leave(self) -> None:
+        """Remove what would keep the controllers busy. To delete the namespace would cost more than a scenario."""
+        for kind in ("Deployment", "StatefulSet", "DaemonSet", "Job", "ReplicaSet", "ReplicationController"):
+            for each in self._objects(kind):
+                with suppress(ApiError):
+                    self.delete(kind, meta.name_of(each), "Background")
+        self._api("Pod").delete_collection(gracePeriodSeconds="0")
+        for kind in _CLUSTER_WIDE:
+            for each in self._objects(kind):
+                self._api(kind).delete(meta.name_of(each))
+
+    # A user's steps
+
+    def create(self, kind: str, name: str, fields: Object) -> Object:
+        return self._api(kind).create({**fields, "metadata": {"name": name, **fields.get("metadata", {})}})
+
+    def patch(self, kind: str, name: str, patch: Object) -> None:
+        self._api(kind).patch(name, patch)
+
+    def delete(self, kind: str, name: str, cascade: str) -> None:
+        self._api(kind).delete(name, propagationPolicy=cascade)
+
+    def workload(self, kind: str, name: str, spec: Object) -> None:
+        template = self._template(restartPolicy="Never" if kind == "Job" else "Always")
+        selector = LABELS if kind == "ReplicationController" else {"matchLabels": LABELS}
+        spec = spec | {"template": template} | ({} if kind == "Job" else {"selector": selector})
+        if claims := spec.get("volumeClaimTemplates"):
+            own = {"spec": CLAIM | {"storageClassName": self.namespace}}
+            spec["volumeClaimTemplates"] = [each | own for each in claims]
+        made = self.create(kind, name, {"spec": spec})
+        if kind == "Herd":
+            owner = {"apiVersion": made["apiVersion"], "kind": kind, "name": name, "uid": meta.uid_of(made)}
+            metadata = {"labels": LABELS, "ownerReferences": [owner | {"controller": True}]}
+            for number in range(spec["replicas"]):
+                self.create("Pod", f"{name}-{number}", template | {"metadata": metadata})
+
+    def bare_pod(self) -> None:
+        self.create("Pod", "bare", self._template())
+
+    def volumes(self) -> None:
+        """Offer volumes of different sizes, so that it is clear which one a claim gets."""
+        for size in range(1, _VOLUMES + 1):
+            spec = {"accessModes": CLAIM["accessModes"], "capacity": {"storage": f"{size}Gi"}}
+            spec |= {"hostPath": {"path": "/none"}, "storageClassName": self.namespace}
+            self.create("PersistentVolume", f"{self.namespace}-v{size}", {"spec": spec})
+
+    def patch_node(self, spec: Object) -> None:
+        self.patch("Node", f"{self.namespace}-n0", {"spec": spec})
+
+    def delete_pod(self, place: int) -> None:
+        for pod in self._pod(place):
+            self._api("Pod").delete(meta.name_of(pod))
+
+    def evict(self, place: int) -> None:
+        for name in map(meta.name_of, self._pod(place)):
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+            self._api("Pod").post(name, "eviction", eviction)
+
+    def relabel(self, place: int) -> None:
+        for pod in self._pod(place):
+            self.patch("Pod", meta.name_of(pod), {"metadata": {"labels": {"app": "other"}}})
+
+    # A kubelet's steps
+
+    def run_all(self) -> None:
+        for pod in self._live_pods():
+            if pod["status"]["phase"] == "Pending":
+                self._report(pod, "Running", is_ready=True)
+
+    def run(self, place: int) -> None:
+        for pod in self._pod(place):
+            self._report(pod, "Running", is_ready=True)
+
+    def unready(self, place: int) -> None:
+        for pod in self._pod(place):
+            self._report(pod, "Running")
+
+    def succeed(self, place: int) -> None:
+        for pod in self._pod(place):
+            self._report(pod, "Succeeded", exit_code=0)
+
+    def fail(self, place: int) -> None:
+        for pod in self._pod(place):
+            self._report(pod, "Failed", exit_code=1)
+
+    def reap(self) -> None:
+        """End the pods that are being deleted."""
+        for pod in self._sorted(self._objects("Pod")):
+            if pod["metadata"].get("deletionGracePeriodSeconds"):
+                self._report(pod, "Failed", exit_code=137)
+                self._api("Pod").delete(meta.name_of(pod), gracePeriodSeconds=0)
+
+    def _report(self, pod: Object, phase: str, is_ready: bool = False, exit_code: int | None = None) -> None:
+        now, self._addresses = meta.now_rfc3339(), self._addresses + 1
+        address = pod["status"].get("podIP") or f"192.0.2.{self._addresses}"
+        ended = {"terminated": {"exitCode": exit_code, "startedAt": now, "finishedAt": now}}
+        container = {"name": "c", "image": "i", "imageID": "i", "restartCount": 0, "ready": is_ready}
+        status = {
+            "phase": phase,
+            "conditions": [{"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}],
+            "podIP": address,
+            "podIPs": [{"ip": address}],
+            "containerStatuses": [container | {"state": {"running": {}} if exit_code is None else ended}],
+        }
+        self._api("Pod").patch(meta.name_of(pod), {"status": status}, "strategic", "status")
+
+    # The picture
+
+    def picture(self) -> Object:
+        """Return the objects and the kinds of events, without what each side draws by chance."""
+        found: Object = {"answer": self.answer}
+        objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in _NOT_SHOWN]
+        for obj in map(self._plain, self._sorted(objects)):
+            key = f"{obj['kind']}/{meta.name_of(obj)}"
+            while key in found:
+                key += "'"
+            found[key] = obj
+        return found | {
+            f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']}": "seen"
+            for each in self._objects("Event")
+        }
+
+    def _sorted(self, objects: list[Object]) -> list[Object]:
+        """Sort by content, since names are drawn by chance."""
+        for obj in sorted(objects, key=lambda each: int(meta.resource_version_of(each))):
+            for label in filter(None, map(meta.labels(obj).get, HASH_LABELS)):
+                self._hashes.setdefault(label.rpartition("-")[2], f"hash{len(self._hashes) + 1}")
+        return sorted(objects, key=lambda each: _content(self._plain(each)))
+
+    def _plain(self, obj: Object) -> Object:
+        text = json.dumps(plain(_comparable(obj))).replace(self.namespace, "here")
+        for drawn, word in self._hashes.items():
+            text = text.replace(drawn, word)
+        return _ordered(json.loads(_ADDRESS.sub("<address>", _SUFFIX.sub("*", text))))
+
+    # The rest
+
+    def _api(self, kind: str) -> Resource:
+        return self._client.of(*KINDS[kind], kind, "" if kind in _CLUSTER_WIDE else self.namespace)
+
+    def _objects(self, kind: str) -> list[Object]:
+        return self.mirror.objects(self.namespace, kind)
+
+    def _live_pods(self) -> list[Object]:
+        return [
+            each
+            for each in self._sorted(self._objects("Pod"))
+            if each["spec"].get("nodeName") and each["status"]["phase"] in ("Pending", "Running")
+            if not each["metadata"].get("deletionTimestamp")
+        ]
+
+    def _pod(self, place: int) -> list[Object]:
+        """Return the live pod at this place, in a list that is empty if there is none."""
+        pods = self._live_pods()
+        return [pods[place % len(pods)]] if pods else []
+
+    def _template(self, **fields: Any) -> Object:
+        spec = {"containers": CONTAINERS, "nodeSelector": {"scenario": self.namespace}, **fields}
+        return {"metadata": {"labels": LABELS}, "spec": spec}
+
+    def _add_node(self, name: str) -> None:
+        ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": meta.now_rfc3339()}
+        status = {"conditions": [ready], "allocatable": {"pods": "110"}, "capacity": {"pods": "110"}}
+        self.create("Node", name, {"metadata": {"labels": {"scenario": self.namespace}}, "status": status})
+        self.patch("Node", name, {"spec": {"taints": None}})
+
+
+def _is_set_up(objects: list[Object]) -> bool:
+    has_all = {each["kind"] for each in objects} >= {"ServiceAccount", "ConfigMap", "Node"}
+    return has_all and not any(each.get("spec", {}).get("taints") for each in objects)
+
+
+def _comparable(value: Any) -> Any:
+    """Leave out the fields that are drawn by chance, and those that Go writes as null or empty."""
+    if isinstance(value, list):
+        return [_comparable(each) for each in value]
+    if not isinstance(value, dict):
+        return value
+    fields = {key: _comparable(each) for key, each in value.items() if key not in _BY_CHANCE}
+    if "observedGeneration" in value.get("status", ()):
+        fields["status"]["is current"] = value["status"]["observedGeneration"] == value["metadata"].get(
+            "generation"
+        )
+    fields.pop("generation", None)
+    return {key: each for key, each in fields.items() if each not in (None, [], {})}
+
+
+def _ordered(value: Any, key: str = "") -> Any:
+    """Sort the lists whose order is left to chance."""
+    if isinstance(value, dict):
+        return {name: _ordered(each, name) for name, each in value.items()}
+    if isinstance(value, list):
+        items = [_ordered(each) for each in value]
+        is_unordered = key in ("endpoints", "subsets", "addresses", "notReadyAddresses", "ownerReferences")
+        return sorted(items, key=lambda each: json.dumps(each, sort_keys=True)) if is_unordered else items
+    return value
+
+
+def _content(obj: Object) -> str:
+    metadata, status = obj["metadata"], obj.get("status", {})
+    ready = status.get("conditions", {}).get("Ready", {}).get("status", "")
+    traits = [
+        metadata.get(each)
+        for each in ("name", "labels", "deletionTimestamp", "ownerReferences", "annotations")
+    ]
+    place = [obj.get("spec", {}).get(each) for each in ("nodeName", "affinity")]
+    return json.dumps(
+        [obj["kind"], traits, place, status.get("phase"), ready, obj.get("ports"), obj], sort_keys=True
+    )

@@ -1,0 +1,156 @@
+"""The steps of a scenario, drawn from a seed: one workload, what stands around it, and the fates of its pods.
+
+A step is the name of a method of `Actor` and its arguments, so a list of steps can be printed, shrunk and replayed.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Any
+
+Step = tuple[Any, ...]
+Object = dict[str, Any]
+
+WORKLOADS = ("Deployment", "StatefulSet", "ReplicaSet", "DaemonSet", "Job", "Herd", "ReplicationController")
+"""A Herd is a custom resource with a scale subresource. The scenario makes its pods, as its operator would."""
+LABELS = {"app": "web"}
+STEPS = 14
+
+
+def draw(seed: int) -> list[Step]:
+    rng = Random(seed)
+    kind = WORKLOADS[seed % len(WORKLOADS)]
+    spec = _SPECS[kind](rng)
+    steps: list[Step] = [_around(rng) for _ in range(rng.randrange(3))]
+    steps += [("volumes",)] if "volumeClaimTemplates" in spec else []
+    steps += [("workload", kind, "web", spec), ("run_all",)]
+    while len(steps) < STEPS:
+        steps += rng.choices((_change, _fate, _companion), (4, 4, 3))[0](rng, kind, spec)
+    return steps
+
+
+def _amount(rng: Random) -> int | str:
+    return rng.choice((1, 1, 2, "25%", "50%", "100%"))
+
+
+def _some(rng: Random, **fields: Any) -> Object:
+    return {name: value for name, value in fields.items() if rng.random() < 0.35}
+
+
+def _replicas(rng: Random) -> Object:
+    return {"replicas": rng.randint(1, 4)}
+
+
+def _deployment(rng: Random) -> Object:
+    bounds = rng.choice(((0, _amount(rng)), (_amount(rng), 0), (_amount(rng), _amount(rng))))
+    rolling = {"rollingUpdate": dict(zip(("maxSurge", "maxUnavailable"), bounds, strict=True))}
+    strategy = rng.choice((rolling, rolling, {"type": "Recreate"}))
+    return _replicas(rng) | {"strategy": strategy} | _some(rng, revisionHistoryLimit=rng.randrange(2))
+
+
+def _stateful_set(rng: Random) -> Object:
+    retention = {when: rng.choice(("Retain", "Delete")) for when in ("whenDeleted", "whenScaled")}
+    claims = {"volumeClaimTemplates": [{"metadata": {"name": "data"}}]}
+    return (
+        _replicas(rng)
+        | rng.choice(({}, claims | {"persistentVolumeClaimRetentionPolicy": retention}))
+        | _some(
+            rng,
+            podManagementPolicy="Parallel",
+            updateStrategy=rng.choice(({"type": "OnDelete"}, {"rollingUpdate": {"partition": 1}})),
+            revisionHistoryLimit=rng.randrange(2),
+            ordinals={"start": 1},
+        )
+    )
+
+
+def _daemon_set(rng: Random) -> Object:
+    surge = {"rollingUpdate": {"maxSurge": "100%", "maxUnavailable": 0}}
+    strategy = rng.choice(({"type": "OnDelete"}, surge, {"rollingUpdate": {"maxUnavailable": "100%"}}))
+    return {"updateStrategy": strategy} | _some(rng, revisionHistoryLimit=rng.randrange(2))
+
+
+def _job(rng: Random) -> Object:
+    ignore = {"rules": [{"action": "FailJob", "onExitCodes": {"operator": "In", "values": [1]}}]}
+    return {"parallelism": rng.randint(1, 3), "completions": rng.randint(1, 4)} | _some(
+        rng, completionMode="Indexed", backoffLimit=rng.randrange(2), podFailurePolicy=ignore, suspend=True
+    )
+
+
+_SPECS = dict.fromkeys(WORKLOADS, _replicas) | {
+    "Deployment": _deployment,
+    "StatefulSet": _stateful_set,
+    "DaemonSet": _daemon_set,
+    "Job": _job,
+}
+
+
+def _change(rng: Random, kind: str, spec: Object) -> list[Step]:
+    """Draw what a user does to the workload."""
+    cascade = rng.choice(("Orphan", "Orphan", "Background", "Foreground"))
+    again = [("delete", kind, "web", cascade), ("workload", kind, "web", spec)]
+    scale = [("patch", kind, "web", {"spec": {"replicas": rng.randrange(5)}})]
+    template = {"metadata": {"annotations": {"version": rng.choice(("2", "3", None))}}}
+    edit = [("patch", kind, "web", {"spec": {"template": template}})]
+    choices = {
+        "Deployment": [scale, edit, edit, [("patch", kind, "web", {"spec": {"paused": rng.random() < 0.6}})]],
+        "DaemonSet": [edit, edit, [_node(rng)]],
+        "Job": [
+            [("patch", kind, "web", {"spec": {"suspend": rng.random() < 0.5}})],
+            [("patch", kind, "web", {"spec": {"parallelism": rng.randrange(4)}})],
+        ],
+        "Herd": [scale],
+    }.get(kind, [scale, edit])
+    return rng.choice([again, *choices, *choices])
+
+
+def _fate(rng: Random, _kind: str, _spec: Object) -> list[Step]:
+    """Draw what becomes of pods. One pod is named by its place among them."""
+    one = rng.choice(("run", "unready", "succeed", "fail", "delete_pod", "evict", "evict", "relabel"))
+    return [
+        rng.choice((("run_all",), ("run_all",), ("reap",), (one, rng.randrange(4)), (one, rng.randrange(4))))
+    ]
+
+
+def _companion(rng: Random, _kind: str, _spec: Object) -> list[Step]:
+    removal = ("delete", *rng.choice(_REMOVABLE), "Background")
+    rival = ("workload", "ReplicaSet", "rival", {"replicas": 1})
+    return [rng.choices((_around(rng), removal, rival), (8, 2, 1))[0]]
+
+
+_REMOVABLE = (("ConfigMap", "one"), ("ConfigMap", "one"), ("Service", "web"), ("ResourceQuota", "few"))
+
+
+def _node(rng: Random) -> Step:
+    taints = [{"key": "example.com/busy", "effect": rng.choice(("NoSchedule", "NoExecute"))}]
+    return (
+        "patch_node",
+        rng.choice(({"taints": taints}, {"taints": None}, {"unschedulable": rng.random() < 0.5})),
+    )
+
+
+def _around(rng: Random) -> Step:
+    """Draw an object that counts, guards or serves the pods, or competes for them."""
+    bound = {rng.choice(("minAvailable", "maxUnavailable")): _amount(rng)}
+    budget = {
+        "selector": {"matchLabels": LABELS},
+        **bound,
+        **_some(rng, unhealthyPodEvictionPolicy="AlwaysAllow"),
+    }
+    port = {"port": 80, "targetPort": rng.choice(("http", 8080, "absent"))}
+    service = {
+        "selector": LABELS,
+        "ports": [port],
+        **_some(rng, clusterIP="None", publishNotReadyAddresses=True),
+    }
+    quota = {"hard": {"configmaps": "2", "services": "1", "pods": "20", "count/replicasets.apps": "20"}}
+    return rng.choice(
+        (
+            ("create", "PodDisruptionBudget", "web", {"spec": budget}),
+            ("create", "PodDisruptionBudget", rng.choice(("web", "web", "other")), {"spec": budget}),
+            ("create", "Service", "web", {"spec": service}),
+            ("create", "ResourceQuota", "few", {"spec": quota}),
+            ("create", "ConfigMap", rng.choice(("one", "one", "two")), {}),
+            ("bare_pod",),
+        )
+    )

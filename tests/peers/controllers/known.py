@@ -1,0 +1,21 @@
+"""The differences that may stay, beside those of the written scenarios. Each is a pattern for a line."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from tests.peers.api import known
+
+OF_VERSION: dict[str, str] = {}
+ON_PURPOSE: dict[str, str] = {}
+BY_CHANCE: dict[str, str] = {
+    r"\.annotations\b.*endpoints\.kubernetes\.io/last-change-trigger-time": (
+        "the annotation is there only if the change had a later second than the one before"
+    ),
+}
+
+
+def unexplained(lines: Iterable[str]) -> list[str]:
+    patterns = OF_VERSION | ON_PURPOSE | BY_CHANCE
+    return [line for line in known.unexplained(lines) if not any(re.search(each, line) for each in patterns)]
