@@ -24,10 +24,10 @@ TUNING = {
     """,
     "it only matters between several members": """
         initial-election-tick-advance pre-vote strict-reconfig-check raft-read-timeout raft-write-timeout
-        max-learners snapshot-catchup-entries downgrade-check-time corrupt-check-time compact-hash-check-time
+        max-learners snapshot-catchup-entries downgrade-check-time compact-hash-check-time
         peer-skip-client-san-verification experimental-peer-skip-client-san-verification
         experimental-max-learners experimental-snapshot-catchup-entries experimental-snapshot-catch-up-entries
-        experimental-downgrade-check-time experimental-initial-corrupt-check experimental-corrupt-check-time
+        experimental-downgrade-check-time experimental-initial-corrupt-check
         experimental-compact-hash-check-enabled experimental-compact-hash-check-time
         experimental-wait-cluster-ready-timeout next-cluster-version-compatible
     """,
