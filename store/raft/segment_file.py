@@ -33,7 +33,7 @@ class SegmentFile:
             size_bytes = os.fstat(self._descriptor).st_size
             self._position = self._zeros_end = size_bytes - size_bytes % BLOCK_BYTES
             self._pending = os.pread(self._descriptor, BLOCK_BYTES, self._position)  # all from `_position` on
-            self._reserved_bytes = self._reserve(reserve_bytes, size_bytes)
+            self._reserved_bytes = self._reserve(reserve_bytes, may_do_without=size_bytes > 0)
         except OSError:
             os.close(self._descriptor)
             raise
@@ -77,23 +77,15 @@ class SegmentFile:
                 self._set_flags(0)  # its blocks are larger than ours
                 self._is_direct = False
 
-    def _reserve(self, size_bytes: int, used_bytes: int) -> int:
-        """Reserve room, and return how much. A full disk does not stop a log from opening or from beginning a
-        segment, because only then can the old segments be removed."""
+    def _reserve(self, size_bytes: int, may_do_without: bool) -> int:
+        """How much is reserved. A log that is there already must open on a full disk too."""
         if not hasattr(os, "posix_fallocate"):  # macOS
             return 0
         try:
             os.posix_fallocate(self._descriptor, 0, size_bytes)
         except OSError as error:
-            if not used_bytes and error.errno not in (
-                errno.EOPNOTSUPP,
-                errno.EINVAL,
-                errno.ENOSPC,
-                errno.EDQUOT,
-            ):
+            if not may_do_without and error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
                 raise
-            if not used_bytes:
-                os.ftruncate(self._descriptor, 0)  # a file system may keep the part that did fit
             return 0
         return size_bytes
 

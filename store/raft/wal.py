@@ -16,6 +16,7 @@ knows at start. A change of members is the exception (see `applier`).
 
 from __future__ import annotations
 
+import errno
 import itertools
 import re
 import struct
@@ -307,7 +308,7 @@ class Wal:
         path = segment_path(self._directory, number)
         aside = path.with_suffix(TEMPORARY_SUFFIX)
         head = pack_header(number) + pack_batch(self._batch, [*self._opening_records(), *entries])
-        file = self._disk.create(aside, self._segment_bytes)
+        file = self._create(aside)
         file.write(head)
         file.sync()
         self._disk.rename(aside, path)
@@ -315,6 +316,16 @@ class Wal:
         self._file = file
         self._batch += 1
         self._segments.append(_Segment(number, path, self._last[0], len(head)))
+
+    def _create(self, path: Path) -> File:
+        """Create a segment's file. A log in use goes on without reserved room if the disk is nearly full, because
+        its old segments can only be removed once a new one has begun."""
+        try:
+            return self._disk.create(path, self._segment_bytes)
+        except OSError as error:
+            if not self._segments or error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            return self._disk.create(path)
 
     def _opening_records(self) -> list[Record]:
         return [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 
 import pytest
 
@@ -36,6 +37,10 @@ async def start(cluster: Cluster, snapshot_kib: int = 1024):
 async def write(node, kib: int) -> None:
     for _ in range(kib):
         await node.propose(bytes(KIB))
+
+
+def no_room(*_: object) -> None:
+    raise OSError(errno.ENOSPC, "No space left on device")
 
 
 def segments(node) -> int:
@@ -75,12 +80,19 @@ async def test_a_disk_without_room_for_a_snapshot_loses_the_segments_that_the_la
     assert node.status().snapshot_index == index
 
 
+async def test_a_log_in_use_goes_on_without_room_for_a_whole_segment(cluster, free, monkeypatch) -> None:
+    node = await start(cluster)
+    monkeypatch.setattr(os, "posix_fallocate", no_room)
+    await write(node, 20)
+    assert segments(node) == 3
+    await cluster.stop()
+    await start(cluster)
+    await eventually(lambda: len(cluster.machines["a"].commands) == 20)
+
+
 async def test_a_snapshot_that_did_not_fit_is_taken_as_soon_as_there_is_room(
     cluster, free, monkeypatch, caplog
 ) -> None:
-    def no_room(*_: object) -> None:
-        raise OSError(errno.ENOSPC, "No space left on device")
-
     free[0] = 0
     with monkeypatch.context() as full:
         full.setattr(SnapshotWriter, "finish", no_room)

@@ -71,17 +71,10 @@ def test_a_log_that_is_opened_again_has_its_room_again(tmp_path):
     assert path.read_bytes() == b"old".ljust(RESERVED_BYTES, b"\0")
 
 
-def test_a_nearly_full_disk_takes_a_new_segment_and_opens_an_old_one(tmp_path, monkeypatch):
-    def reserve_a_part(descriptor, _offset, _size):
-        os.ftruncate(descriptor, 4096)
-        raise OSError(errno.ENOSPC, "No space left on device")
-
-    monkeypatch.setattr(os, "posix_fallocate", reserve_a_part)
-    OsDisk().create(tmp_path / "1.wal", RESERVED_BYTES).close()
-    assert (tmp_path / "1.wal").stat().st_size == 0
-    monkeypatch.setattr(os, "posix_fallocate", failing(errno.EIO))
-    with pytest.raises(OSError, match=os.strerror(errno.EIO)):
-        OsDisk().create(tmp_path / "2.wal", RESERVED_BYTES)
+def test_a_full_disk_refuses_a_new_segment_and_opens_an_old_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "posix_fallocate", failing(errno.ENOSPC))
+    with pytest.raises(OSError, match="No space"):
+        OsDisk().create(tmp_path / "1.wal", RESERVED_BYTES)
     (tmp_path / "0.wal").write_bytes(b"old")
     OsDisk().append(tmp_path / "0.wal", RESERVED_BYTES).close()
 
