@@ -11,13 +11,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
-from control_plane.api.errors import StatusError, is_invalid, is_not_found
+from control_plane.api.errors import StatusError, conflict, is_invalid, is_not_found
 from control_plane.api.meta import Object
 from control_plane.api.selector_table import label_entries, selector_entries
 from control_plane.api.selectors import LabelSelector
 from control_plane.client.client import Client
 from control_plane.client.gvr import GVR
 from control_plane.client.informer import Informer
+from control_plane.client.selector_index import SelectorIndex
 
 BY_OWNER = "controller uid"
 ORPHANS = "namespace or label of orphans"
@@ -27,6 +28,25 @@ def index_by_owner(informer: Informer) -> None:
     """Make `children` cheap on this informer."""
     informer.add_index(BY_OWNER, owner_uid)
     informer.add_index(ORPHANS, _orphan_entries)
+
+
+def wake_for_orphans(informer: Informer, owners: SelectorIndex, enqueue: Callable[[Object], None]) -> None:
+    """Call `enqueue` with each owner that may adopt an object which has just appeared, lost its controller, or
+    changed its labels."""
+
+    def added(obj: Object) -> None:
+        if meta.controller_of(obj) is None and (labels := meta.labels(obj)):
+            for owner in owners.selecting(meta.namespace_of(obj), labels):
+                enqueue(owner)
+
+    def updated(old: Object, new: Object) -> None:
+        if meta.controller_of(new) is None and (
+            meta.controller_of(old)
+            or (meta.uid_of(old), meta.labels(old)) != (meta.uid_of(new), meta.labels(new))
+        ):
+            added(new)
+
+    informer.add_handler(on_add=added, on_update=updated)
 
 
 def children(informer: Informer, owner: Object) -> list[Object]:
@@ -64,13 +84,18 @@ class Claim:
 
 
 def plan(
-    owner: Object, selector: LabelSelector, objects: Iterable[Object], may_adopt: Callable[[Object], bool]
+    owner: Object,
+    selector: LabelSelector,
+    objects: Iterable[Object],
+    may_adopt: Callable[[Object], bool],
+    is_member: Callable[[Object], bool] | None = None,
 ) -> Claim:
+    """Decide what to keep, adopt and release. What `is_member` denies counts as not matching."""
     claim = Claim()
     ending = meta.is_deleting(owner)
     for obj in objects:
         controller = meta.controller_of(obj)
-        matches = selector.matches(meta.labels(obj))
+        matches = selector.matches(meta.labels(obj)) and (is_member is None or is_member(obj))
         if controller is not None and controller.get("uid") == meta.uid_of(owner):
             if matches:
                 claim.keep.append(obj)
@@ -90,18 +115,22 @@ async def claim(
     objects: Iterable[Object],
     may_adopt: Callable[[Object], bool] = lambda _: True,
     finalizers: Sequence[str] = (),
+    is_member: Callable[[Object], bool] | None = None,
 ) -> list[Object]:
-    """What is `owner`'s now. Before it adopts, it asks the API whether the owner is still the one it knows.
+    """Return what is `owner`'s now. Before it adopts, it asks the API whether the owner is still the one it knows,
+    and raises a conflict if not, so that nothing is made in place of the orphans.
     `finalizers` are given to what it adopts, and taken from what it releases."""
-    planned = plan(owner, selector, objects, may_adopt)
+    planned = plan(owner, selector, objects, may_adopt, is_member)
     added, dropped = (
         {key: list(finalizers)} if finalizers else {}
         for key in ("finalizers", "$deleteFromPrimitiveList/finalizers")
     )
     for obj in planned.release:
         await _patch_owner(client, gvr, obj, [{"$patch": "delete", "uid": meta.uid_of(owner)}], dropped)
-    if not planned.adopt or not await _is_current(client, owner_gvr, owner):
+    if not planned.adopt:
         return planned.keep
+    if not await _is_current(client, owner_gvr, owner):
+        raise conflict(owner_gvr.group, owner_gvr.resource, meta.name_of(owner), "it has just been deleted")
     adopted = [
         await _patch_owner(client, gvr, obj, [meta.controller_reference(owner)], added)
         for obj in planned.adopt

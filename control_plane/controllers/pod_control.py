@@ -88,6 +88,14 @@ class PodControl:
         )
         return first_failure(results)
 
+    async def label(self, key: str, pod: Object, labels: dict[str, str]) -> None:
+        """Set labels of a pod. Raises StatusError."""
+        patch = {"metadata": {"uid": meta.uid_of(pod), "labels": labels}}
+        client = self._controller.client
+        self.expectations.wrote(
+            key, await client.patch(PODS, meta.name_of(pod), patch, meta.namespace_of(pod), "strategic")
+        )
+
     def _tell(
         self,
         kind: Literal["Normal", "Warning"],

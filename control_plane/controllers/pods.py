@@ -82,10 +82,31 @@ def from_template(template: Object, owner: Object, generate_name: str) -> Object
 
 
 def deletion_order(pods: Sequence[Object], related: Iterable[Object], now: float) -> list[Object]:
-    """The pods whose loss costs least come first (kube-controller-manager's ActivePodsWithRanks). `related`: the
-    pods that count for spreading, these among them."""
+    """Sort pods so that those whose loss costs least come first (kube-controller-manager's ActivePodsWithRanks).
+    `related` are the pods that count for spreading over nodes."""
     per_node = Counter(node for pod in related if is_active(pod) and (node := _node(pod)))
     return sorted(pods, key=lambda pod: _deletion_rank(pod, per_node, now))
+
+
+def by_progress(pods: Iterable[Object]) -> list[Object]:
+    """Sort pods so that those which have done least come first (kube-controller-manager's ActivePods)."""
+
+    def rank(pod: Object) -> tuple[Any, ...]:
+        created = meta.parse_time(meta.metadata(pod).get("creationTimestamp")) or math.inf
+        return (
+            *_stage(pod),
+            -(ready_since(pod) or math.inf),
+            -restarts(pod),
+            -_sidecar_restarts(pod),
+            -created,
+        )
+
+    return sorted(pods, key=rank)
+
+
+def _stage(pod: Object) -> tuple[bool, int, bool]:
+    phase = meta.nested(pod, "status", "phase", default="Pending")
+    return _node(pod) != "", PHASE_ORDER.get(phase, 2), is_ready(pod)
 
 
 def _deletion_rank(pod: Object, per_node: Counter[str], now: float) -> tuple[Any, ...]:
@@ -93,13 +114,12 @@ def _deletion_rank(pod: Object, per_node: Counter[str], now: float) -> tuple[Any
     ready = ready_since(pod)
     created = meta.parse_time(meta.metadata(pod).get("creationTimestamp")) or now
     return (
-        node != "",
-        PHASE_ORDER.get(meta.nested(pod, "status", "phase", default="Pending"), 2),
-        is_ready(pod),
+        *_stage(pod),
         deletion_cost(pod),
         -per_node.get(node, 0),
-        _age_bucket(now - ready) if ready is not None else 0,
+        _age_bucket(now - ready) if ready is not None else -1,
         -restarts(pod),
+        -_sidecar_restarts(pod),
         _age_bucket(now - created),
         meta.uid_of(pod),
     )
@@ -117,9 +137,16 @@ def restarts(pod: Object) -> int:
     return max((int(status.get("restartCount", 0)) for status in statuses), default=0)
 
 
+def _sidecar_restarts(pod: Object) -> int:
+    init = meta.nested(pod, "spec", "initContainers", default=())
+    sidecars = {each["name"] for each in init if each.get("restartPolicy") == "Always"}
+    statuses = meta.nested(pod, "status", "initContainerStatuses", default=())
+    return max((int(each.get("restartCount", 0)) for each in statuses if each["name"] in sidecars), default=0)
+
+
 def _age_bucket(age_s: float) -> int:
     """Ages of the same order of magnitude are equal, so that no pod is the eternal victim (KEP-2185)."""
-    return int(math.log2(age_s)) if age_s >= 1 else 0
+    return int(math.log2(age_s * 1e9)) if age_s > 0 else -1  # of nanoseconds, as in Go
 
 
 def _node(pod: Object) -> str:

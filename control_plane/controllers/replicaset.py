@@ -71,13 +71,18 @@ def status(owner: Object, owned: Sequence[Object], now: float, failure: Failure 
 
 
 def _conditions(old: list[Object], failure: Failure | None, now: float) -> list[Object]:
+    """Keep the words of the first failure. Later ones name other pods, and each write would end the backoff."""
     others = [each for each in old if each["type"] != "ReplicaFailure"]
     if failure is None:
         return others
-    kept = next((each for each in old if each["type"] == "ReplicaFailure"), None)
-    since = kept["lastTransitionTime"] if kept else meta.rfc3339(now)
-    words = {"reason": failure.reason, "message": str(failure.cause)}
-    return [*others, {"type": "ReplicaFailure", "status": "True", "lastTransitionTime": since, **words}]
+    if len(others) < len(old):
+        return old
+    prefix = "unable to delete pods: " if failure.reason == "FailedDelete" else ""
+    words = {"reason": failure.reason, "message": f"{prefix}{failure.cause}"}
+    return [
+        *old,
+        {"type": "ReplicaFailure", "status": "True", "lastTransitionTime": meta.rfc3339(now), **words},
+    ]
 
 
 class ReplicaController(Controller):
@@ -93,10 +98,9 @@ class ReplicaController(Controller):
         self.expectations = self.pod_control.expectations
         ownership.index_by_owner(self.pods)
         self.owners.add_index(ownership.BY_OWNER, ownership.owner_uid)
-        self._selecting = SelectorIndex(self.owners, self.selector)
         self.reconcile_each(self.owners)
         self.reconcile_owner(self.pods, self.kind)
-        self.pods.add_handler(on_add=self._orphan_seen, on_update=lambda _, new: self._orphan_seen(new))
+        ownership.wake_for_orphans(self.pods, SelectorIndex(self.owners, self.selector), self.enqueue)
 
     async def reconcile(self, key: str) -> float | None:
         owner = named(self.owners, key)
@@ -120,20 +124,18 @@ class ReplicaController(Controller):
         return selectors.from_label_selector(meta.nested(owner, "spec", "selector"))
 
     async def _owned(self, owner: Object) -> list[Object]:
-        selector = self.selector(owner)
-        return await ownership.claim(
-            self.client,
-            PODS,
-            self.gvr,
-            owner,
-            selector,
-            ownership.candidates(self.pods, owner, selector),
-            may_adopt=pods.is_active,
-        )
+        """Return its active and terminating pods. Only active ones are adopted or released."""
+        selector, active, terminating = self.selector(owner), [], []
+        for pod in ownership.candidates(self.pods, owner, selector):
+            if pods.is_active(pod):
+                active.append(pod)
+            elif pods.is_terminating(pod) and meta.controller_of(pod) and selector.matches(meta.labels(pod)):
+                terminating.append(pod)
+        return [*await ownership.claim(self.client, PODS, self.gvr, owner, selector, active), *terminating]
 
     async def _scale(self, key: str, owner: Object, active: Sequence[Object]) -> Failure | None:
         now = self.context.now()
-        planned = plan(owner, active, self._related(owner), now)
+        planned = plan(owner, active, self._related(owner) if len(active) > replicas(owner) else (), now)
         if planned.create:
             template = meta.nested(owner, "spec", "template", default={})
             prefix = f"{meta.name_of(owner)}-"
@@ -145,22 +147,15 @@ class ReplicaController(Controller):
         return Failure("FailedDelete", error) if error else None
 
     def _related(self, owner: Object) -> list[Object]:
-        """The pods of all sets that share this one's controller (a deployment's revisions)."""
+        """Return the pods of all sets that share this one's controller; none if it has no controller."""
         controller = meta.controller_of(owner)
-        sets = self.owners.by_index(ownership.BY_OWNER, controller["uid"]) if controller else (owner,)
+        sets = self.owners.by_index(ownership.BY_OWNER, controller["uid"]) if controller else ()
         return [pod for each in sets for pod in ownership.children(self.pods, each)]
 
     async def _update_status(self, owner: Object, wanted: dict[str, Any]) -> None:
         if wanted == (owner.get("status") or {}):
             return
         await self.writer.update(self.gvr, {**owner, "status": wanted}, "status")
-
-    def _orphan_seen(self, pod: Object) -> None:
-        """A pod without a controller may be adopted by any owner whose selector it matches."""
-        if meta.controller_of(pod) is not None or not meta.labels(pod):
-            return
-        for owner in self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)):
-            self.enqueue(owner)
 
 
 class ReplicaSetController(ReplicaController):
