@@ -3,6 +3,7 @@
 loop.py       what to look at, what to write
 rolling.py    how many replicas each replica set should have next (pure)
 revision.py   template hashes, revision numbers, which set is new and which are old (pure)
+rollback.py   the rollback that an annotation asks for (pure)
 status.py     counts, conditions, progress (pure)
 """
 

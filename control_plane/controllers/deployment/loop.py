@@ -15,7 +15,8 @@ from control_plane.client.selector_index import SelectorIndex, of_label_selector
 from control_plane.controllers import ownership, pods
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
-from control_plane.controllers.deployment import revision, rolling, status
+from control_plane.controllers.deployment import revision, rollback, rolling, status
+from control_plane.controllers.pod_control import namespace_is_going
 
 
 @dataclass(slots=True)
@@ -44,10 +45,11 @@ class DeploymentController(Controller):
         self.pods = self.informer(PODS)
         ownership.index_by_owner(self.sets)
         ownership.index_by_owner(self.pods)
-        self._selecting = SelectorIndex(self.deployments, of_label_selector)
         self.reconcile_each(self.deployments)
         self.reconcile_owner(self.sets, "Deployment")
-        self.sets.add_handler(on_add=self._orphan_seen, on_update=lambda _, new: self._orphan_seen(new))
+        ownership.wake_for_orphans(
+            self.sets, SelectorIndex(self.deployments, of_label_selector), self.enqueue
+        )
         self.pods.add_handler(on_update=self._pod_changed, on_delete=self._pod_gone)
 
     async def reconcile(self, key: str) -> float | None:
@@ -59,13 +61,16 @@ class DeploymentController(Controller):
             self.record(deployment, WARNING, "SelectingAll", text)
             return None
         rollout = await self._look(deployment)
-        if not meta.is_deleting(deployment):
-            self._note_pause(rollout)
-            await self._step(rollout)
-            await self._copy_revision(rollout)
+        if meta.is_deleting(deployment):
+            return await self._report(rollout)
+        if rollback.asked(deployment) is not None and not deployment["spec"].get("paused"):
+            await self._roll_back(rollout)
+            return None
+        self._note_pause(rollout)
+        await self._step(rollout)
+        await self._copy_revision(rollout)
         wait_s = await self._report(rollout)
-        if not meta.is_deleting(deployment) and not deployment["spec"].get("paused"):
-            await self._clean_up(rollout)
+        await self._clean_up(rollout)
         return wait_s
 
     async def _look(self, deployment: Object) -> Rollout:
@@ -86,6 +91,7 @@ class DeploymentController(Controller):
         if deployment["spec"].get("paused") or self._was_scaled(rollout):
             await self._sync_new(rollout, create=False)
             await self._scale_all(rollout, rolling.proportionally(deployment, rollout.sets, rollout.new))
+            await self._note_sizes(rollout)
         elif rolling.is_rolling(deployment):
             await self._roll(rollout)
         else:
@@ -99,7 +105,13 @@ class DeploymentController(Controller):
             for each in rollout.sets
             if rolling.wanted(each)
         )
-        return any(each is not None and each != target for each in asked)
+        return any(each is not None and each.isdecimal() and each != target for each in asked)
+
+    async def _roll_back(self, rollout: Rollout) -> None:
+        await self._sync_new(rollout, create=True)
+        changed, event = rollback.plan(rollout.deployment, rollout.sets)
+        await self.client.update(DEPLOYMENTS, changed)
+        self.record(changed, *event)
 
     async def _roll(self, rollout: Rollout) -> None:
         await self._sync_new(rollout, create=True)
@@ -125,7 +137,8 @@ class DeploymentController(Controller):
             await self._scale_all(rollout, [rolling.Scale(rollout.new, rolling.wanted(rollout.deployment))])
 
     def _still_running(self, replica_set: Object) -> bool:
-        return any(not pods.is_finished(pod) for pod in ownership.children(self.pods, replica_set))
+        its_pods = ownership.children(self.pods, replica_set)
+        return rolling.actual(replica_set) > 0 or any(not pods.is_finished(pod) for pod in its_pods)
 
     # The new replica set
 
@@ -160,6 +173,7 @@ class DeploymentController(Controller):
         except StatusError as error:
             if is_already_exists(error):
                 await self._resolve_collision(rollout, name)
+            if is_already_exists(error) or namespace_is_going(error):
                 raise
             text = f'Failed to create new replica set "{name}": {error}'
             self.record(deployment, WARNING, "ReplicaSetCreateError", text)
@@ -195,7 +209,6 @@ class DeploymentController(Controller):
                 rollout.new = updated
             else:
                 rollout.old = [updated if each is scale.replica_set else each for each in rollout.old]
-        await self._note_sizes(rollout, {meta.uid_of(each.replica_set) for each in scales})
 
     async def _scale(self, deployment: Object, scale: rolling.Scale) -> Object:
         before, after = rolling.wanted(scale.replica_set), scale.replicas
@@ -206,14 +219,14 @@ class DeploymentController(Controller):
             self.record(deployment, NORMAL, "ScalingReplicaSet", text)
         return updated
 
-    async def _note_sizes(self, rollout: Rollout, done: set[str]) -> None:
+    async def _note_sizes(self, rollout: Rollout) -> None:
         """Sets in use remember what they were scaled for, so that the next change of replicas is noticed."""
         notes = revision.scale_annotations(
             rolling.wanted(rollout.deployment), rolling.bounds(rollout.deployment).maximum
         )
         for each in rollout.sets:
             stale = any(meta.annotations(each).get(key) != value for key, value in notes.items())
-            if rolling.wanted(each) and stale and meta.uid_of(each) not in done:
+            if rolling.wanted(each) and stale:
                 await self._write_size(rollout.deployment, each, rolling.wanted(each))
 
     async def _write_size(self, deployment: Object, replica_set: Object, replicas: int) -> Object:
@@ -271,7 +284,10 @@ class DeploymentController(Controller):
             rollout.deployment = await self.client.update(DEPLOYMENTS, changed, "status")
 
     async def _clean_up(self, rollout: Rollout) -> None:
-        for each in revision.to_clean_up(rollout.deployment, rollout.old):
+        surplus = revision.to_clean_up(rollout.deployment, rollout.old)
+        if not surplus or not self._is_at_rest(rollout):
+            return
+        for each in surplus:
             await self.client.delete(
                 REPLICA_SETS,
                 meta.name_of(each),
@@ -280,6 +296,17 @@ class DeploymentController(Controller):
                 resource_version=meta.resource_version_of(each),
                 propagation="Background",
             )
+
+    def _is_at_rest(self, rollout: Rollout) -> bool:
+        """Tell whether it is paused or complete. Until then, an old set may be needed to go back to."""
+        deployment = rollout.deployment
+        if deployment["spec"].get("paused"):
+            return True
+        if not rolling.is_rolling(deployment) and any(map(self._still_running, rollout.old)):
+            return False
+        return status.is_complete(
+            deployment, status.compute(deployment, rollout.sets, rollout.new, self.context.now())
+        )
 
     # Waking up
 
@@ -298,12 +325,6 @@ class DeploymentController(Controller):
             deployment = self.deployments.get(meta.namespace_of(pod), owner["name"])
             if deployment is not None and not rolling.is_rolling(deployment):
                 self.enqueue(deployment)
-
-    def _orphan_seen(self, replica_set: Object) -> None:
-        if meta.controller_of(replica_set) is not None:
-            return
-        for deployment in self._selecting.selecting(meta.namespace_of(replica_set), meta.labels(replica_set)):
-            self.enqueue(deployment)
 
 
 def _same(wanted: dict[str, Any], current: dict[str, Any]) -> bool:

@@ -17,6 +17,9 @@ DESIRED_REPLICAS = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS = "deployment.kubernetes.io/max-replicas"
 HASH_LABEL = "pod-template-hash"
 CHANGE_CAUSE = "kubernetes.io/change-cause"
+ROLLBACK_TO = "deprecated.deployment.rollback.to"
+_MAX_HISTORY_CHARS = 2000
+_MAX_NAME_CHARS = 253
 NOT_COPIED = frozenset(
     {
         "kubectl.kubernetes.io/last-applied-configuration",
@@ -24,7 +27,7 @@ NOT_COPIED = frozenset(
         REVISION_HISTORY,
         DESIRED_REPLICAS,
         MAX_REPLICAS,
-        "deprecated.deployment.rollback.to",
+        ROLLBACK_TO,
     }
 )
 
@@ -85,10 +88,17 @@ def annotations_of_new(
     current, following = (number(existing) if existing else 0), next_number(old_sets)
     if current < following:
         if current:
-            history = wanted.get(REVISION_HISTORY)
-            wanted[REVISION_HISTORY] = f"{history},{current}" if history else str(current)
+            wanted[REVISION_HISTORY] = _history_with(wanted.get(REVISION_HISTORY), current)
         wanted[REVISION] = str(following)
     return wanted
+
+
+def _history_with(history: str | None, latest: int) -> str:
+    """Append a revision's number, and drop the oldest ones that do not fit."""
+    longer = f"{history},{latest}" if history else str(latest)
+    if len(longer) <= _MAX_HISTORY_CHARS:
+        return longer
+    return longer[-_MAX_HISTORY_CHARS - 1 :].partition(",")[2]
 
 
 def new_set(deployment: Object, old_sets: Sequence[Object], replicas: int, max_replicas: int) -> Object:
@@ -105,7 +115,7 @@ def new_set(deployment: Object, old_sets: Sequence[Object], replicas: int, max_r
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
         "metadata": {
-            "name": f"{meta.name_of(deployment)}-{digest}",
+            "name": f"{meta.name_of(deployment)[: _MAX_NAME_CHARS - len(digest) - 1]}-{digest}",
             "namespace": meta.namespace_of(deployment),
             "labels": dict(meta.labels(template)),
             "annotations": {**annotations, **scale_annotations(int(spec.get("replicas", 1)), max_replicas)},

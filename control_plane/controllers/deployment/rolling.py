@@ -43,7 +43,7 @@ def is_rolling(deployment: Object) -> bool:
 def bounds(deployment: Object) -> Bounds:
     """Percentages resolved: surge rounds up, unavailable down; both zero means one unavailable."""
     replicas = wanted(deployment)
-    if not is_rolling(deployment) or replicas == 0:
+    if not is_rolling(deployment):
         return Bounds(replicas, 0, 0)
     rolling = meta.nested(deployment, "spec", "strategy", "rollingUpdate", default={})
     surge = resolve(rolling.get("maxSurge", "25%"), replicas, up=True)
@@ -110,7 +110,8 @@ def shrink_old(deployment: Object, old: Sequence[Object], new: Object) -> list[S
         return []
     left = {meta.uid_of(each): wanted(each) for each in old}
     _take_unhealthy(old, left, room)
-    spare = sum(available(each) for each in (*old, new)) - minimum
+    # A set that was just scaled down still shows the pods that it is about to delete.
+    spare = sum(min(available(each), wanted(each)) for each in (*old, new)) - minimum
     _take(revision.by_age(old), left, max(spare, 0))
     return [Scale(each, left[meta.uid_of(each)]) for each in old if left[meta.uid_of(each)] != wanted(each)]
 
@@ -165,7 +166,7 @@ def _shares(deployment: Object, active: Sequence[Object]) -> list[Scale]:
     ordered = sorted(newest_first if growing else revision.by_age(active), key=wanted, reverse=True)
     counts, added = [], 0
     for each in ordered:
-        share = _share(deployment, each, limit, to_add - added) if to_add else 0
+        share = _share(deployment, each, limit, to_add - added) if added != to_add else 0
         added += share
         counts.append(wanted(each) + share)
     if counts:
@@ -177,8 +178,8 @@ def _share(deployment: Object, replica_set: Object, limit: Bounds, left: int) ->
     if wanted(deployment) == 0:
         return -wanted(replica_set)
     before = meta.annotations(replica_set).get(revision.MAX_REPLICAS)
-    old_maximum = int(before) if before and before.isdigit() else actual(deployment)
+    old_maximum = (int(before) if before and before.isdecimal() else 0) or actual(deployment)
     if old_maximum == 0:
         return 0
-    share = round(wanted(replica_set) * limit.maximum / old_maximum) - wanted(replica_set)
+    share = math.floor(wanted(replica_set) * limit.maximum / old_maximum + 0.5) - wanted(replica_set)
     return min(share, left) if left > 0 else max(share, left)

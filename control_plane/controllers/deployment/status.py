@@ -38,7 +38,7 @@ def compute(deployment: Object, sets: Sequence[Object], new: Object | None, now:
     conditions = list(old.get("conditions") or [])
     limit = rolling.bounds(deployment)
     set_condition(conditions, _available(available >= limit.replicas - limit.unavailable), now)
-    _set_failure(conditions, sets, now)
+    _set_failure(conditions, [new, *sets] if new else sets)
     status["conditions"] = conditions
     return status
 
@@ -62,12 +62,15 @@ def _available(enough: bool) -> Object:
     )
 
 
-def _set_failure(conditions: list[Object], sets: Sequence[Object], now: float) -> None:
-    failures = [failure for each in sets if (failure := meta.condition(each, "ReplicaFailure"))]
-    conditions[:] = [each for each in conditions if each["type"] != "ReplicaFailure"]
-    if failures:
-        words = (failures[0].get("reason", ""), failures[0].get("message", ""))
-        set_condition(conditions, _condition("ReplicaFailure", True, *words), now)
+def _set_failure(conditions: list[Object], sets: Sequence[Object]) -> None:
+    """Show the failure of the first set that has one, with its own time."""
+    failure = next((found for each in sets if (found := meta.condition(each, "ReplicaFailure"))), None)
+    if failure is None:
+        conditions[:] = [each for each in conditions if each["type"] != "ReplicaFailure"]
+        return
+    words = (failure.get("reason", ""), failure.get("message", ""))
+    since = meta.parse_time(failure.get("lastTransitionTime")) or 0.0
+    set_condition(conditions, _condition("ReplicaFailure", True, *words), since)
 
 
 def progress(

@@ -148,6 +148,7 @@ async def test_recreate_waits_for_the_last_old_pod() -> None:
         assert await loop.woken() == []
         loop.edit(PODS, "p", status={"phase": "Failed"})
         assert await loop.woken() == ["default/web"]
+        loop.edit(REPLICA_SETS, "old", status={"replicas": 0})
         await loop.step()
         assert sizes(loop) == [0, 4]
 
@@ -246,7 +247,7 @@ async def test_a_set_that_keeps_its_size_still_learns_the_new_total() -> None:
         ({"revisionHistoryLimit": 3}, "abc"),
         ({"revisionHistoryLimit": 2}, "ac"),
         ({"revisionHistoryLimit": 0}, ""),
-        ({"revisionHistoryLimit": 0, "paused": True}, "abc"),
+        ({"revisionHistoryLimit": 0, "paused": True}, ""),
     ],
 )
 async def test_old_sets_beyond_the_limit_go_lowest_revision_first(spec: Obj, left: str) -> None:

@@ -156,9 +156,9 @@ def test_a_deployment_is_paused_rolled_back_and_forgets_old_sets(api) -> None:
     paused = changed(api, path, {"spec": {"paused": True, "minReadySeconds": 4}})
     assert condition(paused, "Progressing") == ("Unknown", "DeploymentPaused")
     changed(api, path, template(2))
-    assert sets_of(api, "one") == before
-    changed(api, path, {"spec": {"paused": False, "replicas": 0}})
     last = max(map(int, before))
+    assert sets_of(api, "one") == {str(last): 1}  # it counts as old now, and fills the history
+    changed(api, path, {"spec": {"paused": False, "replicas": 0}})
     assert sets_of(api, "one") == {str(last): 0, str(last + 1): 0}
     back = changed(api, path, template(1))
     assert (sets_of(api, "one"), back["metadata"]["annotations"][REVISION]) == (

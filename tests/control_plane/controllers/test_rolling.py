@@ -26,7 +26,7 @@ def deployment(
         pytest.param(1, "25%", "25%", (1, 0), id="one replica"),
         pytest.param(3, 0, "10%", (0, 1), id="both zero: one unavailable"),
         pytest.param(3, 2, 5, (2, 3), id="never more unavailable than there are"),
-        pytest.param(0, 1, 1, (0, 0), id="nothing wanted"),
+        pytest.param(0, 1, 1, (1, 0), id="nothing wanted"),
     ],
 )
 def test_bounds(replicas: int, surge: Any, unavailable: Any, expected: tuple[int, int]) -> None:
