@@ -10,11 +10,15 @@ from collections.abc import Callable, Sequence
 
 import orjson
 
-from control_plane.api import meta
+from control_plane.api import defaults, meta
+from control_plane.api.copying import copied
 from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
+from control_plane.api.selectors import LabelSelector
 from control_plane.client.client import Client
 from control_plane.client.gvr import CONTROLLER_REVISIONS, GVR
+from control_plane.client.informer import Informer
+from control_plane.controllers import ownership
 from control_plane.controllers.deployment.revision import template_hash
 from control_plane.controllers.hashes import fnv1, safe_name
 
@@ -96,6 +100,14 @@ def _collisions(owner: Object) -> int:
     return int(meta.nested(owner, "status", "collisionCount", default=0))
 
 
+async def claim(
+    client: Client, gvr: GVR, informer: Informer, owner: Object, selector: LabelSelector
+) -> list[Object]:
+    """Return the owner's revisions, after adopting those that an earlier owner has left behind."""
+    candidates = ownership.candidates(informer, owner, selector)
+    return await ownership.claim(client, CONTROLLER_REVISIONS, gvr, owner, selector, candidates)
+
+
 async def record(client: Client, gvr: GVR, owner: Object, wanted: Object) -> Object:
     """Create the revision, or find that it is there. Where another one has its name the owner counts the collision,
     which makes the next name another one; then the refusal is raised."""
@@ -115,20 +127,39 @@ async def record(client: Client, gvr: GVR, owner: Object, wanted: Object) -> Obj
 async def newest(client: Client, gvr: GVR, owner: Object, history: Sequence[Object], new: New) -> Object:
     """The one with the owner's template: recorded by now, and the last of all after a rollback, too."""
     found = find(owner, history)
+    if found is None and owner["kind"] == "StatefulSet":
+        found = _last_but_for_defaults(owner, history)
     if found is None:
         return await record(client, gvr, owner, new(owner, history))
-    if found["revision"] < last(history):
+    if any(each is not found and _number(each) >= _number(found) for each in history):
         return await client.update(CONTROLLER_REVISIONS, {**found, "revision": last(history) + 1})
     return found
+
+
+def _last_but_for_defaults(owner: Object, history: Sequence[Object]) -> Object | None:
+    """Return the last revision if it lacks only defaults of a newer API, which are no reason to replace pods."""
+    latest = max(history, key=_number, default=None)
+    if latest is None:
+        return None
+    restored = {"spec": {"template": copied(_content(latest.get("data") or {}))}}
+    defaults.apply("apps", "v1", "StatefulSet", restored)
+    return latest if holds({"data": data_of(restored)}, owner) else None
 
 
 def digest_of(revision: Object) -> str:
     return str(meta.labels(revision).get(HASH_LABEL, ""))
 
 
+def history_limit(owner: Object) -> int:
+    """Return how many old revisions are kept; a negative number keeps all."""
+    return int(meta.nested(owner, "spec", "revisionHistoryLimit", default=10))
+
+
 def to_clean_up(owner: Object, unused: Sequence[Object], newest: Object) -> list[Object]:
     """Old revisions that no pod has, beyond the history limit, oldest first."""
-    limit = int(meta.nested(owner, "spec", "revisionHistoryLimit", default=10))
+    limit = history_limit(owner)
+    if limit < 0:
+        return []
     old = [each for each in unused if meta.name_of(each) != meta.name_of(newest)]
     return sorted(old, key=_number)[: max(len(old) - limit, 0)]
 

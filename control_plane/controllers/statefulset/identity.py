@@ -58,6 +58,8 @@ def make_pod(stateful_set: Object, template: Object, number: int, revision: str)
     spec["hostname"] = name
     if service := stateful_set["spec"].get("serviceName"):
         spec["subdomain"] = service
+    else:
+        spec.pop("subdomain", None)
     claimed = {
         meta.name_of(each): {"persistentVolumeClaim": {"claimName": claim_name(stateful_set, each, number)}}
         for each in claim_templates(stateful_set)
@@ -83,6 +85,9 @@ def _claim(stateful_set: Object, template: Object, number: int, labels: dict[str
     }
     if annotations := meta.annotations(template):
         metadata["annotations"] = dict(annotations)
+    for field in ("finalizers", "ownerReferences"):
+        if value := meta.nested(template, "metadata", field):
+            metadata[field] = copy.deepcopy(value)
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",

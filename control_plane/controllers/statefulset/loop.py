@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 
 from control_plane.api import meta, selectors
 from control_plane.api.errors import StatusError, is_already_exists
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONTROLLER_REVISIONS, PERSISTENT_VOLUME_CLAIMS, PODS, STATEFUL_SETS
-from control_plane.controllers import ownership, pods, revisions
+from control_plane.client.selector_index import SelectorIndex, of_label_selector
+from control_plane.controllers import batch, ownership, pods, revisions
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.expectations import LOOK_AGAIN_S
@@ -46,6 +46,7 @@ class StatefulSetController(Controller):
         self.sets.add_index(_BY_CLAIM_PREFIX, _claim_prefixes)
         self.reconcile_each(self.sets)
         self.reconcile_owner(self.pods, "StatefulSet")
+        ownership.wake_for_orphans(self.pods, SelectorIndex(self.sets, of_label_selector), self.enqueue)
         self.claims.add_handler(on_add=self._claim_came_or_went, on_delete=self._claim_came_or_went)
 
     async def reconcile(self, key: str) -> float | None:
@@ -53,25 +54,34 @@ class StatefulSetController(Controller):
         if stateful_set is None:
             self.expectations.forget(key)
             return None
-        owned = await self._owned(stateful_set)
-        newest, current, history = await self._revisions(stateful_set)
+        selector = of_label_selector(stateful_set)
+        owned = await self._owned(stateful_set, selector)
+        newest, current, history = await self._revisions(stateful_set, selector)
         now = self.context.now()
         if not self.expectations.satisfied(key, owned):
             return LOOK_AGAIN_S
+        refusal = None
         if not meta.is_deleting(stateful_set):
-            names = meta.name_of(newest), meta.name_of(current)
-            planned = planning.plan(stateful_set, owned, *names, now)
-            await self._keep_claims(stateful_set, owned)
-            await self._carry_out(key, stateful_set, planned, newest, current)
-        wanted = planning.status(stateful_set, owned, newest, current, now)
-        if wanted != (stateful_set.get("status") or {}):
-            await self.client.update(STATEFUL_SETS, {**stateful_set, "status": wanted}, "status")
+            planned = planning.plan(stateful_set, owned, meta.name_of(newest), meta.name_of(current), now)
+            try:
+                await self._keep_claims(stateful_set, owned)
+                await self._carry_out(key, stateful_set, planned, newest, current)
+                await self._keep_identities(key, stateful_set, owned, planned)
+            except StatusError as error:
+                refusal = error
+        await self._write_status(stateful_set, planning.status(stateful_set, owned, newest, current, now))
         await self._clean_up(stateful_set, owned, history, newest, current)
+        if refusal is not None:
+            raise refusal
         min_ready_s = int(stateful_set["spec"].get("minReadySeconds", 0))
         return pods.available_in_s(owned, min_ready_s, now)
 
-    async def _owned(self, stateful_set: Object) -> list[Object]:
-        selector = selectors.from_label_selector(stateful_set["spec"]["selector"])
+    async def _write_status(self, stateful_set: Object, wanted: Object) -> None:
+        old = stateful_set.get("status") or {}
+        if wanted != {name: value for name, value in old.items() if name != "conditions"}:
+            await self.client.update(STATEFUL_SETS, {**stateful_set, "status": wanted}, "status")
+
+    async def _owned(self, stateful_set: Object, selector: selectors.LabelSelector) -> list[Object]:
         return await ownership.claim(
             self.client,
             PODS,
@@ -79,12 +89,14 @@ class StatefulSetController(Controller):
             stateful_set,
             selector,
             ownership.candidates(self.pods, stateful_set, selector),
-            may_adopt=lambda pod: identity.ordinal(stateful_set, pod) is not None,
+            is_member=lambda pod: identity.ordinal(stateful_set, pod) is not None,
         )
 
-    async def _revisions(self, stateful_set: Object) -> tuple[Object, Object, list[Object]]:
+    async def _revisions(
+        self, stateful_set: Object, selector: selectors.LabelSelector
+    ) -> tuple[Object, Object, list[Object]]:
         """The newest revision (recorded first, if it is new), the current one, all."""
-        history = ownership.children(self.revisions, stateful_set)
+        history = await revisions.claim(self.client, STATEFUL_SETS, self.revisions, stateful_set, selector)
         newest = await revisions.newest(
             self.client, STATEFUL_SETS, stateful_set, history, revisions.of_stateful_set
         )
@@ -95,32 +107,76 @@ class StatefulSetController(Controller):
     async def _carry_out(
         self, key: str, stateful_set: Object, planned: Plan, newest: Object, current: Object
     ) -> None:
+        async def create(position: int) -> None:
+            number, is_newest = planned.create[position]
+            await self._create(key, stateful_set, number, newest if is_newest else current)
+
         for pod in planned.delete:
             await self.pod_control.delete(key, stateful_set, pod)
-        await asyncio.gather(
-            *(
-                self._create(key, stateful_set, number, newest if is_newest else current)
-                for number, is_newest in planned.create
-            )
-        )
+        _, error = await batch.slow_start(len(planned.create), create)
+        if error is not None:
+            raise error
 
     async def _create(self, key: str, stateful_set: Object, number: int, revision: Object) -> None:
-        if self._has_stale_claim(stateful_set, number):
-            return
-        await self._ensure_claims(stateful_set, number)
+        """Create a pod and its claims, unless one of those is about to go. Its going wakes the loop."""
         template = revision["data"]["spec"]["template"]
         clean = {field: value for field, value in template.items() if field != "$patch"}
         pod = identity.make_pod(stateful_set, clean, number, meta.name_of(revision))
+        name, claims = meta.name_of(pod), self._known_claims(stateful_set, number)
+        _, go_with_pods = retention.policy(stateful_set)
+        if go_with_pods and any(retention.is_stale(claim, name, "") for claim in claims):
+            return
+        await self._ensure_claims(stateful_set, number, is_new=True)
+        if going := next(filter(meta.is_deleting, claims), None):
+            self._report_no_pod(stateful_set, number, f"pvc {meta.name_of(going)} is being deleted")
+            return
         await self.pod_control.create(key, stateful_set, pod)
+        for claim in claims:
+            self._report_contest(claim, stateful_set, pod)
 
-    def _has_stale_claim(self, stateful_set: Object, number: int) -> bool:
-        """Its going wakes us."""
-        found = (
-            self.claims.get(meta.namespace_of(each), meta.name_of(each))
-            for each in identity.make_claims(stateful_set, number)
-        )
+    def _report_no_pod(self, stateful_set: Object, number: int, why: str) -> None:
         name = identity.pod_name(stateful_set, number)
-        return any(claim is not None and retention.is_stale(claim, name, "") for claim in found)
+        text = WORDS.not_created.format(pod=name, owner=meta.name_of(stateful_set), error=why)
+        self.record(stateful_set, WARNING, "FailedCreate", text)
+
+    def _known_claims(self, stateful_set: Object, number: int) -> list[Object]:
+        names = (
+            identity.claim_name(stateful_set, each, number) for each in identity.claim_templates(stateful_set)
+        )
+        return [claim for name in names if (claim := self.claims.get(meta.namespace_of(stateful_set), name))]
+
+    def _report_contest(self, claim: Object, stateful_set: Object, pod: Object) -> None:
+        if retention.is_contested(claim, stateful_set, pod):
+            text = (
+                f"PersistentVolumeClaim {meta.name_of(claim)} has a conflicting OwnerReference that acts as a "
+                "managing controller, the retention policy is ignored for this claim"
+            )
+            self.record(stateful_set, WARNING, "ConflictingController", text)
+
+    async def _keep_identities(
+        self, key: str, stateful_set: Object, owned: Sequence[Object], planned: Plan
+    ) -> None:
+        """Label pods that were adopted or edited with their names, by which Services select them."""
+        for pod in owned:
+            name = meta.name_of(pod)
+            if meta.labels(pod).get(identity.POD_NAME_LABEL) == name:
+                continue
+            number = identity.ordinal(stateful_set, pod)
+            if (
+                number not in identity.ordinals(stateful_set)
+                or not pods.is_active(pod)
+                or pod in planned.delete
+            ):
+                continue
+            what = f"Update Pod {name} in StatefulSet {meta.name_of(stateful_set)}"
+            try:
+                await self.pod_control.label(
+                    key, pod, {identity.POD_NAME_LABEL: name, identity.POD_INDEX_LABEL: str(number)}
+                )
+            except StatusError as error:
+                self.record(stateful_set, WARNING, "FailedUpdate", f"{what} failed error: {error}")
+                raise
+            self.record(stateful_set, NORMAL, "SuccessfulUpdate", f"{what} successful")
 
     async def _keep_claims(self, stateful_set: Object, owned: Sequence[Object]) -> None:
         """Before a pod goes its claims say whether they go along; one that waits for a lost claim gets another."""
@@ -138,9 +194,11 @@ class StatefulSetController(Controller):
                     )
                 changed = retention.owned(claim, stateful_set, pod) if claim is not None else None
                 if changed is not None:
+                    self._report_contest(changed, stateful_set, pod)
                     await self.client.update(PERSISTENT_VOLUME_CLAIMS, changed)
 
-    async def _ensure_claims(self, stateful_set: Object, number: int) -> None:
+    async def _ensure_claims(self, stateful_set: Object, number: int, is_new: bool = False) -> None:
+        """Create the claims that an ordinal lacks. `is_new` says that its pod is yet to be made."""
         for claim in identity.make_claims(stateful_set, number):
             known = self.claims.get(meta.namespace_of(claim), meta.name_of(claim))
             if known is not None:
@@ -156,6 +214,9 @@ class StatefulSetController(Controller):
                     self.record(
                         stateful_set, WARNING, "FailedCreate", f"{what} for {whose} failed error: {error}"
                     )
+                    if is_new:
+                        why = f"failed to create PVC {meta.name_of(claim)}: {error}"
+                        self._report_no_pod(stateful_set, number, why)
                     raise
             else:
                 self.record(stateful_set, NORMAL, "SuccessfulCreate", f"{what} {whose} success")

@@ -52,10 +52,13 @@ def _bring_up(
 ) -> Plan | None:
     """None when every wanted pod is there and, for an ordered set, healthy."""
     planned, ordered = Plan(), is_ordered(stateful_set)
+    first_updated = None
     for number in wanted:
         pod = by_ordinal.get(number)
         if pod is None:
-            planned.create.append((number, _is_of_newest(stateful_set, number, newest, current)))
+            if first_updated is None:
+                first_updated = wanted.start + _held_back(stateful_set, by_ordinal, current)
+            planned.create.append((number, newest == current or number >= first_updated))
         elif pods.is_finished(pod) and not meta.is_deleting(pod):
             planned.delete.append(pod)
         elif _is_healthy(stateful_set, pod, now):
@@ -65,11 +68,15 @@ def _bring_up(
     return planned if planned.create or planned.delete else None
 
 
-def _is_of_newest(stateful_set: Object, number: int, newest: str, current: str) -> bool:
-    """Behind the partition pods stay at the current revision, also when they are recreated."""
-    if meta.nested(stateful_set, "spec", "updateStrategy", "type", default="RollingUpdate") == "OnDelete":
-        return True
-    return newest == current or number >= identity.start(stateful_set) + partition(stateful_set)
+def _held_back(stateful_set: Object, by_ordinal: dict[int, Object], current: str) -> int:
+    """Count the lowest ordinals whose pods are recreated at the current revision: those behind the partition, or,
+    where the strategy has no parameters, as many as still have that revision."""
+    strategy = meta.nested(stateful_set, "spec", "updateStrategy", default={})
+    if strategy.get("type") == "OnDelete":
+        return 0
+    if strategy.get("type") == "RollingUpdate" and strategy.get("rollingUpdate") is None:
+        return sum(is_of(pod, current) and not meta.is_deleting(pod) for pod in by_ordinal.values())
+    return partition(stateful_set)
 
 
 def _is_healthy(stateful_set: Object, pod: Object, now: float) -> bool:
@@ -87,7 +94,8 @@ def _take_down(
     if not condemned:
         return None
     if not is_ordered(stateful_set):
-        return Plan(delete=[by_ordinal[each] for each in condemned if not meta.is_deleting(by_ordinal[each])])
+        present = [by_ordinal[each] for each in condemned if not meta.is_deleting(by_ordinal[each])]
+        return Plan(delete=present) if present else None
     highest = by_ordinal[condemned[0]]
     unhealthy = (
         number for number in sorted(by_ordinal) if not _is_healthy(stateful_set, by_ordinal[number], now)
@@ -129,11 +137,12 @@ def status(
     live = [pod for pod in owned if identity.ordinal(stateful_set, pod) is not None]
     min_ready_s = int(stateful_set["spec"].get("minReadySeconds", 0))
     present = [pod for pod in live if not meta.is_deleting(pod)]
+    ready = [pod for pod in live if pods.is_ready(pod) and meta.nested(pod, "status", "phase") == "Running"]
     updated = sum(is_of(pod, meta.name_of(newest)) for pod in present)
     counts = {
         "replicas": len(live),
-        "readyReplicas": sum(pods.is_ready(pod) for pod in live),
-        "availableReplicas": sum(pods.is_available(pod, min_ready_s, now) for pod in live),
+        "readyReplicas": len(ready),
+        "availableReplicas": sum(pods.is_available(pod, min_ready_s, now) for pod in ready),
         "currentReplicas": sum(is_of(pod, meta.name_of(current)) for pod in present),
         "updatedReplicas": updated,
         "observedGeneration": meta.metadata(stateful_set).get("generation", 0),
@@ -158,7 +167,6 @@ def _is_rolled_out(stateful_set: Object, made: dict[str, Any], updated: int) -> 
     return bool(
         meta.nested(stateful_set, "spec", "updateStrategy", "type", default="RollingUpdate")
         == "RollingUpdate"
-        and partition(stateful_set) == 0
         and updated == total == made["replicas"] == made.get("readyReplicas", 0)
         and made["currentRevision"] != made["updateRevision"]
     )

@@ -1,7 +1,7 @@
 """Whether the claims of a stateful set's pods outlive the set, and the pods that are scaled away.
 
 It is said by owner references, which the garbage collector acts on: the set's on a claim that goes with the set,
-the pod's on that of a pod that is about to be scaled away. A claim that somebody else controls is left alone.
+the pod's on that of a pod that is about to be scaled away. A claim that somebody else controls gets neither.
 """
 
 from __future__ import annotations
@@ -18,11 +18,10 @@ def policy(stateful_set: Object) -> tuple[bool, bool]:
 
 
 def owned(claim: Object, stateful_set: Object, pod: Object) -> Object | None:
-    """The claim as it should be, or None when it is so already, or is another's."""
-    controller = meta.controller_of(claim)
-    if controller is not None and not (_is_set(controller, stateful_set) or _is_pod(controller, pod)):
+    """Return the claim as it should be; None when it is so already, or goes with an earlier set or pod."""
+    if _has_earlier_owner(claim, stateful_set, pod):
         return None
-    with_set, when_scaled = policy(stateful_set)
+    with_set, when_scaled = (False, False) if is_contested(claim, stateful_set, pod) else policy(stateful_set)
     condemned = identity.ordinal(stateful_set, pod) not in identity.ordinals(stateful_set)
     wanted = []
     if when_scaled and condemned:
@@ -37,6 +36,21 @@ def owned(claim: Object, stateful_set: Object, pod: Object) -> Object | None:
     return {**claim, "metadata": {**claim["metadata"], "ownerReferences": [*others, *wanted]}}
 
 
+def is_contested(claim: Object, stateful_set: Object, pod: Object) -> bool:
+    """Tell whether the policy would delete a claim that somebody else controls."""
+    controller = meta.controller_of(claim)
+    if controller is None or not any(policy(stateful_set)):
+        return False
+    return controller["uid"] not in (meta.uid_of(stateful_set), meta.uid_of(pod))
+
+
+def _has_earlier_owner(claim: Object, stateful_set: Object, pod: Object) -> bool:
+    return is_stale(claim, meta.name_of(pod), meta.uid_of(pod)) or any(
+        _is_set(each, stateful_set) and each["uid"] != meta.uid_of(stateful_set)
+        for each in meta.owner_references(claim)
+    )
+
+
 def is_stale(claim: Object, pod_name: str, pod_uid: str) -> bool:
     """It belongs to an earlier pod of that name and will go with it: no new pod may start on it."""
     return any(
@@ -46,7 +60,8 @@ def is_stale(claim: Object, pod_name: str, pod_uid: str) -> bool:
 
 
 def _is_set(reference: Object, stateful_set: Object) -> bool:
-    return bool(reference["kind"] == "StatefulSet" and reference["name"] == meta.name_of(stateful_set))
+    is_of_kind = (reference.get("apiVersion"), reference["kind"]) == ("apps/v1", "StatefulSet")
+    return is_of_kind and bool(reference["name"] == meta.name_of(stateful_set))
 
 
 def _is_pod(reference: Object, pod: Object) -> bool:

@@ -182,9 +182,8 @@ def test_the_time_for_which_nodes_cache_grows_with_the_cluster_and_shrinks_later
 
 
 def owned_by(kind: str, name: str, uid: str = "old") -> Obj:
-    return parsed(
-        {"metadata": {"ownerReferences": [{"kind": kind, "name": name, "uid": uid, "controller": True}]}}
-    )
+    reference = {"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": uid, "controller": True}
+    return parsed({"metadata": {"ownerReferences": [reference]}})
 
 
 KINDS, NAMES = ("Job", "Pod", "StatefulSet", "Zoo"), ("a", "web", "web-0", "z")
@@ -198,9 +197,8 @@ def test_a_claim_is_stale_if_an_earlier_pod_of_the_name_owns_it() -> None:
 
 def test_only_the_references_to_the_set_and_its_pod_are_taken_off_a_claim() -> None:
     stateful_set = owner("StatefulSet", replicas=1)
-    changed = [
-        each for each in product(KINDS, NAMES) if retention.owned(owned_by(*each), stateful_set, pod("web-0"))
-    ]
+    claims = {(kind, name): owned_by(kind, name, f"uid-{name}") for kind, name in product(KINDS, NAMES)}
+    changed = [each for each, claim in claims.items() if retention.owned(claim, stateful_set, pod("web-0"))]
     assert changed == [("Pod", "web-0"), ("StatefulSet", "web")]
 
 
