@@ -36,10 +36,14 @@ def should_run(template: Object, node: Object) -> tuple[bool, bool]:
 
 
 def daemon_tolerations(spec: Mapping[str, object]) -> list[Object]:
-    """The pod's own and those every daemon has."""
+    """Return the pod's own tolerations and those that every daemon has, which have no time limit."""
     own: list[Object] = list(spec.get("tolerations") or ())  # type: ignore[call-overload]
     wanted = [*_ALWAYS_TOLERATED, *([_HOST_NETWORK_TOLERATED] if spec.get("hostNetwork") else [])]
     added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in wanted]
+    for position, each in enumerate(own):
+        lasting = {name: value for name, value in each.items() if name != "tolerationSeconds"}
+        if lasting in added:
+            own[position] = lasting
     return [*own, *(each for each in added if each not in own)]
 
 

@@ -12,9 +12,11 @@ from collections.abc import Sequence
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
 from control_plane.client.gvr import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
+from control_plane.client.selector_index import SelectorIndex, of_label_selector
 from control_plane.controllers import node_fit, ownership, pods, revisions
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
+from control_plane.controllers.daemonset import history, update
 from control_plane.controllers.daemonset.patience import Patience
 from control_plane.controllers.daemonset.plan import Plan, by_node, plan
 from control_plane.controllers.daemonset.status import status
@@ -23,8 +25,8 @@ from control_plane.controllers.daemonset.update import HASH_LABEL, at_once, min_
 from control_plane.controllers.expectations import LOOK_AGAIN_S
 from control_plane.controllers.pod_control import PodControl
 
-TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
-GENERATION_LABEL = "pod-template-generation"
+TEMPLATE_GENERATION = update.TEMPLATE_GENERATION
+GENERATION_LABEL = update.GENERATION_LABEL
 _OF_DAEMON_SET = "daemon set and node or revision"
 
 
@@ -43,9 +45,9 @@ def pod_for(daemon_set: Object, node: str, digest: str) -> Object:
 def _bound_to(affinity: Object, node: str) -> Object:
     field_ = {"key": "metadata.name", "operator": "In", "values": [node]}
     node_affinity = affinity.setdefault("nodeAffinity", {})
-    required = node_affinity.setdefault("requiredDuringSchedulingIgnoredDuringExecution", {})
-    terms = required.get("nodeSelectorTerms") or [{}]
-    required["nodeSelectorTerms"] = [{**term, "matchFields": [field_]} for term in terms]
+    node_affinity["requiredDuringSchedulingIgnoredDuringExecution"] = {
+        "nodeSelectorTerms": [{"matchFields": [field_]}]
+    }
     return affinity
 
 
@@ -77,6 +79,10 @@ class DaemonSetController(Controller):
         self.reconcile_each(self.daemon_sets)
         self.daemon_sets.add_handler(on_delete=lambda gone: self.patience.forget(meta.uid_of(gone)))
         self.pods.add_handler(self._pods_seen, self._pods_seen, self._pods_seen)
+        self.reconcile_owner(self.revisions, "DaemonSet")
+        selecting = SelectorIndex(self.daemon_sets, of_label_selector)
+        ownership.wake_for_orphans(self.pods, selecting, self.enqueue)
+        ownership.wake_for_orphans(self.revisions, selecting, self.enqueue)
         self.nodes.add_handler(self._node_seen, self._node_changed, self._node_seen)
 
     async def reconcile(self, key: str) -> float | None:
@@ -87,35 +93,46 @@ class DaemonSetController(Controller):
             return None
         if meta.is_deleting(daemon_set):
             return None
-        digest = await self._revision(daemon_set)
-        tally, orphans = self._tally(key, daemon_set, digest), self._orphans(daemon_set)
+        selector = of_label_selector(daemon_set)
+        digest = await self._revision(key, daemon_set, selector)
+        tally = self._tally(key, daemon_set, digest)
+        orphans = ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
         for pod in orphans:
             tally.touch(target_node(pod))
         names, quiet = tally.open(at_once(daemon_set, len(self.nodes)))
         nodes = [node for name in names if (node := self.nodes.get("", name)) is not None]
-        owned = await self._owned(daemon_set, names, orphans)
+        owned = await self._owned(daemon_set, selector, names, orphans)
         now = self.context.now()
-        fresh, wait_s = self.expectations.satisfied(key, owned), None
+        fresh, wait_s, failure = self.expectations.satisfied(key, owned), None, None
         if fresh:
             planned = plan(daemon_set, nodes, owned, digest, now, quiet)
             wait_s = self._end(daemon_set, planned, now)
             _close(tally, names, nodes, owned, planned, now)
-            await self._carry_out(key, daemon_set, planned, digest)
-        wanted = status(daemon_set, nodes, owned, digest, now, quiet)
-        if wanted != (daemon_set.get("status") or {}):
-            await self.client.update(DAEMON_SETS, {**daemon_set, "status": wanted}, "status")
+            failure = await self._carry_out(key, daemon_set, planned, digest)
+        await self._write_status(daemon_set, status(daemon_set, nodes, owned, digest, now, quiet), fresh)
+        if failure is not None:
+            raise failure
         if not fresh:
             return LOOK_AGAIN_S
         waits = (wait_s, pods.available_in_s(owned, min_ready_s(daemon_set), now))
         return min((each for each in waits if each is not None), default=None)
 
+    async def _write_status(self, daemon_set: Object, wanted: Object, has_acted: bool) -> None:
+        """Write the status. A generation counts as observed only once the loop has acted on it."""
+        old = daemon_set.get("status") or {}
+        if not has_acted and "observedGeneration" in old:
+            wanted["observedGeneration"] = old["observedGeneration"]
+        if wanted != old:
+            await self.client.update(DAEMON_SETS, {**daemon_set, "status": wanted}, "status")
+
     def _end(self, daemon_set: Object, planned: Plan, now: float) -> float | None:
         """Delete pods that have ended; those of nodes that were tried lately later: in how many seconds."""
         waits = []
+        uid, generation = meta.uid_of(daemon_set), meta.metadata(daemon_set).get("generation")
         for pod in planned.ended:
             node = target_node(pod)
             failed = meta.nested(pod, "status", "phase") == "Failed"
-            left_s = self.patience.left_s((meta.uid_of(daemon_set), node), now) if failed else 0.0
+            left_s = self.patience.left_s((uid, f"{generation}/{node}"), now) if failed else 0.0
             if left_s > 0:
                 waits.append(left_s)
                 continue
@@ -136,44 +153,53 @@ class DaemonSetController(Controller):
             )
         return self._tallies[key]
 
-    def _orphans(self, daemon_set: Object) -> list[Object]:
-        selector = selectors.from_label_selector(daemon_set["spec"]["selector"])
-        return ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
-
-    async def _owned(self, daemon_set: Object, nodes: Sequence[str], orphans: list[Object]) -> list[Object]:
+    async def _owned(
+        self,
+        daemon_set: Object,
+        selector: selectors.LabelSelector,
+        nodes: Sequence[str],
+        orphans: list[Object],
+    ) -> list[Object]:
         """Return the set's pods on these nodes."""
-        selector, uid = selectors.from_label_selector(daemon_set["spec"]["selector"]), meta.uid_of(daemon_set)
+        uid = meta.uid_of(daemon_set)
         candidates = [
             pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{uid}/{node}")
         ] + orphans
         return await ownership.claim(self.client, PODS, DAEMON_SETS, daemon_set, selector, candidates)
 
-    async def _revision(self, daemon_set: Object) -> str:
-        """The digest of the newest revision, which is recorded first."""
-        history = ownership.children(self.revisions, daemon_set)
-        current = await revisions.newest(
-            self.client, DAEMON_SETS, daemon_set, history, revisions.of_daemon_set
-        )
-        entry = f"{meta.uid_of(daemon_set)}#"
-        unused = [
-            each
-            for each in history
-            if not self.pods.count_by_index(_OF_DAEMON_SET, entry + revisions.digest_of(each))
-        ]
-        for old in revisions.to_clean_up(daemon_set, unused, current):
-            await self.client.delete(
-                CONTROLLER_REVISIONS, meta.name_of(old), meta.namespace_of(old), uid=meta.uid_of(old)
-            )
-        return revisions.digest_of(current)
+    async def _revision(self, key: str, daemon_set: Object, selector: selectors.LabelSelector) -> str:
+        """Return the digest of the newest revision, which is recorded first, and delete those that may go."""
 
-    async def _carry_out(self, key: str, daemon_set: Object, planned: Plan, digest: str) -> None:
+        def entry(revision: Object) -> str:
+            return f"{meta.uid_of(daemon_set)}#{revisions.digest_of(revision)}"
+
+        claimed = await revisions.claim(self.client, DAEMON_SETS, self.revisions, daemon_set, selector)
+        known = [await history.labelled(self.client, each) for each in claimed]
+        newest = await revisions.newest(self.client, DAEMON_SETS, daemon_set, known, revisions.of_daemon_set)
+        digest, (duplicates, old) = revisions.digest_of(newest), history.split(known, newest)
+        for each in duplicates:
+            orphans = ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
+            for pod in (*self.pods.by_index(_OF_DAEMON_SET, entry(each)), *orphans):
+                if meta.labels(pod).get(HASH_LABEL) == revisions.digest_of(each):
+                    await self.pod_control.label(key, pod, {HASH_LABEL: digest})
+        unused = history.beyond_limit(
+            daemon_set, old, lambda each: self.pods.count_by_index(_OF_DAEMON_SET, entry(each)) > 0
+        )
+        for each in (*duplicates, *unused):
+            await self.client.delete(
+                CONTROLLER_REVISIONS, meta.name_of(each), meta.namespace_of(each), uid=meta.uid_of(each)
+            )
+        return digest
+
+    async def _carry_out(
+        self, key: str, daemon_set: Object, planned: Plan, digest: str
+    ) -> BaseException | None:
         failure = await self.pod_control.delete_all(key, daemon_set, planned.delete)
         nodes = planned.create
         error = await self.pod_control.create_all(
             key, daemon_set, lambda number: pod_for(daemon_set, nodes[number], digest), len(nodes)
         )
-        if first := error or failure:
-            raise first
+        return error or failure
 
     def _pods_seen(self, *versions: Object) -> None:
         for pod in versions:

@@ -43,14 +43,16 @@ def plan(
     now: float,
     quiet: Quiet = NONE_QUIET,
 ) -> Plan:
-    """What to make and remove now. `digest`: of the newest revision."""
-    placed = by_node(owned)
+    """Decide what to make and remove now. `digest` is that of the newest revision. A pod on a node that is gone is
+    left to the pod garbage collector, since the node may register again."""
+    placed = by_node([pod for pod in owned if not (meta.is_deleting(pod) and pods.is_finished(pod))])
     planned = Plan()
     for node in nodes:
         _plan_node(planned, daemon_set, node, placed.pop(meta.name_of(node), []), digest, now)
-    planned.delete += [pod for left in placed.values() for pod in left if not meta.is_deleting(pod)]
-    if meta.nested(daemon_set, "spec", "updateStrategy", "type", default="RollingUpdate") == "RollingUpdate":
-        going = {meta.uid_of(pod) for pod in (*planned.delete, *planned.ended)}
+    homeless = [pod for left in placed.values() for pod in left if not meta.is_deleting(pod)]
+    planned.delete += [pod for pod in homeless if not meta.nested(pod, "spec", "nodeName")]
+    if update.is_rolling(daemon_set):
+        going = {meta.uid_of(pod) for pod in (*planned.delete, *planned.ended, *homeless)}
         staying = by_node(
             [pod for pod in owned if not meta.is_deleting(pod) and meta.uid_of(pod) not in going]
         )
@@ -75,7 +77,7 @@ def _plan_node(
         return
     planned.ended += [pod for pod in present if pods.is_finished(pod)]
     running = [pod for pod in present if not pods.is_finished(pod)]
-    if should_run and not on_node:
+    if should_run and not (present if surges(daemon_set) else on_node):
         planned.create.append(meta.name_of(node))
     elif surges(daemon_set):
         planned.delete += _too_many_of_two(daemon_set, running, digest, now)

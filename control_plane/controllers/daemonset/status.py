@@ -8,7 +8,7 @@ from typing import Any
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.controllers import node_fit, pods
-from control_plane.controllers.daemonset.plan import by_node
+from control_plane.controllers.daemonset.plan import by_node, keep_first
 from control_plane.controllers.daemonset.update import NONE_QUIET, Quiet, is_current, min_ready_s
 
 
@@ -35,11 +35,11 @@ def status(
             continue
         counts["desired"] += 1
         if on_node:
-            oldest = min(on_node, key=_age)
+            oldest = min(on_node, key=keep_first)
             counts["current"] += 1
             counts["ready"] += pods.is_ready(oldest)
             counts["available"] += pods.is_available(oldest, min_ready_s(daemon_set), now)
-            counts["updated"] += is_current(oldest, digest)
+            counts["updated"] += is_current(oldest, digest, daemon_set)
     old = daemon_set.get("status") or {}
     kept = {key: old[key] for key in ("collisionCount", "conditions") if key in old}
     optional = {
@@ -56,7 +56,3 @@ def status(
         **{key: value for key, value in optional.items() if value},
         **kept,
     }
-
-
-def _age(pod: Object) -> tuple[str, str]:
-    return str(meta.metadata(pod).get("creationTimestamp", "")), meta.name_of(pod)

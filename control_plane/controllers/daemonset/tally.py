@@ -55,7 +55,7 @@ class Tally:
             del self._open[name]
 
     def _count(self, node: str, pod: Object, now: float) -> bool:
-        is_new = is_current(pod, self._digest)
+        is_new = is_current(pod, self._digest, self._daemon_set)
         is_available = pods.is_available(pod, min_ready_s(self._daemon_set), now)
         if is_new and is_available:
             self._done.add(node)

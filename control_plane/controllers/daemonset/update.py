@@ -1,6 +1,6 @@
 """Which pods of an old revision are replaced: at most maxUnavailable nodes at a time are without a pod that is
-available; with maxSurge the new pod comes before the old one goes. What does not work is replaced at once, which
-costs nothing."""
+available; with maxSurge the new pod comes before the old one goes. What does not work is replaced at once, and
+counts as unavailable."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from control_plane.controllers import pods, revisions
 from control_plane.controllers.deployment.rolling import resolve
 
 HASH_LABEL = revisions.HASH_LABEL
+TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
+GENERATION_LABEL = "pod-template-generation"
 
 _Predicate = Callable[[Object], bool]
 Pair = tuple[Object | None, Object | None]  # of an old revision, of the newest
@@ -46,16 +48,26 @@ def target_node(pod: Object) -> str:
     return bound
 
 
-def is_current(pod: Object, digest: str) -> bool:
-    return meta.labels(pod).get(HASH_LABEL) == digest
+def is_current(pod: Object, digest: str, daemon_set: Object | None = None) -> bool:
+    """Tell whether the pod has the newest revision, or was made from the generation of the set's template."""
+    labels = meta.labels(pod)
+    if labels.get(HASH_LABEL) == digest:
+        return True
+    generation = meta.annotations(daemon_set).get(TEMPLATE_GENERATION) if daemon_set else None
+    return generation is not None and labels.get(GENERATION_LABEL) == generation
 
 
 def min_ready_s(daemon_set: Object) -> int:
     return int(meta.nested(daemon_set, "spec", "minReadySeconds", default=0))
 
 
+def is_rolling(daemon_set: Object) -> bool:
+    """Tell whether old pods are replaced without anybody deleting them."""
+    return bool(meta.nested(daemon_set, "spec", "updateStrategy", "type") != "OnDelete")
+
+
 def surges(daemon_set: Object) -> bool:
-    return _rolling(daemon_set).get("maxSurge") not in (None, 0, "0", "0%")
+    return _rolling(daemon_set).get("maxSurge") not in (None, 0, "0", "0%") and is_rolling(daemon_set)
 
 
 def at_once(daemon_set: Object, nodes: int) -> int:
@@ -74,8 +86,12 @@ def plan(
     now: float,
     quiet: Quiet = NONE_QUIET,
 ) -> tuple[list[str], list[Object]]:
-    """(nodes for a new pod, pods to delete). `nodes`: that should run a daemon; `staying`: their pods."""
-    pairs = {node: _pair(staying.get(node, ()), digest) for node in nodes}
+    """Return the nodes for a new pod, and the pods to delete. `nodes` should run a daemon. `staying` has their
+    pods, and those of tainted nodes, which an update removes without a successor."""
+    pairs = {node: _pair(staying.get(node, ()), digest, daemon_set) for node in nodes}
+    tainted = {
+        node: _pair(on_node, digest, daemon_set) for node, on_node in staying.items() if node not in pairs
+    }
     ready_s = min_ready_s(daemon_set)
 
     def available(pod: Object) -> bool:
@@ -83,8 +99,9 @@ def plan(
 
     limit = at_once(daemon_set, len(nodes) + sum(quiet))
     if surges(daemon_set):
-        return _surge(pairs, available, limit)
-    return [], _replace(pairs, available, limit - quiet.starting)
+        create, delete = _surge(pairs, available, limit)
+        return create, delete + _retire(pairs, tainted, available, quiet)
+    return [], _replace(pairs | tainted, available, limit - quiet.starting)
 
 
 def _rolling(daemon_set: Object) -> Object:
@@ -92,10 +109,10 @@ def _rolling(daemon_set: Object) -> Object:
     return found
 
 
-def _pair(on_node: Sequence[Object], digest: str) -> Pair | None:
+def _pair(on_node: Sequence[Object], digest: str, daemon_set: Object) -> Pair | None:
     """None: there are too many, which is put right first."""
-    old = [pod for pod in on_node if not is_current(pod, digest)]
-    new = [pod for pod in on_node if is_current(pod, digest)]
+    old = [pod for pod in on_node if not is_current(pod, digest, daemon_set)]
+    new = [pod for pod in on_node if is_current(pod, digest, daemon_set)]
     if len(old) > 1 or len(new) > 1:
         return None
     return (old[0] if old else None), (new[0] if new else None)
@@ -111,7 +128,7 @@ def _replace(pairs: Mapping[str, Pair | None], available: _Predicate, max_unavai
             (candidates if available(old) else broken).append(old)
         else:
             unavailable += old is not None or new is None or not available(new)
-    return broken + candidates[: max(max_unavailable - unavailable, 0)]
+    return broken + candidates[: max(max_unavailable - unavailable - len(broken), 0)]
 
 
 def _surge(
@@ -135,3 +152,15 @@ def _surge(
         else:
             surging += 1
     return broken + candidates[: max(max_surge - surging, 0)], done
+
+
+def _retire(
+    pairs: Mapping[str, Pair | None], tainted: Mapping[str, Pair | None], available: _Predicate, quiet: Quiet
+) -> list[Object]:
+    """Return the old pods of tainted nodes that a surge can do without: as many stay available as are desired."""
+    old = [pair[0] for pair in tainted.values() if pair and pair[0]]
+    if not old:
+        return []
+    leading = (pair[0] or pair[1] for pair in (*pairs.values(), *tainted.values()) if pair)
+    spare = sum(pod is not None and available(pod) for pod in leading) - len(pairs) - quiet.starting
+    return [pod for pod in old if not available(pod)] + list(filter(available, old))[: max(spare, 0)]

@@ -56,7 +56,7 @@ def names(pods: list[Obj]) -> list[str]:
             {}, [node("n1", taints=[{"key": "k", "effect": "NoExecute"}])], [daemon_pod("a", "n1")], [], ["a"],
             id="must leave for NoExecute",
         ),
-        pytest.param({}, NODES[:1], [daemon_pod("a", "gone")], ["n1"], ["a"], id="node is gone"),
+        pytest.param({}, NODES[:1], [daemon_pod("a", "gone")], ["n1"], [], id="node is gone"),
         pytest.param({}, NODES[:1], [daemon_pod("a", "n1", phase="Failed", ready=False)], [], ["a"], id="failed"),
         pytest.param(
             {}, NODES[:2], [daemon_pod("a", "n1", "old"), daemon_pod("b", "n2", "old")], [], ["a"],
@@ -100,8 +100,8 @@ def old(name: str, on: str, **more: Any) -> Obj:
             id="half of them, rounded up",
         ),
         pytest.param(
-            {}, [old("a", "n1"), old("b", "n2", ready=False), old("c", "n3", ready=False)], [], ["b", "c", "a"],
-            id="those that do not work cost nothing",
+            {}, [old("a", "n1"), old("b", "n2", ready=False), old("c", "n3", ready=False)], [], ["b", "c"],
+            id="those that do not work go at once",
         ),
         pytest.param(
             {}, [daemon_pod("a", "n1"), old("b", "n2"), old("c", "n3", deleting=True)], [], [],

@@ -1,0 +1,41 @@
+"""The revisions of a daemon set: which is the newest, and which may go."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from control_plane.client.client import Client
+from control_plane.client.gvr import CONTROLLER_REVISIONS
+from control_plane.controllers import revisions
+
+
+async def labelled(client: Client, revision: Object) -> Object:
+    """Return the revision with a hash for its pods to carry. One that has none gets its name."""
+    if revisions.digest_of(revision):
+        return revision
+    labels = {**meta.labels(revision), revisions.HASH_LABEL: meta.name_of(revision)}
+    return await client.update(
+        CONTROLLER_REVISIONS, {**revision, "metadata": {**revision["metadata"], "labels": labels}}
+    )
+
+
+def split(history: Sequence[Object], newest: Object) -> tuple[list[Object], list[Object]]:
+    """Return the duplicates of the newest revision, and the revisions of other templates."""
+    duplicates: list[Object] = []
+    old: list[Object] = []
+    for each in history:
+        if meta.name_of(each) != meta.name_of(newest):
+            (duplicates if each.get("data") == newest.get("data") else old).append(each)
+    return duplicates, old
+
+
+def beyond_limit(
+    daemon_set: Object, old: Sequence[Object], is_used: Callable[[Object], bool]
+) -> list[Object]:
+    """Return the oldest revisions that no pod has. Those in use count towards the limit too."""
+    excess = len(old) - revisions.history_limit(daemon_set)
+    if excess <= 0:
+        return []
+    return sorted((each for each in old if not is_used(each)), key=lambda each: each["revision"])[:excess]
