@@ -1,5 +1,9 @@
 """How long the next pod waits after failures: ten seconds, doubled with each failure since the last success, ten
-minutes at most. Pure. It counts what pods still show, so that a restart of the loop changes nothing."""
+minutes at most. Pure.
+
+Failures are remembered, since a pod that was evicted or deleted soon shows nothing any more. A restarted loop
+begins with what pods still show.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +11,7 @@ from collections.abc import Sequence
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
-from control_plane.controllers.job.counting import has_failed, has_succeeded
+from control_plane.controllers.job.counting import FINALIZER, has_failed, has_succeeded
 
 FIRST_S = 10.0
 LIMIT_S = 600.0
@@ -22,11 +26,40 @@ def wait_s(failures: int, last: float | None, now: float) -> float:
     return max(last + delay_s - now, 0.0)
 
 
+class Streak:
+    """The failures of one job since its last success. Bounded by its pods."""
+
+    def __init__(self, job: Object, owned: Sequence[Object]) -> None:
+        """Begin with the pods that there are, but for those that the job itself may have deleted."""
+        self.uid = meta.uid_of(job)
+        self._failures = 0
+        self._last: float | None = None
+        self._seen: set[str] = set()
+        self._add(
+            job, [pod for pod in owned if FINALIZER in meta.finalizers(pod) or not meta.is_deleting(pod)]
+        )
+
+    def note(self, job: Object, owned: Sequence[Object]) -> None:
+        """Count the pods that have ended since the last call, which still have the finalizer."""
+        self._add(job, [pod for pod in owned if FINALIZER in meta.finalizers(pod)])
+
+    def wait_s(self, now: float) -> float:
+        """Return the seconds until the next pod may be made."""
+        return wait_s(self._failures, self._last, now)
+
+    def _add(self, job: Object, candidates: Sequence[Object]) -> None:
+        ended = {meta.uid_of(pod): pod for pod in candidates if has_succeeded(pod) or has_failed(job, pod)}
+        news = sorted(
+            (ended_at(pod), has_succeeded(pod)) for uid, pod in ended.items() if uid not in self._seen
+        )
+        self._seen = set(ended)
+        for at, is_success in news:
+            self._failures, self._last = (0, None) if is_success else (self._failures + 1, at)
+
+
 def of_job(job: Object, owned: Sequence[Object], now: float) -> float:
-    succeeded = max((ended_at(pod) for pod in owned if has_succeeded(pod)), default=None)
-    failed = [at for pod in owned if has_failed(job, pod) and (at := ended_at(pod))]
-    since = [at for at in failed if succeeded is None or at > succeeded]
-    return wait_s(len(since), max(since, default=None), now)
+    """Return the seconds that the next pod waits, as far as the pods show it."""
+    return Streak(job, owned).wait_s(now)
 
 
 def ended_at(pod: Object) -> float:

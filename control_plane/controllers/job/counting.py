@@ -15,7 +15,7 @@ from control_plane.api.meta import Object
 from control_plane.controllers.job import failure_policy, indexes, per_index
 from control_plane.controllers.job.failure_policy import IGNORE
 
-FINALIZER = "batch.kubernetes.io/job-tracking"
+FINALIZER = per_index.FINALIZER
 UNCOUNTED_LIMIT = 500
 
 
@@ -93,28 +93,35 @@ def count(job: Object, owned: Sequence[Object]) -> Counted:
 
 
 def _add_finished(job: Object, owned: Sequence[Object], counted: Counted) -> None:
+    """Count what has ended. A job that is ending or being deleted lets go of its other pods too."""
     known = {*counted.uncounted["succeeded"], *counted.uncounted["failed"]}
+    is_last_count = is_ending(job) or meta.is_deleting(job)
     for pod in owned:
         if FINALIZER not in meta.finalizers(pod):
             continue
         if len(known) >= UNCOUNTED_LIMIT and meta.uid_of(pod) not in known:
             break
-        if has_succeeded(pod):
-            _add_success(job, pod, counted, known)
-        elif has_failed(job, pod):
-            if not (meta.is_deleting(pod) and meta.condition_is_true(job, "SuccessCriteriaMet")):
-                _add_failure(
-                    job, pod, counted, known
-                )  # not a pod that was stopped because the job has succeeded
-        else:
-            continue
-        counted.release.append(pod)
+        if is_last_count or has_succeeded(pod) or has_failed(job, pod):
+            _add_pod(job, pod, counted, known)
+            counted.release.append(pod)
     if is_indexed(job):
         counted.succeeded = len(counted.completed)
     counted.failed_indexes -= counted.completed
-    if per_index.limit(job) is not None and not is_ending(job):
+    if counted.release and per_index.limit(job) is not None and not is_last_count:
         kept = per_index.still_needed(job, owned, counted.completed | counted.failed_indexes)
         counted.release = [pod for pod in counted.release if meta.uid_of(pod) not in kept]
+
+
+def _add_pod(job: Object, pod: Object, counted: Counted, known: set[str]) -> None:
+    """Count a pod. One that the end of its job stops fails with a failure, and is not counted with a success."""
+    if is_indexed(job) and per_index.valid_index(job, pod) is None:
+        return
+    if has_succeeded(pod):
+        _add_success(job, pod, counted, known)
+    elif meta.is_deleting(pod) and meta.condition_is_true(job, "SuccessCriteriaMet"):
+        return
+    elif has_failed(job, pod) or meta.condition_is_true(job, "FailureTarget"):
+        _add_failure(job, pod, counted, known)
 
 
 def _add_success(job: Object, pod: Object, counted: Counted, known: set[str]) -> None:
@@ -128,7 +135,7 @@ def _add_success(job: Object, pod: Object, counted: Counted, known: set[str]) ->
 
 def _add_failure(job: Object, pod: Object, counted: Counted, known: set[str]) -> None:
     uid, index = meta.uid_of(pod), per_index.index_of(pod)
-    if index is not None and per_index.is_exhausted(job, pod):
+    if index is not None and has_failed(job, pod) and per_index.is_exhausted(job, pod):
         counted.failed_indexes.add(index)
     if uid not in known and failure_policy.action(job, pod) != IGNORE:
         counted.uncounted["failed"].append(uid)

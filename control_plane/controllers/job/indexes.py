@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 
 
 def parse(text: str, completions: int) -> set[int]:
@@ -32,4 +33,4 @@ def _run(first: int, last: int) -> str:
 
 def first_free(taken: set[int], completions: int, count: int) -> list[int]:
     """The `count` lowest indexes that are not taken."""
-    return [index for index in range(completions) if index not in taken][:count]
+    return list(islice((index for index in range(completions) if index not in taken), max(count, 0)))

@@ -6,16 +6,18 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
-from control_plane.api import meta, selectors
+from control_plane.api import meta
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import JOBS, PODS
+from control_plane.client.selector_index import SelectorIndex, of_label_selector
 from control_plane.controllers import batch, ownership, pods
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.expectations import LOOK_AGAIN_S, Expectations
 from control_plane.controllers.job import counting, per_index, status
 from control_plane.controllers.job import plan as planning
+from control_plane.controllers.job.backoff import Streak
 from control_plane.controllers.job.counting import FINALIZER, Counted
 from control_plane.controllers.job.per_index import INDEX
 from control_plane.controllers.job.plan import Plan
@@ -23,6 +25,8 @@ from control_plane.controllers.pod_control import PodControl
 
 MANAGED_BY = "kubernetes.io/job-controller"
 ORPHAN = "orphan:"  # begins the key of a pod, among those of jobs
+_INDEX_VARIABLE = "JOB_COMPLETION_INDEX"
+_MAX_PREFIX_CHARS = 58  # the API server cuts a longer generateName
 
 
 class JobController(Controller):
@@ -37,7 +41,10 @@ class JobController(Controller):
         self.pod_control = PodControl(self, self.pods)
         self.expectations = self.pod_control.expectations
         self.statuses = Expectations(self.jobs)
+        self._adoptions = Expectations(self.pods)
+        self._streaks: dict[str, Streak] = {}  # by key, of the jobs that have not finished
         ownership.index_by_owner(self.pods)
+        ownership.wake_for_orphans(self.pods, SelectorIndex(self.jobs, of_label_selector), self.enqueue)
         self.reconcile_each(self.jobs)
         self.reconcile_owner(self.pods, "Job")
         self.pods.add_handler(on_add=self._pod_seen, on_update=lambda _, new: self._pod_seen(new))
@@ -47,20 +54,24 @@ class JobController(Controller):
         if key.startswith(ORPHAN):
             await self._release_orphan(key.removeprefix(ORPHAN))
             return None
-        if not self.statuses.satisfied(key):
+        if not self.statuses.satisfied(key) or not self._adoptions.satisfied(key):
             return LOOK_AGAIN_S
         job = named(self.jobs, key)
         if job is None:
             self.expectations.forget(key)
+            self._streaks.pop(key, None)
             return None
         if job["spec"].get("managedBy", MANAGED_BY) != MANAGED_BY:
             return None
-        owned = await self._owned(job)
         if planning.is_over(job):
-            await self._release(pod for pod in owned if pods.is_finished(pod))
+            self._streaks.pop(key, None)
+            await self._release(ownership.children(self.pods, job))
             return None
+        owned = await self._owned(key, job)
         counted = counting.count(job, owned)
         planned = self._plan(key, job, owned, counted)
+        if planned.over is not None and not counting.is_ending(job):
+            counted = counting.count(status.announcing(job, planned.over), owned)
         await self._write_status(
             key, job, status.status(job, owned, counted, planned.over, self.context.now())
         )
@@ -70,6 +81,7 @@ class JobController(Controller):
 
     def _plan(self, key: str, job: Object, owned: Sequence[Object], counted: Counted) -> Plan:
         now = self.context.now()
+        streak = self._streak(key, job, owned)
         ending = status.announced(job)
         if ending is not None:
             return Plan(delete=[pod for pod in owned if pods.is_active(pod)], over=ending)
@@ -77,18 +89,30 @@ class JobController(Controller):
             return Plan()
         if not self.expectations.satisfied(key, owned):
             return Plan(wait_s=LOOK_AGAIN_S)
-        planned = planning.plan(job, owned, counted, now)
+        planned = planning.plan(job, owned, counted, now, streak)
         unsure_s = self.context.attention.unsure_s()
         if unsure_s and (planned.over or {}).get("reason") == planning.TOO_LATE:
             return Plan(wait_s=unsure_s)  # its pods may have ended in time
         return planned
 
-    async def _owned(self, job: Object) -> list[Object]:
-        selector = selectors.from_label_selector(job["spec"].get("selector"))
-        candidates = ownership.candidates(self.pods, job, selector)
-        return await ownership.claim(
-            self.client, PODS, JOBS, job, selector, candidates, pods.is_active, [FINALIZER]
+    def _streak(self, key: str, job: Object, owned: Sequence[Object]) -> Streak:
+        if key in self._streaks and self._streaks[key].uid == meta.uid_of(job):
+            self._streaks[key].note(job, owned)
+        else:
+            self._streaks[key] = Streak(job, owned)
+        return self._streaks[key]
+
+    async def _owned(self, key: str, job: Object) -> list[Object]:
+        """Return its pods. An adoption is remembered: made twice, it would have a finished pod counted twice."""
+        selector = of_label_selector(job)
+        orphans = ownership.orphans(self.pods, meta.namespace_of(job), selector)
+        candidates = [*ownership.children(self.pods, job), *orphans]
+        owned = await ownership.claim(
+            self.client, PODS, JOBS, job, selector, candidates, finalizers=[FINALIZER]
         )
+        for pod in owned if orphans else ():
+            self._adoptions.wrote(key, pod)
+        return owned
 
     async def _write_status(self, key: str, job: Object, wanted: dict[str, Any]) -> None:
         current = job.get("status") or {}
@@ -97,10 +121,14 @@ class JobController(Controller):
         self.statuses.wrote(key, await self.client.update(JOBS, {**job, "status": wanted}, "status"))
         for each in wanted.get("conditions", ()):
             if each not in current.get("conditions", ()):
-                self._announce(job, each)
+                self._announce({**job, "status": wanted}, each)
 
     def _announce(self, job: Object, condition: Object) -> None:
         if condition["type"] == "Complete":
+            wanted = counting.completions(job)
+            if wanted is not None and job["status"].get("succeeded", 0) > wanted:
+                text = "Too many succeeded pods running after completion count reached"
+                self.record(job, WARNING, "TooManySucceededPods", text)
             self.record(job, NORMAL, "Completed", "Job completed")
         elif condition["type"] == "Failed":
             self.record(job, WARNING, condition["reason"], condition["message"])
@@ -115,6 +143,8 @@ class JobController(Controller):
         creating = [pod_for(job, index, owned) for index in planned.create[: batch.BURST]]
         error = await self.pod_control.create_all(key, job, creating.__getitem__, len(creating))
         if first := error or failure:
+            if planned.wait_s is not None:
+                self.queue.add_after(key, planned.wait_s)  # the backoff of refusals may outlast the deadline
             raise first
 
     async def _release(self, finished: Any) -> None:
@@ -161,18 +191,21 @@ class JobController(Controller):
 
 
 def pod_for(job: Object, index: int | None, owned: Sequence[Object] = ()) -> Object:
-    """A pod of the job; with an index it has its name, its label and the variable JOB_COMPLETION_INDEX."""
-    prefix = meta.name_of(job) if index is None else f"{meta.name_of(job)}-{index}"
-    pod = pods.from_template(job["spec"]["template"], job, f"{prefix}-")
-    pod["metadata"]["finalizers"] = [*meta.finalizers(pod), FINALIZER]
+    """Make a pod of the job; with an index it has its name, its label and the variable JOB_COMPLETION_INDEX."""
+    name = meta.name_of(job)
+    pod = pods.from_template(job["spec"]["template"], job, f"{name}-")
+    if FINALIZER not in meta.finalizers(pod):
+        pod["metadata"]["finalizers"] = [*meta.finalizers(pod), FINALIZER]
     if index is None:
         return pod
+    pod["metadata"]["generateName"] = f"{name[: _MAX_PREFIX_CHARS - len(str(index)) - 2]}-{index}-"
     meta.set_annotation(pod, INDEX, str(index))
     meta.set_label(pod, INDEX, str(index))
     for key, count in per_index.next_annotations(job, index, owned).items():
         meta.set_annotation(pod, key, count)
-    pod["spec"].setdefault("hostname", prefix)
+    pod["spec"]["hostname"] = f"{name}-{index}"
     source = {"fieldRef": {"fieldPath": f"metadata.labels['{INDEX}']"}}
     for container in (*pod["spec"].get("initContainers", ()), *pod["spec"].get("containers", ())):
-        container["env"] = [*container.get("env", ()), {"name": "JOB_COMPLETION_INDEX", "valueFrom": source}]
+        if all(each["name"] != _INDEX_VARIABLE for each in container.get("env", ())):
+            container["env"] = [*container.get("env", ()), {"name": _INDEX_VARIABLE, "valueFrom": source}]
     return pod

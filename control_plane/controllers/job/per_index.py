@@ -14,6 +14,7 @@ from control_plane.controllers import pods
 from control_plane.controllers.job import failure_policy
 from control_plane.controllers.job.failure_policy import FAIL_INDEX, IGNORE
 
+FINALIZER = "batch.kubernetes.io/job-tracking"
 INDEX = "batch.kubernetes.io/job-completion-index"
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED = "batch.kubernetes.io/job-index-ignored-failure-count"
@@ -26,7 +27,13 @@ def limit(job: Object) -> int | None:
 
 def index_of(pod: Object) -> int | None:
     text = meta.annotations(pod).get(INDEX, "")
-    return int(text) if text.isdigit() else None
+    return int(text) if text.isdecimal() else None
+
+
+def valid_index(job: Object, pod: Object) -> int | None:
+    """Return the pod's index, unless it has none or the job's completions have been lowered to below it."""
+    index = index_of(pod)
+    return index if index is not None and index < int(job["spec"].get("completions") or 0) else None
 
 
 def _number(pod: Object, key: str) -> int:
@@ -45,8 +52,14 @@ def is_exhausted(job: Object, pod: Object) -> bool:
 
 def last_of(index: int, owned: Iterable[Object]) -> Object | None:
     """Return the pod of an index that has counted the most failures."""
-    own = [pod for pod in owned if index_of(pod) == index]
-    return max(own, key=lambda pod: (failures(pod), meta.name_of(pod)), default=None)
+    return last_by_index(pod for pod in owned if index_of(pod) == index).get(index)
+
+
+def last_by_index(owned: Iterable[Object]) -> dict[int, Object]:
+    """Return each index's pod that has counted the most failures. One that the job has stopped is no failure."""
+    counting = (pod for pod in owned if FINALIZER in meta.finalizers(pod) or not meta.is_deleting(pod))
+    ordered = sorted(counting, key=lambda pod: (failures(pod), pods.is_active(pod), meta.name_of(pod)))
+    return {index: pod for pod in ordered if (index := index_of(pod)) is not None}
 
 
 def failures(pod: Object) -> int:
@@ -70,12 +83,11 @@ def next_annotations(job: Object, index: int, owned: Sequence[Object]) -> dict[s
 
 
 def still_needed(job: Object, owned: Sequence[Object], ended: Collection[int]) -> set[str]:
-    """The uids of finished pods whose replacement is not there yet, of indexes that go on."""
-    needed = set()
-    for pod in owned:
-        index = index_of(pod)
-        if index is None or index in ended or not pods.is_finished(pod) or meta.is_deleting(job):
-            continue
-        if last_of(index, owned) is pod:
-            needed.add(meta.uid_of(pod))
-    return needed
+    """Return the uids of finished or deleted pods whose replacement is not there yet, of indexes that go on."""
+    if meta.is_deleting(job):
+        return set()
+    return {
+        meta.uid_of(pod)
+        for index, pod in last_by_index(owned).items()
+        if index not in ended and not pods.is_active(pod) and valid_index(job, pod) is not None
+    }

@@ -35,7 +35,10 @@ def is_over(job: Object) -> bool:
     return meta.condition_is_true(job, "Complete") or meta.condition_is_true(job, "Failed")
 
 
-def plan(job: Object, owned: Sequence[Object], counted: Counted, now: float) -> Plan:
+def plan(
+    job: Object, owned: Sequence[Object], counted: Counted, now: float, streak: backoff.Streak | None = None
+) -> Plan:
+    """Decide the next step. Without `streak`, the backoff is what the pods show."""
     active = [pod for pod in owned if pods.is_active(pod)]
     failure = _failure(job, owned, active, counted)
     if failure is not None:
@@ -43,16 +46,15 @@ def plan(job: Object, owned: Sequence[Object], counted: Counted, now: float) -> 
     success = _success(job, active, counted)
     if success is not None:
         return Plan(delete=active, over=condition("Complete", *success, now))
-    if (left_s := deadline_in_s(job, now)) is not None and left_s <= 0:
+    left_s = deadline_in_s(job, now)
+    if left_s is not None and left_s <= 0:
         text = "Job was active longer than specified deadline"
         return Plan(delete=active, over=condition("Failed", TOO_LATE, text, now))
-    if _all_indexes_ended(job, counted):
-        if active:
-            return Plan(delete=active)
-        return Plan(over=condition("Failed", "FailedIndexes", "Job has failed indexes", now))
     if job["spec"].get("suspend"):
         return Plan(delete=active)
-    return _keep_going(job, owned, active, counted, now)
+    planned = _keep_going(job, owned, active, counted, now, streak or backoff.Streak(job, owned))
+    planned.wait_s = min((each for each in (planned.wait_s, left_s) if each is not None), default=None)
+    return planned
 
 
 # ---- ends
@@ -73,6 +75,8 @@ def _failure(
     if most is not None and len(counted.failed_indexes) > int(most):
         text = "Job has exceeded the specified maximal number of failed indexes"
         return "MaxFailedIndexesExceeded", text
+    if _all_indexes_ended(job, counted):
+        return "FailedIndexes", "Job has failed indexes"
     return None
 
 
@@ -103,76 +107,67 @@ def _all_indexes_ended(job: Object, counted: Counted) -> bool:
 
 
 def deadline_in_s(job: Object, now: float) -> float | None:
+    """Return the seconds that the job has left. One without a start time starts now."""
     limit = job["spec"].get("activeDeadlineSeconds")
-    started = meta.parse_time(meta.nested(job, "status", "startTime"))
-    if limit is None or started is None or job["spec"].get("suspend"):
+    if limit is None or job["spec"].get("suspend"):
         return None
-    return started + float(limit) - now
+    return (meta.parse_time(meta.nested(job, "status", "startTime")) or now) + float(limit) - now
 
 
 # ---- going on
 
 
 def _keep_going(
-    job: Object, owned: Sequence[Object], active: Sequence[Object], counted: Counted, now: float
+    job: Object,
+    owned: Sequence[Object],
+    active: Sequence[Object],
+    counted: Counted,
+    now: float,
+    streak: backoff.Streak,
 ) -> Plan:
     parallelism = int(job["spec"].get("parallelism", 1))
     wanted, succeeded = completions(job), total(counted, "succeeded")
     if wanted is None:
-        target = min(len(active), parallelism) if succeeded else parallelism
+        target = len(active) if succeeded else parallelism
     else:
         target = min(parallelism, wanted - succeeded - len(counted.failed_indexes))
-    surplus = _surplus(job, active, counted, target, now)
+    surplus = _surplus(job, active, counted, target)
     if surplus:
         return Plan(delete=surplus)
     missing = target - len(active)
     if replaces_only_failed(job):
         missing -= sum(pods.is_terminating(pod) for pod in owned)
     if missing <= 0:
-        return Plan(wait_s=deadline_in_s(job, now))
-    if is_indexed(job):
-        return _make_indexes(job, owned, counted, missing, now)
-    wait_s = backoff.of_job(job, owned, now)
-    return Plan(wait_s=wait_s) if wait_s > 0 else Plan([None] * missing, wait_s=deadline_in_s(job, now))
+        return Plan()
+    if per_index.limit(job) is None and (wait_s := streak.wait_s(now)) > 0:
+        return Plan(wait_s=wait_s)
+    return _make_indexes(job, owned, counted, missing, now) if is_indexed(job) else Plan([None] * missing)
 
 
-def _surplus(
-    job: Object, active: Sequence[Object], counted: Counted, target: int, now: float
-) -> list[Object]:
+def _surplus(job: Object, active: Sequence[Object], counted: Counted, target: int) -> list[Object]:
     ended = counted.completed | counted.failed_indexes
-    doubles = _duplicates(active, ended) if is_indexed(job) else []
-    if doubles or len(active) <= target:
-        return doubles
-    if is_indexed(job):  # the highest indexes go first
-        return sorted(active, key=lambda pod: -(index_of(pod) or 0))[: len(active) - target]
-    return pods.deletion_order(active, active, now)[: len(active) - target]
+    useless = _useless(job, active, ended) if is_indexed(job) else []
+    if useless or len(active) <= target:
+        return useless
+    return pods.by_progress(active)[: len(active) - target]
 
 
-def _duplicates(active: Sequence[Object], ended: set[int]) -> list[Object]:
-    """Pods whose index is done, or has another pod already."""
-    seen, found = set(ended), []
-    for pod in sorted(active, key=lambda each: (not pods.is_ready(each), meta.name_of(each))):
-        index = index_of(pod)
-        if index in seen:
-            found.append(pod)
-        elif index is not None:
-            seen.add(index)
-    return found
+def _useless(job: Object, active: Sequence[Object], ended: set[int]) -> list[Object]:
+    """Return the pods whose index is not one of the job's, is done, or has a pod that has come further."""
+    by_index: dict[int | None, list[Object]] = {}
+    for pod in active:
+        index = per_index.valid_index(job, pod)
+        by_index.setdefault(None if index in ended else index, []).append(pod)
+    found = by_index.pop(None, [])
+    return found + [pod for same in by_index.values() if len(same) > 1 for pod in pods.by_progress(same)[:-1]]
 
 
 def _make_indexes(job: Object, owned: Sequence[Object], counted: Counted, missing: int, now: float) -> Plan:
     busy = {index for pod in owned if (index := index_of(pod)) is not None and _occupies(job, pod)}
-    taken = busy | counted.completed | counted.failed_indexes
-    if per_index.limit(job) is None:
-        wait_s = backoff.of_job(job, owned, now)
-        if wait_s > 0:
-            return Plan(wait_s=wait_s)
-        free = indexes.first_free(taken, completions(job) or 0, missing)
-        return Plan(list(free), wait_s=deadline_in_s(job, now))
-    waits = _index_waits(job, owned, now)
-    free = indexes.first_free(taken | set(waits), completions(job) or 0, missing)
-    times = [*waits.values(), deadline_in_s(job, now)]
-    return Plan(list(free), wait_s=min((each for each in times if each is not None), default=None))
+    waits = {} if per_index.limit(job) is None else _index_waits(job, owned, now)
+    taken = busy | counted.completed | counted.failed_indexes | set(waits)
+    free = indexes.first_free(taken, completions(job) or 0, missing)
+    return Plan(list(free), wait_s=min(waits.values(), default=None))
 
 
 def _occupies(job: Object, pod: Object) -> bool:
@@ -183,9 +178,8 @@ def _occupies(job: Object, pod: Object) -> bool:
 def _index_waits(job: Object, owned: Sequence[Object], now: float) -> dict[int, float]:
     """Seconds until each index that has failed lately may be tried again."""
     waits = {}
-    for pod in owned:
-        index = index_of(pod)
-        if index is None or not has_failed(job, pod) or per_index.last_of(index, owned) is not pod:
+    for index, pod in per_index.last_by_index(owned).items():
+        if not has_failed(job, pod):
             continue
         wait_s = backoff.wait_s(per_index.failures(pod) + 1, backoff.ended_at(pod), now)
         if wait_s > 0:

@@ -21,7 +21,9 @@ def status(
     conditions = list(old.get("conditions") or [])
     suspended = bool(job["spec"].get("suspend"))
     started = old.get("startTime") or (None if suspended else meta.rfc3339(now))
-    _set_suspended(conditions, suspended, now)
+    if over is None and not meta.is_deleting(job):
+        _set_suspended(conditions, suspended, now)
+        started = None if suspended else started
     made: dict[str, Any] = {
         "active": len(active),
         "ready": sum(pods.is_ready(pod) for pod in active),
@@ -30,7 +32,7 @@ def status(
         "failed": counted.failed,
         "completedIndexes": indexes.form(counted.completed) if is_indexed(job) else "",
         "failedIndexes": indexes.form(counted.failed_indexes),
-        "startTime": None if suspended else started,
+        "startTime": started,
         "uncountedTerminatedPods": {name: uids for name, uids in counted.uncounted.items() if uids},
         "conditions": conditions,
     }
@@ -44,16 +46,23 @@ def status(
 
 def _end(status: dict[str, Any], job: Object, over: Object, now: float) -> None:
     """The criterion is announced at once; the job itself is over when its last pod has gone and is counted."""
-    announced = "SuccessCriteriaMet" if over["type"] == "Complete" else "FailureTarget"
-    conditions = status["conditions"]
-    if not any(each["type"] == announced for each in conditions):
-        conditions.append({**over, "type": announced})
+    conditions = status["conditions"] = announcing(job, over)["status"]["conditions"]
     if status["active"] or status["terminating"] or status["uncountedTerminatedPods"]:
         return
     end = meta.rfc3339(now)
     conditions.append({**over, "lastProbeTime": end, "lastTransitionTime": end})
     if over["type"] == "Complete":
         status["completionTime"] = end
+
+
+def announcing(job: Object, over: Object) -> Object:
+    """Return a copy of the job that has the condition which announces its end."""
+    type_ = "SuccessCriteriaMet" if over["type"] == "Complete" else "FailureTarget"
+    old = job.get("status") or {}
+    conditions = list(old.get("conditions") or ())
+    if not meta.condition_is_true(job, type_):
+        conditions = [*(each for each in conditions if each["type"] != type_), {**over, "type": type_}]
+    return {**job, "status": {**old, "conditions": conditions}}
 
 
 def _set_suspended(conditions: list[Object], suspended: bool, now: float) -> None:

@@ -20,6 +20,6 @@ def met(job: Object, completed: Collection[int], completions: int) -> str:
         needed = rule.get("succeededCount")
         if needed is None and wanted is not None:
             needed = len(chosen)
-        if needed is not None and len(among) >= int(needed):
+        if among and needed is not None and len(among) >= int(needed):
             return f"Matched rules at index {number}"
     return ""

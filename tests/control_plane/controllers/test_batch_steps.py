@@ -220,7 +220,7 @@ async def test_a_job_is_suspended_resumed_and_completed() -> None:
         await loop.step()
         assert loop.events == [("Normal", "Completed", "Job completed")]
         loop.add(PODS, tracked("late", phase="Failed"), tracked("running"))
-        assert (await loop.step(), loop.writes) == (None, ["PATCH pods late"])
+        assert (await loop.step(), loop.writes) == (None, ["PATCH pods late", "PATCH pods running"])
 
 
 @pytest.mark.parametrize(

@@ -244,7 +244,7 @@ def test_a_terminating_pod_is_replaced_only_when_it_is_gone_if_the_job_says_so()
     for spec, missing, failed in (({}, 2, 1), ({"podReplacementPolicy": "Failed"}, 1, 0)):
         wanted = job(**spec)
         counted = counting.count(wanted, owned)
-        made = plan._keep_going(wanted, owned, [], counted, NOW + 1000).create
+        made = plan.plan(wanted, owned, counted, NOW + 1000).create
         assert (len(made), counting.total(counted, "failed")) == (missing, failed)
 
 

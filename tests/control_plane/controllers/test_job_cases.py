@@ -1,0 +1,209 @@
+"""Jobs whose pods are deleted, adopted or out of range, and jobs that change while they run."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import meta
+from control_plane.client.gvr import JOBS, PODS
+from control_plane.controllers.expectations import LOOK_AGAIN_S
+from control_plane.controllers.job import counting, per_index, plan, success_policy
+from control_plane.controllers.job.counting import FINALIZER
+from control_plane.controllers.job.loop import JobController, pod_for
+from tests.control_plane.controllers.objects import NOW, TEMPLATE, Obj, owner, pod
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
+
+INDEXED = {"completionMode": "Indexed", "completions": 2, "parallelism": 2}
+
+
+def job(**spec: object) -> Obj:
+    return owner("Job", "web", "batch/v1", **spec)
+
+
+def tracked(name: str, index: int | None = None, **more: object) -> Obj:
+    annotations = {} if index is None else {per_index.INDEX: str(index)}
+    return pod(name, **{"owner": job(), "finalizers": [FINALIZER], "annotations": annotations, **more})
+
+
+def planned(made: Obj, *owned: Obj) -> plan.Plan:
+    return plan.plan(made, owned, counting.count(made, owned), NOW)
+
+
+def conditions(loop: Stepper) -> list[str]:
+    found = loop.one(JOBS)["status"].get("conditions", ())
+    return [each["type"] for each in found if each["status"] == "True"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "owned", "deleted"),
+    [
+        pytest.param(INDEXED, [tracked("a", 0), tracked("b", 2)], ["b"], id="an index out of range"),
+        pytest.param(INDEXED, [tracked("a", 0), tracked("b")], ["b"], id="no index"),
+        pytest.param(
+            INDEXED, [tracked("a", 0, node=""), tracked("b", 0)], ["a"], id="the lesser of two of an index"
+        ),
+        pytest.param(
+            {**INDEXED, "parallelism": 1},
+            [tracked("a", 0), tracked("b", 1, ready=True)],
+            ["a"],
+            id="the unready one, whatever its index",
+        ),
+        pytest.param(
+            {"completions": 2}, [tracked("a", created_s=61), tracked("b")], ["b"], id="the younger one"
+        ),
+        pytest.param(
+            {},
+            [tracked("a"), tracked("b"), tracked("c", phase="Succeeded")],
+            [],
+            id="none of a work queue that is done",
+        ),
+    ],
+)
+def test_which_pods_are_too_many(spec: Obj, owned: list[Obj], deleted: list[str]) -> None:
+    assert list(map(meta.name_of, planned(job(**spec), *owned).delete)) == deleted
+
+
+@pytest.mark.parametrize("index", [None, 2])
+@pytest.mark.parametrize("phase", ["Succeeded", "Failed"])
+def test_a_pod_without_a_valid_index_is_released_uncounted(index: int | None, phase: str) -> None:
+    ended = tracked("a", index, phase=phase)
+    counted = counting.count(job(backoffLimitPerIndex=1, **INDEXED), [ended])
+    assert (counting.total(counted, "succeeded"), counting.total(counted, "failed")) == (0, 0)
+    assert counted.release == [ended]
+
+
+@pytest.mark.parametrize("spec", [{}, INDEXED])
+def test_a_backoff_does_not_outlast_the_deadline(spec: Obj) -> None:
+    made = changed(job(activeDeadlineSeconds=10, **spec), status={"startTime": at(-7)})
+    assert planned(made, tracked("a", 0, phase="Failed")).wait_s == 3
+
+
+def test_a_deadline_of_zero_lets_no_pod_start() -> None:
+    assert planned(job(activeDeadlineSeconds=0)).create == []
+
+
+def test_failed_indexes_come_before_the_success_policy() -> None:
+    made = job(backoffLimitPerIndex=0, successPolicy={"rules": [{"succeededCount": 1}]}, **INDEXED)
+    ended = tracked("a", 0, phase="Succeeded"), tracked("b", 1, phase="Failed")
+    assert planned(made, *ended).over["reason"] == "FailedIndexes"
+
+
+def test_a_rule_whose_indexes_are_out_of_range_is_not_met() -> None:
+    assert success_policy.met(job(successPolicy={"rules": [{"succeededIndexes": "5"}]}), {0}, 2) == ""
+
+
+def test_a_deleted_pod_keeps_the_failures_of_its_index_until_it_is_replaced() -> None:
+    assert (
+        counting.count(job(backoffLimitPerIndex=1, **INDEXED), [tracked("a", 0, deleting=True)]).release == []
+    )
+
+
+def test_a_pod_that_a_suspension_stopped_is_no_failure_of_its_index() -> None:
+    made, stopped = job(backoffLimitPerIndex=1, **INDEXED), tracked("a", 0, deleting=True, finalizers=[])
+    assert planned(made, stopped).create == [0, 1]
+    assert per_index.next_annotations(made, 0, [stopped]) == {per_index.FAILURES: "0"}
+
+
+def test_an_indexed_pod_keeps_its_index_in_its_names_and_its_own_variable() -> None:
+    own = [{"name": "JOB_COMPLETION_INDEX", "value": "x"}]
+    spec = {"hostname": "h", "containers": [{"name": "c", "env": own}]}
+    template = changed(TEMPLATE, metadata={"finalizers": [FINALIZER]}, spec=spec)
+    made = pod_for(changed(job(template=template), metadata={"name": "a" * 60}), 12)
+    assert (made["metadata"]["generateName"], made["spec"]["hostname"]) == (
+        "a" * 54 + "-12-",
+        "a" * 60 + "-12",
+    )
+    assert (made["spec"]["containers"][0]["env"], meta.finalizers(made)) == (own, [FINALIZER])
+
+
+async def test_the_backoff_outlasts_a_deleted_pod() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job())
+        for wait_s in (10, 20):
+            loop.add(PODS, tracked(f"p{wait_s}", phase="Failed"))
+            await loop.step()
+            loop.drop(PODS, f"p{wait_s}")
+            assert (await loop.step(), loop.names(PODS)) == (wait_s, [])
+        loop.add(PODS, tracked("good", phase="Succeeded"))
+        loop.edit(JOBS, spec={"completions": 2})
+        await loop.step()
+        assert "POST pods" in loop.writes
+
+
+async def test_a_resumed_job_does_not_back_off_for_the_pods_that_it_stopped() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job())
+        loop.add(PODS, tracked("stopped", deleting=True, finalizers=[]))
+        await loop.step()
+        assert "POST pods" in loop.writes
+
+
+async def test_an_orphan_that_has_succeeded_wakes_its_job_and_counts_once() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job(completions=1))
+        await loop.woken()
+        loop.add(PODS, pod("orphan", phase="Succeeded"))
+        assert await loop.woken() == ["default/web"]
+        loop.hold(PODS)
+        await loop.step()
+        assert (await loop.step(), loop.writes) == (LOOK_AGAIN_S, [])
+        loop.let_go()
+        await loop.step()
+        assert (loop.one(JOBS)["status"]["succeeded"], loop.names(PODS)) == (1, ["orphan"])
+
+
+@pytest.mark.parametrize(
+    "patch",
+    [{"metadata": DELETING}, {"status": {"conditions": [{"type": "Failed", "status": "True"}]}}],
+    ids=["deleted", "finished"],
+)
+async def test_a_job_that_counts_no_more_releases_running_pods_and_adopts_none(patch: Obj) -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, changed(job(), **patch))
+        loop.add(PODS, tracked("running"), pod("orphan"))
+        await loop.step()
+        assert [each for each in loop.writes if "pods" in each] == ["PATCH pods running"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "counts"),
+    [
+        ({"activeDeadlineSeconds": 1}, (0, 1)),
+        ({"successPolicy": {"rules": [{"succeededCount": 1}]}}, (0, 0)),
+    ],
+    ids=["failed", "succeeded"],
+)
+async def test_a_pod_that_the_end_of_its_job_stops_does_not_succeed(spec: Obj, counts: tuple) -> None:
+    async with Stepper(JobController) as loop:
+        made = job(podReplacementPolicy="Failed", **INDEXED, **spec)
+        loop.add(JOBS, changed(made, status={"startTime": at(-5), "completedIndexes": "0"}))
+        loop.add(PODS, tracked("p", 1, finalizers=[FINALIZER, "example.com/hold"]))
+        await loop.step()
+        loop.edit(PODS, "p", status={"phase": "Succeeded"})
+        await loop.step()
+        await loop.step()
+        status = loop.one(JOBS)["status"]
+        assert (status["succeeded"] - 1, status.get("failed", 0)) == counts
+
+
+async def test_a_job_that_ends_is_not_suspended_any_more() -> None:
+    async with Stepper(JobController) as loop:
+        denied = {"type": "SuccessCriteriaMet", "status": "False"}
+        status = {"startTime": at(-5), "succeeded": 2, "conditions": [denied]}
+        loop.add(JOBS, changed(job(suspend=True, completions=1), status=status))
+        await loop.step()
+        assert (conditions(loop), loop.one(JOBS)["status"]["startTime"]) == (
+            ["SuccessCriteriaMet", "Complete"],
+            at(-5),
+        )
+        assert loop.event_reasons == ["TooManySucceededPods", "Completed"]
+
+
+async def test_a_job_whose_pods_are_refused_is_looked_at_when_its_deadline_comes() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job(activeDeadlineSeconds=10))
+        loop.refuse("POST", "pods")
+        assert await loop.step() == "Forbidden"
+        await loop.woken()
+        await loop.clock.advance(10)
+        assert await loop.woken() == ["default/web"]
