@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from email.utils import format_datetime
 from functools import lru_cache
@@ -19,8 +20,14 @@ from control_plane.controllers.cronjob import plan as planning
 from control_plane.controllers.cronjob import schedule as schedules
 from control_plane.controllers.cronjob.plan import Active
 from control_plane.controllers.cronjob.schedule import Schedule
+from control_plane.controllers.pod_control import namespace_is_going
 
 LOCAL_ZONE_FILE = Path("/etc/localtime")
+_UNSUPPORTED = (
+    'CRON_TZ or TZ used in schedule "{}" is not officially supported, see '
+    "https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
+)
+_NEVER = "invalid schedule: {} : time difference between two schedules is less than 1 second"
 
 
 @lru_cache(maxsize=1)
@@ -33,6 +40,12 @@ def local_zone() -> tzinfo:
         return UTC
 
 
+def _zone(cron_job: Object, default: tzinfo) -> tzinfo:
+    """Return the time zone that the cron job names. Raises ValueError."""
+    name = cron_job["spec"].get("timeZone")
+    return schedules.time_zone(name) if name else default
+
+
 class CronJobController(Controller):
     name = "cronjob"
     account = "cronjob-controller"
@@ -42,7 +55,7 @@ class CronJobController(Controller):
         self.cron_jobs = self.informer(CRON_JOBS)
         self.jobs = self.informer(JOBS)
         ownership.index_by_owner(self.jobs)
-        self.reconcile_each(self.cron_jobs)
+        self.cron_jobs.add_handler(self.enqueue, self._cron_job_changed, self.enqueue)
         self.reconcile_owner(self.jobs, "CronJob")
 
     async def reconcile(self, key: str) -> float | None:
@@ -56,28 +69,51 @@ class CronJobController(Controller):
         wait_s, last_schedule = None, old.get("lastScheduleTime")
         timetable = None if meta.is_deleting(cron_job) else self._timetable(cron_job)
         try:
-            if timetable is not None and not cron_job["spec"].get("suspend"):
-                wait_s = planning.next_in_s(cron_job, timetable[0], self.context.now())
-                started = await self._run_due(cron_job, *timetable, found)
+            if timetable is not None:
+                wait_s = planning.next_in_s(cron_job, timetable, self.context.now())
+                if wait_s is None:
+                    self.record(
+                        cron_job, WARNING, "InvalidSchedule", _NEVER.format(cron_job["spec"]["schedule"])
+                    )
+                started = await self._run_due(cron_job, timetable, found)
                 last_schedule = meta.rfc3339(started) if started is not None else last_schedule
         finally:
             await self._write_status(cron_job, found, last_schedule)
-        for job in planning.history_to_delete(cron_job, jobs):
-            await self._delete(cron_job, job)
+            for job in planning.history_to_delete(cron_job, jobs):  # a quota may be waiting for this
+                with suppress(StatusError):  # it has left an event, and is tried again with the next run
+                    await self._delete(cron_job, job)
         return wait_s
 
-    def _timetable(self, cron_job: Object) -> tuple[Schedule, tzinfo] | None:
-        """None, and an event, for a schedule that cannot be read: only a change of it can help."""
+    def _cron_job_changed(self, old: Object, new: Object) -> None:
+        """Wait for the next moment of a changed schedule, so that the change starts no run of the past."""
+        wait_s = None
+        is_rescheduled = any(old["spec"].get(key) != new["spec"].get(key) for key in ("schedule", "timeZone"))
+        if is_rescheduled and meta.uid_of(old) == meta.uid_of(new):
+            with suppress(ValueError):  # the reconcile reports it
+                schedule = schedules.parse(new["spec"].get("schedule", ""), _zone(new, local_zone()))
+                wait_s = planning.next_in_s(new, schedule, self.context.now())
+        if wait_s is None:
+            self.enqueue(new)
+        else:
+            self.queue.add_after(meta.key_of(new), wait_s)
+
+    def _timetable(self, cron_job: Object) -> Schedule | None:
+        """Return the schedule; None while it is suspended, and with an event if only a change of it can help."""
         spec = cron_job["spec"]
-        zone, zone_name, text = local_zone(), spec.get("timeZone"), spec.get("schedule", "")
         try:
-            if zone_name:
-                zone = schedules.time_zone(zone_name)
+            zone = _zone(cron_job, local_zone())
         except ValueError as error:
-            self.record(cron_job, WARNING, "UnknownTimeZone", f'invalid timeZone: "{zone_name}": {error}')
+            self.record(
+                cron_job, WARNING, "UnknownTimeZone", f'invalid timeZone: "{spec["timeZone"]}": {error}'
+            )
             return None
+        if spec.get("suspend"):
+            return None
+        text = spec.get("schedule", "")
+        if "TZ" in text:
+            self.record(cron_job, WARNING, "UnsupportedSchedule", _UNSUPPORTED.format(text))
         try:
-            return schedules.parse(text, zone), zone
+            return schedules.parse(text, zone)
         except ValueError as error:
             self.record(cron_job, WARNING, "UnparseableSchedule", f'unparseable schedule: "{text}" : {error}')
             return None
@@ -107,9 +143,7 @@ class CronJobController(Controller):
         listed = {each.get("name") for each in meta.nested(fresh, "status", "active") or ()}
         return [name for name in found.unexpected if name not in listed]
 
-    async def _run_due(
-        self, cron_job: Object, schedule: Schedule, zone: tzinfo, found: Active
-    ) -> float | None:
+    async def _run_due(self, cron_job: Object, schedule: Schedule, found: Active) -> float | None:
         """The moment whose run was started now, if any."""
         now = self.context.now()
         due = planning.due(cron_job, schedule, now)
@@ -119,7 +153,7 @@ class CronJobController(Controller):
         if due.at is None or planning.was_started(cron_job, found.references, due.at):
             return None
         if planning.is_too_late(cron_job, due.at, now):
-            when = format_datetime(datetime.fromtimestamp(due.at, zone))
+            when = format_datetime(datetime.fromtimestamp(due.at, UTC))
             text = f"Missed scheduled time to start a job: {when}"
             self.record(cron_job, WARNING, "MissSchedule", text)
             return None
@@ -130,7 +164,7 @@ class CronJobController(Controller):
             return None
         if policy == "Replace":
             await self._replace(cron_job, found)
-        job = await self._create(cron_job, planning.make_job(cron_job, due.at, zone))
+        job = await self._create(cron_job, planning.make_job(cron_job, due.at, _zone(cron_job, UTC)))
         if job is None:
             return None
         found.references.append(planning.reference(job))
@@ -147,6 +181,8 @@ class CronJobController(Controller):
         try:
             made = await self.client.create(JOBS, job)
         except StatusError as error:
+            if namespace_is_going(error):
+                raise
             if not is_already_exists(error):
                 self.record(cron_job, WARNING, "FailedCreate", f"Error creating job: {error}")
                 raise

@@ -14,7 +14,7 @@ from typing import Any
 
 from control_plane.api import meta
 from control_plane.api.meta import Object
-from control_plane.controllers.cronjob.schedule import Schedule
+from control_plane.controllers.cronjob.schedule import Every, Schedule
 
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 MANY_MISSED = 100
@@ -92,15 +92,23 @@ def _latest(schedule: Schedule, first: float, interval_s: int, missed: int, now:
     return latest
 
 
-def _earliest(cron_job: Object, now: float) -> float:
+def _last_run(cron_job: Object, now: float) -> float:
     last = meta.nested(cron_job, "status", "lastScheduleTime")
-    since = meta.parse_time(last or meta.metadata(cron_job).get("creationTimestamp")) or now
+    return meta.parse_time(last or meta.metadata(cron_job).get("creationTimestamp")) or now
+
+
+def _earliest(cron_job: Object, now: float) -> float:
+    since = _last_run(cron_job, now)
     deadline_s = cron_job["spec"].get("startingDeadlineSeconds")
     return since if deadline_s is None else max(since, now - float(deadline_s))
 
 
 def next_in_s(cron_job: Object, schedule: Schedule, now: float) -> float | None:
-    following = schedule.next(now)
+    """Return the seconds until just after the next run. A constant delay counts from the last run, not from now."""
+    after = now
+    if isinstance(schedule, Every):
+        after = round(now - (now - _last_run(cron_job, now)) % schedule.delay_s)
+    following = schedule.next(after)
     return None if following is None else following - now + LATE_S
 
 
@@ -161,8 +169,9 @@ def history_to_delete(cron_job: Object, jobs: Iterable[Object]) -> list[Object]:
     return surplus
 
 
-def _age(job: Object) -> tuple[str, str]:
-    return meta.nested(job, "status", "startTime", default=""), meta.name_of(job)
+def _age(job: Object) -> tuple[bool, str, str]:
+    started = meta.nested(job, "status", "startTime", default="")
+    return not started, started, meta.name_of(job)
 
 
 def status(found: Active, last_schedule: str | None) -> dict[str, Any]:
