@@ -184,17 +184,22 @@ async def test_only_failed_daemons_are_replaced_with_backoff(phase: str, waits: 
 
 
 @pytest.mark.parametrize(
-    ("controller", "gvr", "kind"),
-    [(DaemonSetController, DAEMON_SETS, "DaemonSet"), (StatefulSetController, STATEFUL_SETS, "StatefulSet")],
+    ("controller", "gvr", "kind", "kept"),
+    [
+        (DaemonSetController, DAEMON_SETS, "DaemonSet", [1, 4]),
+        (StatefulSetController, STATEFUL_SETS, "StatefulSet", [1, 3, 4]),
+    ],
 )
-async def test_revisions_beyond_the_limit_go_unless_a_pod_has_them(controller: type, gvr, kind: str) -> None:
+async def test_revisions_beyond_the_limit_go_unless_a_pod_has_them(
+    controller: type, gvr, kind: str, kept: list[int]
+) -> None:
     async with Stepper(controller) as loop:
         loop.add(NODES, node("n1"))
         loop.add(gvr, owner(kind, revisionHistoryLimit=1, updateStrategy={"type": "OnDelete"}))
         for image in ("web:1", "web:2", "web:3", "web:4"):
             loop.edit(gvr, spec={"template": with_image(image)})
             await loop.step()
-        assert sorted(each["revision"] for each in loop.list(CONTROLLER_REVISIONS)) == [1, 3, 4]
+        assert sorted(each["revision"] for each in loop.list(CONTROLLER_REVISIONS)) == kept
         loop.edit(gvr, spec={"template": with_image("web:1")})
         await loop.step()
         assert sorted(each["revision"] for each in loop.list(CONTROLLER_REVISIONS)) == [4, 5]
@@ -225,7 +230,7 @@ async def test_a_pod_behind_the_partition_comes_back_with_its_old_template() -> 
     [
         ("", None, ["SuccessfulCreate"] * 2),
         ("AlreadyExists", None, ["SuccessfulCreate"]),
-        ("Forbidden", "Forbidden", ["FailedCreate"]),
+        ("Forbidden", "Forbidden", ["FailedCreate"] * 2),
     ],
 )
 async def test_claims_come_before_their_pod(refusal: str, answer: str | None, reasons: list[str]) -> None:
@@ -239,6 +244,7 @@ async def test_claims_come_before_their_pod(refusal: str, answer: str | None, re
 async def test_a_pod_waits_for_the_claim_of_its_predecessor_to_go() -> None:
     async with Stepper(StatefulSetController) as loop:
         loop.add(STATEFUL_SETS, owner("StatefulSet", volumeClaimTemplates=CLAIMS))
+        loop.edit(STATEFUL_SETS, spec={"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}})
         stale = {"ownerReferences": [reference(owner("Pod", "web-0", "v1"))]}
         loop.add(PERSISTENT_VOLUME_CLAIMS, object_named("data-web-0", "default", metadata=stale))
         await loop.step()
