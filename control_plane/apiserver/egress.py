@@ -82,11 +82,7 @@ class ServiceResolver(AbstractResolver):
         if wanted is None:
             why = f"no service port {port} found for service {errors.quote(name)}"
             raise errors.service_unavailable(why)
-        slices, port_name = self._slices(namespace, name), str(wanted.get("name") or "")
-        of_first_family = [
-            each for each in slices if each.get("addressType") in (spec.get("ipFamilies") or ())[:1]
-        ]
-        found = ready_endpoints(of_first_family, port_name) or ready_endpoints(slices, port_name)
+        found = preferred_endpoints(service, self._slices(namespace, name), str(wanted.get("name") or ""))
         if not found:
             raise errors.service_unavailable(f"no endpoints available for service {errors.quote(name)}")
         return self._random.choice(found)
@@ -97,6 +93,13 @@ class ServiceResolver(AbstractResolver):
             for each in self._reader.list("discovery.k8s.io", "endpointslices", namespace)
             if (each["metadata"].get("labels") or {}).get("kubernetes.io/service-name") == service
         ]
+
+
+def preferred_endpoints(service: Object, slices: Sequence[Object], port_name: str) -> list[tuple[str, int]]:
+    """Return the ready endpoints of the service's first family, or if there are none, those of the other."""
+    first_family = ((service.get("spec") or {}).get("ipFamilies") or ())[:1]
+    of_first_family = [each for each in slices if each.get("addressType") in first_family]
+    return ready_endpoints(of_first_family, port_name) or ready_endpoints(slices, port_name)
 
 
 def ready_endpoints(slices: Sequence[Object], port_name: str) -> list[tuple[str, int]]:

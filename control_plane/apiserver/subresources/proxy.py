@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 from control_plane.api import errors
 from control_plane.apiserver.core import Context
-from control_plane.apiserver.egress import ready_endpoints
+from control_plane.apiserver.egress import preferred_endpoints
 from control_plane.apiserver.handlers.get import read_raw
 from control_plane.apiserver.kubelet import announced_port
 from control_plane.apiserver.messages import Response
@@ -121,7 +121,7 @@ def _of_service(ctx: Context, service: Object, scheme: str, port: str) -> Backen
         for each in ctx.core.feed.cache("discovery.k8s.io", "endpointslices").objects(f"{ctx.namespace}/")
         if (each["metadata"].get("labels") or {}).get(SERVICE_LABEL) == name
     ]
-    endpoints = ready_endpoints(slices, port)
+    endpoints = preferred_endpoints(service, slices, port)
     if not endpoints:
         raise errors.service_unavailable(f"no endpoints available for service {errors.quote(name)}")
     address, number = secrets.choice(endpoints)

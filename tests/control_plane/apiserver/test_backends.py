@@ -296,3 +296,15 @@ def test_whose_usage_is_shown(api, path: str, expected: list[str] | int) -> None
         [each["metadata"]["name"] for each in answer.body["items"]] if answer.status == 200 else answer.status
     )
     assert found == expected
+
+
+def test_the_proxy_takes_the_first_family_of_a_service(api, monkeypatch) -> None:
+    monkeypatch.setattr("secrets.choice", lambda found: found[-1])
+    second_family = {
+        "metadata": {"name": "s-v6", "labels": {"kubernetes.io/service-name": "s"}},
+        "addressType": "IPv6",
+        "ports": [{"name": "web", "port": 8080}],
+        "endpoints": [{"addresses": ["2001:db8::1"]}],
+    }
+    api.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", second_family)
+    assert outcome(api, f"{SERVICES}/s:web/proxy/x") == f"http://{POD_IP}:8080/x"
