@@ -115,11 +115,12 @@ async def ensure(parts: Parts, pod: Obj, container: Obj, wanted: Wanted) -> Imag
 
 
 async def _may_use(parts: Parts, pod: Obj, found: ImageStatus) -> bool:
-    """An image that a pull secret got is for the pods that have such a secret (KEP-2535)."""
+    """Say whether the pod has the credentials that got the image, or the Secret that held them (KEP-2535)."""
     if not found.pulled_with:
         return True
-    own = credentials.lookup(await secrets(parts, pod), repository(found.reference))
-    return any(each.fingerprint in found.pulled_with for each in own)
+    name = repository(found.reference)
+    own = [each for document in await secrets(parts, pod) for each in credentials.lookup([document], name)]
+    return any(fingerprint in found.pulled_with for each in own for fingerprint in each.fingerprints)
 
 
 async def _status(runtime: Runtime, wanted: Wanted) -> ImageStatus | None:
@@ -152,7 +153,9 @@ def _documents(secret: Obj) -> Iterator[Mapping[str, Any]]:
     with suppress(ValueError, RecursionError):
         document = json.loads(base64.b64decode((secret.get("data") or {}).get(key, "")))
         if isinstance(document, dict):
-            yield document if is_whole else {"auths": document}
+            yield credentials.from_secret(
+                document if is_whole else {"auths": document}, secret.get("metadata", {})
+            )
 
 
 async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[Waiting]]) -> None:

@@ -9,7 +9,7 @@ import json
 import os
 import subprocess
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
@@ -19,6 +19,7 @@ from node.images.reference import DOCKER
 HELPER_TIMEOUT_S = 10.0
 DOCKER_HUB = "https://index.docker.io/v1/"  # the name of docker.io in these files
 IS_TOKEN = "<token>"  # noqa: S105 the user name that says so
+_SOURCE = "balsa.dev/source"  # a key of a pod's document, which says what Secret it is from
 Document = Mapping[str, Any]
 
 
@@ -27,6 +28,7 @@ class Credentials:
     username: str = ""
     password: str = ""
     identity_token: str = ""
+    source: str = field(default="", compare=False)
 
     @property
     def basic(self) -> str:
@@ -38,6 +40,19 @@ class Credentials:
             json.dumps([self.username, self.password, self.identity_token]).encode()
         ).hexdigest()
 
+    @property
+    def fingerprints(self) -> tuple[str, ...]:
+        """Return what a later pod may share with these credentials: their content, or the Secret that held them."""
+        of_source = [f"secret:{hashlib.sha256(self.source.encode()).hexdigest()}"] if self.source else []
+        return self.fingerprint, *of_source
+
+
+def from_secret(document: Document, metadata: Mapping[str, Any]) -> Document:
+    """Mark a document with the Secret that holds it, in place of any mark that its author has written."""
+    coordinates = [metadata.get(each, "") for each in ("namespace", "name", "uid")]
+    mark = {_SOURCE: "/".join(coordinates)} if all(coordinates) else {}
+    return {key: value for key, value in document.items() if key != _SOURCE} | mark
+
 
 def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
     """Find the entries of `config.json` files for an image (`registry/path`), the most specific first."""
@@ -46,7 +61,7 @@ def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
         for key, entry in _table(document, "auths").items():
             name = _plain(key)
             if _fits(name, repository) and (made := _decode(entry)) is not None:
-                found.append((len(name), made))
+                found.append((len(name), replace(made, source=str(document.get(_SOURCE, "")))))
     found.sort(key=lambda each: -each[0])
     return list(dict.fromkeys(each for _, each in found))
 

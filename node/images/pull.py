@@ -57,9 +57,9 @@ class Puller:
             failures = []
             for each in tries:
                 registry = Registry(self._web, endpoints, each, reference, partial(self._best, secrets))
-                fingerprint = each.fingerprint if each is not None and each in of_pod else ""
+                fingerprints = each.fingerprints if each is not None and each in of_pod else ("",)
                 try:
-                    return await self._pull(registry, reference, tag, report, fingerprint)
+                    return await self._pull(registry, reference, tag, report, fingerprints)
                 except PullFailed as error:
                     failures.append(error)
             raise failures[0]
@@ -76,7 +76,7 @@ class Puller:
         return next(iter(await self._credentials(secrets, name)), None)
 
     async def _pull(
-        self, registry: Registry, reference: str, tag: str, report: Report, fingerprint: str
+        self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Sequence[str]
     ) -> UnpackedImage:
         digest = tag if "@" in reference else await self._resolve(registry, reference, tag)
         known = self._store.find(f"{repository(reference)}@{digest}")
@@ -88,7 +88,7 @@ class Puller:
                 image_id = await self._fetch(registry, digest, report)
             else:
                 image_id = known.id
-            if known is None or is_private:
+            for fingerprint in fingerprints if known is None or is_private else ():
                 self._store.record_pull(image_id, reference, fingerprint)
             self._store.name(reference, image_id, digest)
         found = self._store.find(reference)

@@ -6,6 +6,7 @@ import asyncio
 import base64
 import json
 import re
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -208,3 +209,22 @@ async def test_a_private_image_is_for_pods_with_its_secret(
     except ImageError as error:
         refused = error.reason
     assert (len(world.runtime.pulls), refused) == (pulls, reason)
+
+
+@pytest.mark.parametrize(("uid", "may_use"), [("first", True), ("made-again", False)])
+async def test_a_new_password_in_the_same_secret_keeps_the_image(
+    world: World, uid: str, may_use: bool
+) -> None:
+    """The document claims to be from the first Secret, which counts for nothing."""
+    old = Credentials("me", "old", source="default/mine/first")
+    world.runtime.images["app"] = ImageStatus("r.example/app:1", pulled_with=old.fingerprints)
+    document = {"auths": {"r.example": {"username": "me", "password": "new"}}, "balsa.dev/source": old.source}
+    world.objects.objects["Secret", "default", "mine"] = {
+        "metadata": {"namespace": "default", "name": "mine", "uid": uid},
+        "type": "kubernetes.io/dockerconfigjson",
+        "data": {".dockerconfigjson": base64.b64encode(json.dumps(document).encode()).decode()},
+    }
+    pod = make_pod(containers=[{"name": "main", "image": "app"}], imagePullSecrets=[{"name": "mine"}])
+    wanted = image_pulls.Wanted("app", "Never", False)
+    with nullcontext() if may_use else pytest.raises(ImageError, match="not present"):
+        await image_pulls.ensure(world.parts, pod, pod["spec"]["containers"][0], wanted)

@@ -14,7 +14,7 @@ import zstandard
 from aiohttp import web
 
 from certs.ca import CertificateAuthority
-from node.images.credentials import Credentials
+from node.images.credentials import Credentials, from_secret
 from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
 from node.images.pull import Puller
 from node.images.store import Store
@@ -127,8 +127,11 @@ async def test_the_secret_that_got_an_image_is_noted(
 ) -> None:
     registry.password = "secret"
     name = registry.push("team/web:1", Image([BASE]))
-    found = await puller.pull(name, [{"auths": {registry.host: {"username": "me", "password": "secret"}}}])
-    assert store.pulled_with(found.id, name) == (Credentials("me", "secret").fingerprint,)
+    document = {"auths": {registry.host: {"username": "me", "password": "secret"}}}
+    found = await puller.pull(name, [from_secret(document, {"namespace": "a", "name": "b", "uid": "c"})])
+    by_content, by_secret = store.pulled_with(found.id, name)
+    assert by_content == Credentials("me", "secret").fingerprint
+    assert by_secret in Credentials("me", "new", source="a/b/c").fingerprints
     with pytest.raises(PullFailed):
         await puller.pull(found.digest)  # to know the digest is not enough
     registry.password = ""
