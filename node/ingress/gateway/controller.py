@@ -7,6 +7,7 @@ import asyncio
 import base64
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from certs.ca import KeyPair
@@ -173,6 +174,11 @@ class GatewayController:
             programmed = Condition("Programmed", "Invalid", False, "no listener is valid")
         elif not where:
             programmed = Condition("Programmed", "AddressNotAssigned", False, "its ports are not open yet")
+        elif refusal := _unusable_address(gateway, address, where):
+            programmed = refusal
+            accepted = (
+                replace(refusal, type="Accepted") if refusal.reason == "UnsupportedAddress" else accepted
+            )
         return {
             "addresses": [{"type": "IPAddress", "value": address}] if works else None,
             "conditions": self._conditions(
@@ -224,8 +230,23 @@ class GatewayController:
                 raise
 
 
+def _unusable_address(gateway: Object, address: str, where: str) -> Condition | None:
+    """Return the condition of a Gateway that asks for another address than the one that all Gateways share."""
+    for wanted in gateway["spec"].get("addresses") or ():
+        kind, value = wanted.get("type", "IPAddress"), wanted.get("value")
+        if kind != "IPAddress":
+            return Condition(
+                "Programmed", "UnsupportedAddress", False, f"{kind} is no IPAddress; served at {where}"
+            )
+        if value and value != address:
+            why = f"all Gateways share {address}, so it cannot have {value}; served at {where}"
+            return Condition("Programmed", "AddressNotUsable", False, why)
+    return None
+
+
 def _remarks(gateway: Object, listeners: Iterable[Listener]) -> list[Condition]:
-    found = list(unsupported.remarks(tables.in_object("Gateway", gateway)))
+    findings = tables.in_object("Gateway", gateway)
+    found = list(unsupported.remarks(each for each in findings if not each.path.startswith("spec.addresses")))
     if any(each.validation and each.validation.is_insecure for each in listeners):
         text = "clients are served without a valid certificate"
         found.append(Condition("InsecureFrontendValidationMode", "ConfigurationChanged", message=text))

@@ -217,6 +217,28 @@ async def test_the_conditions_of_a_gateway(
     )
 
 
+@pytest.mark.parametrize(
+    ("wanted", "accepted", "programmed"),
+    [
+        ({"value": ADDRESS}, ("True", "Accepted"), ("True", "Programmed")),
+        ({"type": "IPAddress"}, ("True", "Accepted"), ("True", "Programmed")),
+        ({"value": "192.0.2.77"}, ("True", "Accepted"), ("False", "AddressNotUsable")),
+        (
+            {"type": "Hostname", "value": "a.example"},
+            ("False", "UnsupportedAddress"),
+            ("False", "UnsupportedAddress"),
+        ),
+    ],
+)
+async def test_a_gateway_that_asks_for_an_address(world: World, wanted, accepted, programmed) -> None:
+    await world.install()
+    gateway = build.gateway(build.listener("HTTP", 7000, "HTTP"))
+    gateway["spec"]["addresses"] = [wanted]
+    await world.create(GATEWAYS, gateway)
+    status = world.api.get(GATEWAYS, "gateway", "apps")["status"]
+    assert reasons(status) == {"Accepted": accepted, "Programmed": programmed}
+
+
 @pytest.fixture
 async def api(virtual_time: Clock) -> AsyncIterator[Any]:
     made = FakeApi()
