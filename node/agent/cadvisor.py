@@ -53,7 +53,7 @@ def text(pods: Iterable[tuple[Obj, list[ContainerStatus]]], node_directory: Path
         ]
         of_pod = {**NOBODY, "namespace": namespace(pod), "pod": name(pod)}
         for status in running:
-            pids = stats.family_of(status.pid, children)
+            pids = stats.container_pids(status.pid, processes, children)
             used = kernel.container(status.id, pids, sum(processes[each].cpu_ns for each in pids) / stats.NS)
             labels = {**of_pod, **_of_container(pod, status), "id": used.cgroup or f"/{status.id}"}
             families.add({**used.figures, **_settings(status), "last_seen": int(time.time())}, labels)

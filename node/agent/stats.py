@@ -29,6 +29,7 @@ class Process:
     cpu_ns: int
     memory_bytes: int
     pid: int = 0
+    mounts: int = 0  # the inode of its mount namespace; 0 if that cannot be read
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,12 +54,22 @@ def _read(pid: str) -> Process | None:
         return None
     fields = stat[stat.rindex(b")") + 2 :].split()
     ticks = sum(int(fields[index]) for index in (11, 12, 13, 14))
-    return Process(int(fields[1]), ticks * NS // TICKS_PER_S, int(fields[21]) * PAGE_BYTES, int(pid))
+    return Process(
+        int(fields[1]), ticks * NS // TICKS_PER_S, int(fields[21]) * PAGE_BYTES, int(pid), _mounts_of(pid)
+    )
+
+
+def _mounts_of(pid: str) -> int:
+    try:
+        return os.stat(f"/proc/{pid}/ns/mnt").st_ino  # noqa: PTH116  # once for each process of the machine
+    except OSError:
+        return 0
 
 
 def usage_of(root: int, processes: Mapping[int, Process]) -> Usage:
-    """Sum the usage of `root` and everything below it."""
-    found = [processes[pid] for pid in family_of(root, children_of(processes))] if root in processes else []
+    """Sum the usage of the container whose first process is `root`."""
+    pids = container_pids(root, processes, children_of(processes)) if root in processes else []
+    found = [processes[pid] for pid in pids]
     return Usage(sum(each.cpu_ns for each in found), memory_bytes(found), len(found))
 
 
@@ -80,6 +91,17 @@ def children_of(processes: Mapping[int, Process]) -> dict[int, list[int]]:
     for pid, process in processes.items():
         children.setdefault(process.parent, []).append(pid)
     return children
+
+
+def container_pids(
+    root: int, processes: Mapping[int, Process], children: Mapping[int, list[int]]
+) -> list[int]:
+    """List a container's processes, `root` first. A command of `kubectl exec` is a child of the shim, as `root` is,
+    and is known by the container's mount namespace, if that has one of its own."""
+    mounts, shim = processes[root].mounts, processes.get(processes[root].parent)
+    siblings = children[shim.pid] if mounts and shim is not None and shim.mounts not in (0, mounts) else []
+    commands = [pid for pid in siblings if pid != root and processes[pid].mounts == mounts]
+    return [pid for each in (root, *commands) for pid in family_of(each, children)]
 
 
 def family_of(root: int, children: Mapping[int, list[int]]) -> list[int]:

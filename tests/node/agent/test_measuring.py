@@ -139,3 +139,20 @@ def test_memory_that_forks_share_counts_once(monkeypatch) -> None:
         used = stats.usage_of(run.pid, stats.read_processes())
         run.communicate()
     assert 30 << 20 < used.memory_bytes < 60 << 20
+
+
+@pytest.mark.parametrize(
+    ("of_container", "expected"), [(2, [10, 11, 12]), (1, [10])], ids=["isolated", "not"]
+)
+def test_a_command_of_exec_counts_for_its_container(of_container: int, expected: list[int]) -> None:
+    parent_and_mounts = {
+        5: (1, 1),
+        10: (5, of_container),
+        11: (5, of_container),
+        12: (11, of_container),
+        20: (5, 3),
+    }
+    processes = {
+        pid: stats.Process(parent, 1, 0, pid, mounts) for pid, (parent, mounts) in parent_and_mounts.items()
+    }
+    assert stats.container_pids(10, processes, stats.children_of(processes)) == expected
