@@ -1,16 +1,21 @@
-"""What the apiserver serves now, for the loops that deal with every kind: namespace and garbage-collector."""
+"""What the apiserver serves now, for the loops that deal with kinds which they do not know in advance."""
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import orjson
 
+from control_plane.api import meta
+from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.gvr import GVR
 
 ACCEPT = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+_MAX_AGE_S = 60.0
+_MAX_AGE_OF_A_MISS_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,18 +25,69 @@ class Served:
     gvr: GVR
     kind: str
     verbs: frozenset[str]
+    has_scale: bool = False
+
+
+class Catalog:
+    """Remembers what is served for a minute, and that something is not served for two seconds."""
+
+    def __init__(self, client: Client, now: Callable[[], float], max_age_s: float = _MAX_AGE_S) -> None:
+        self._max_age_s = max_age_s
+        self._client = client
+        self._now = now
+        self._served: dict[tuple[str, str, str], Served] = {}
+        self._read_at = float("-inf")
+
+    async def by_kind(self, group: str, kind: str) -> Served | None:
+        """Find the resource of a kind. Raises StatusError, ConnectionFailed."""
+        return await self._find((group, kind, ""))
+
+    async def by_resource(self, group: str, resource: str) -> Served | None:
+        """Find a resource by its plural. Raises StatusError, ConnectionFailed."""
+        return await self._find((group, "", resource))
+
+    async def _find(self, key: tuple[str, str, str]) -> Served | None:
+        max_age_s = self._max_age_s if key in self._served else _MAX_AGE_OF_A_MISS_S
+        if not 0 <= self._now() - self._read_at <= max_age_s:
+            found = await served_resources(self._client)
+            self._served = {(each.gvr.group, each.kind, ""): each for each in reversed(found)}
+            self._served |= {(each.gvr.group, "", each.gvr.resource): each for each in found}
+            self._read_at = self._now()
+        return self._served.get(key)
 
 
 async def served_resources(client: Client) -> list[Served]:
     """Every resource (not subresource), once per group. Raises StatusError, ConnectionFailed."""
+    return _resources(await _groups(client))
+
+
+async def served_and_stale(client: Client) -> tuple[list[Served], list[str]]:
+    """Return the resources that can be reached, and the group versions whose server does not answer."""
+    groups, stale = await _groups(client), []
+    for group in groups:
+        name = group["metadata"].get("name", "")
+        versions = group["versions"]
+        stale += [meta.api_version(name, each["version"]) for each in versions if _is_stale(each)]
+        group["versions"] = [each for each in versions if not _is_stale(each)]
+    return _resources(groups), sorted(stale)
+
+
+def _is_stale(version: Object) -> bool:
+    return version.get("freshness") == "Stale"
+
+
+async def _groups(client: Client) -> list[Object]:
     documents = await asyncio.gather(
         *(client.request("GET", path, headers={"Accept": ACCEPT}) for path in ("/api", "/apis"))
     )
+    return [group for document in documents for group in orjson.loads(document.body).get("items", [])]
+
+
+def _resources(groups: list[Object]) -> list[Served]:
     found: dict[tuple[str, str], Served] = {}
-    for document in documents:
-        for group in orjson.loads(document.body).get("items", []):
-            for served in _of_group(group):
-                found.setdefault((served.gvr.group, served.gvr.resource), served)
+    for group in groups:
+        for served in _of_group(group):
+            found.setdefault((served.gvr.group, served.gvr.resource), served)
     return list(found.values())
 
 
@@ -42,7 +98,8 @@ def _of_group(group: dict[str, object]) -> list[Served]:
             GVR(name, version["version"], each["resource"], each["scope"] == "Namespaced"),
             each["responseKind"]["kind"],
             frozenset(each["verbs"]),
+            any(sub["subresource"] == "scale" for sub in each.get("subresources") or ()),
         )
         for version in group["versions"]  # type: ignore[attr-defined]
-        for each in version["resources"]
+        for each in version.get("resources") or ()
     ]

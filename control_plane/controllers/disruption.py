@@ -1,7 +1,10 @@
 """disruption: how many more pods of a PodDisruptionBudget may be evicted now.
 
 The eviction subresource takes one from `status.disruptionsAllowed` and notes the pod in `status.disruptedPods`;
-this loop counts again whenever a pod, its owner or the budget changes.
+this loop counts again whenever a pod, its owner or the budget changes. While it cannot count, nothing may go.
+
+A key that begins with `pod:` is that of a pod with the condition DisruptionTarget. If the pod is still there after
+two minutes, whoever meant to delete it has given up, and the condition is taken back.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from control_plane.api import meta
+from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import (
     DEPLOYMENTS,
@@ -22,12 +26,21 @@ from control_plane.client.gvr import (
 )
 from control_plane.client.informer import Informer
 from control_plane.client.selector_index import LabelIndex, SelectorIndex, of_label_selector
-from control_plane.controllers import ownership, pods
-from control_plane.controllers.context import WARNING, Context
+from control_plane.controllers import go_text, ownership, pods
+from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.deployment.rolling import resolve
+from control_plane.controllers.discovery import Catalog
+from control_plane.controllers.owner_scales import OwnerScales
 
 EVICTION_TIMEOUT_S = 120.0  # a pod that was to be evicted and is still there by then is counted again
+_RECOUNT_S = 30.0  # after a count that failed: owners of other kinds are not watched
+_POD = "pod:"
+_UNMANAGED = (
+    "Pods selected by this PodDisruptionBudget (selector: {}) were found to be unmanaged. As a result, the status "
+    "of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for these pods "
+    'please set ".spec.minAvailable" field of the PDB to an integer value.'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +64,7 @@ def expected(budget: Object, matching: Sequence[Object], scale: int | None) -> E
         if scale is None:
             raise ValueError("found no controllers with a scale for the selected pods")
         return Expected(scale, resolve(minimum, scale, up=True))
-    return Expected(len(matching), int(minimum if minimum is not None else 1))
+    return Expected(0, 0) if minimum is None else Expected(len(matching), int(minimum))
 
 
 def status(budget: Object, matching: Sequence[Object], wanted: Expected, now: float) -> dict[str, Any]:
@@ -69,7 +82,9 @@ def status(budget: Object, matching: Sequence[Object], wanted: Expected, now: fl
         "expectedPods": wanted.pods,
         "disruptionsAllowed": allowed,
         "observedGeneration": generation,
-        "conditions": _conditions(old.get("conditions") or [], allowed, generation, now),
+        "conditions": _conditions(
+            old, "SufficientPods" if allowed else "InsufficientPods", "", generation, now
+        ),
     }
     return {**made, "disruptedPods": disrupted} if disrupted else made
 
@@ -83,19 +98,35 @@ def _still_waited_for(disrupted: Mapping[str, str], matching: Sequence[Object], 
     }
 
 
-def _conditions(old: list[Object], allowed: int, generation: int, now: float) -> list[Object]:
-    value, reason = ("True", "SufficientPods") if allowed > 0 else ("False", "InsufficientPods")
-    current = next((each for each in old if each["type"] == "DisruptionAllowed"), None)
+def _failed_status(budget: Object, why: str, now: float) -> dict[str, Any]:
+    """Keep the last counts, and allow nothing."""
+    old = budget.get("status") or {}
+    conditions = _conditions(old, "SyncFailed", why, old.get("observedGeneration", 0), now)
+    return {**old, "disruptionsAllowed": 0, "conditions": conditions}
+
+
+def _conditions(old: Object, reason: str, message: str, generation: int, now: float) -> list[Object]:
+    before = old.get("conditions") or []
+    value = str(reason == "SufficientPods")
+    current = next((each for each in before if each["type"] == "DisruptionAllowed"), None)
     since = current["lastTransitionTime"] if current and current["status"] == value else meta.rfc3339(now)
     made = {
         "type": "DisruptionAllowed",
         "status": value,
         "reason": reason,
-        "message": "",
-        "observedGeneration": generation,
+        "message": message,
+        **({"observedGeneration": generation} if generation else {}),
         "lastTransitionTime": since,
     }
-    return [*(each for each in old if each["type"] != "DisruptionAllowed"), made]
+    return [*(each for each in before if each["type"] != "DisruptionAllowed"), made]
+
+
+def _marked_at(pod: Object) -> float | None:
+    """Return when somebody other than its node marked a pod for a disruption that has not begun."""
+    mark = meta.condition(pod, "DisruptionTarget")
+    if mark is None or mark.get("status") != "True" or mark.get("reason") == "TerminationByKubelet":
+        return None
+    return (meta.parse_time(mark.get("lastTransitionTime")) or 0.0) if pods.is_active(pod) else None
 
 
 class DisruptionController(Controller):
@@ -114,56 +145,99 @@ class DisruptionController(Controller):
             "StatefulSet": self.informer(STATEFUL_SETS),
             "ReplicationController": self.informer(REPLICATION_CONTROLLERS),
         }
+        self._scales = OwnerScales(self.client, Catalog(self.client, context.now), self.scaled)
         self._selecting = SelectorIndex(self.budgets, of_label_selector)
         self._labelled = LabelIndex(self.pods)
         ownership.index_by_owner(self.pods)
         ownership.index_by_owner(self.scaled["ReplicaSet"])
         self.reconcile_each(self.budgets)
-        self.pods.add_handler(self._pod_seen, lambda old, new: self._enqueue(old, new), self._pod_seen)
+        self.pods.add_handler(self._pod_seen, self._pod_changed, self._enqueue)
         for informer in self.scaled.values():
             informer.add_handler(self._owner_seen, self._owner_changed, self._owner_seen)
 
     async def reconcile(self, key: str) -> float | None:
+        if key.startswith(_POD):
+            return await self._unmark(named(self.pods, key.removeprefix(_POD)))
         budget = named(self.budgets, key)
-        if budget is None or meta.is_deleting(budget):
+        if budget is None:
             return None
         unsure_s = self.context.attention.unsure_s()
         if unsure_s and meta.nested(budget, "status", "disruptedPods"):
             return unsure_s  # they may be gone, and not be waited for in vain
-        selected = self._labelled.matching(meta.namespace_of(budget), of_label_selector(budget))
-        matching = [pod for pod in selected if not pods.is_finished(pod)]
-        now = self.context.now()
+        matching = self._labelled.matching(meta.namespace_of(budget), of_label_selector(budget))
         try:
-            wanted = expected(budget, matching, self._scale(matching))
-        except ValueError as error:
-            self.record(budget, WARNING, "CalculateExpectedPodCountFailed", str(error))
-            wanted = Expected(len(matching), len(matching))  # nothing may go while we do not know
+            wanted = await self._expected(budget, matching)
+        except (ValueError, StatusError) as error:
+            text = f"Failed to calculate the number of expected pods: {error}"
+            self.record(budget, WARNING, "CalculateExpectedPodCountFailed", text)
+            await self._write(budget, _failed_status(budget, str(error), self.context.now()))
+            return _RECOUNT_S
+        now = self.context.now()
         made = status(budget, matching, wanted, now)
+        await self._write(budget, made)
+        waited_for = made.get("disruptedPods", {})
+        self._report_survivors(budget, matching, waited_for)
+        since = [meta.parse_time(each) or now for each in waited_for.values()]
+        return min(since) + EVICTION_TIMEOUT_S - now if since else None
+
+    async def _expected(self, budget: Object, matching: Sequence[Object]) -> Expected:
+        spec = budget["spec"]
+        if not matching:
+            self.record(budget, NORMAL, "NoPods", "No matching pods found")
+        if spec.get("maxUnavailable") is None and not isinstance(spec.get("minAvailable"), str):
+            return expected(budget, matching, None)
+        scale = await self._scales.total(matching)
+        if not all(map(meta.controller_of, matching)):
+            text = _UNMANAGED.format(go_text.label_selector(spec.get("selector")))
+            self.record(budget, WARNING, "UnmanagedPods", text)
+        return expected(budget, matching, scale)
+
+    async def _write(self, budget: Object, made: Object) -> None:
         if made != (budget.get("status") or {}):
             await self.client.update(POD_DISRUPTION_BUDGETS, {**budget, "status": made}, "status")
-        return EVICTION_TIMEOUT_S if made.get("disruptedPods") else None
 
-    def _scale(self, matching: Sequence[Object]) -> int | None:
-        owners: dict[str, int] = {}
-        for pod in matching:
-            found = self._top_owner(pod)
-            if found is None:
-                return None
-            owners[meta.uid_of(found)] = int(meta.nested(found, "spec", "replicas", default=1))
-        return sum(owners.values())
+    def _report_survivors(
+        self, budget: Object, matching: Sequence[Object], waited_for: Mapping[str, str]
+    ) -> None:
+        given_up = meta.nested(budget, "status", "disruptedPods", default={}).keys() - waited_for.keys()
+        for pod in matching if given_up else ():
+            if meta.name_of(pod) in given_up and not meta.is_deleting(pod):
+                text = f"Pod was expected by PDB {meta.key_of(budget)} to be deleted but it wasn't"
+                self.record(pod, WARNING, "NotDeleted", text)
 
-    def _top_owner(self, obj: Object) -> Object | None:
-        """A replica set's deployment rather than the replica set."""
-        reference = meta.controller_of(obj)
-        if reference is None or reference["kind"] not in self.scaled:
+    async def _unmark(self, pod: Object | None) -> float | None:
+        if pod is None or (marked_at := _marked_at(pod)) is None:
             return None
-        owner = self.scaled[reference["kind"]].get(meta.namespace_of(obj), reference["name"])
-        if owner is None or meta.uid_of(owner) != reference["uid"]:
-            return None
-        return self._top_owner(owner) or owner
+        now = self.context.now()
+        if (left_s := marked_at + EVICTION_TIMEOUT_S - now) > 0:
+            return left_s
+        unmarked = {"type": "DisruptionTarget", "status": "False", "lastTransitionTime": meta.rfc3339(now)}
+        conditions = [
+            unmarked if each["type"] == "DisruptionTarget" else each for each in pod["status"]["conditions"]
+        ]
+        with missing_is_fine():
+            await self.writer.update(
+                PODS, {**pod, "status": {**pod["status"], "conditions": conditions}}, "status"
+            )
+        return None
 
     def _pod_seen(self, pod: Object) -> None:
-        self._enqueue(pod)
+        budgets = list(self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)))
+        for budget in budgets:
+            self.enqueue(budget)
+        if len(budgets) > 1:
+            text = (
+                f'Pod "{meta.namespace_of(pod)}"/"{meta.name_of(pod)}" matches multiple PodDisruptionBudgets.  '
+                f'Chose "{meta.name_of(budgets[0])}" arbitrarily.'
+            )
+            self.record(pod, WARNING, "MultiplePodDisruptionBudgets", text)
+        if _marked_at(pod) is not None:
+            self.queue.add(_POD + meta.key_of(pod))
+
+    def _pod_changed(self, old: Object, new: Object) -> None:
+        if meta.labels(old) != meta.labels(new):
+            self._enqueue(old)
+        self._pod_seen(new)
 
     def _enqueue(self, *states: Object) -> None:
         for pod in states:

@@ -33,7 +33,7 @@ async def create(ctx: Context) -> Response:
     eviction = await body.read_object(ctx, EVICTION_GVK, query.field_validation)
     write.check_namespace(ctx, eviction)
     name = eviction["metadata"].get("name", "")
-    if name and name != ctx.info.name:
+    if name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
     options = delete_options(ctx.request, eviction.get("deleteOptions") or {})
     options = replace(options, dry_run=options.dry_run or query.dry_run)
@@ -70,8 +70,11 @@ async def _mark(ctx: Context, options: DeleteOptions) -> DeleteOptions:
 
     async def change(current: Stored) -> write.Plan:
         check_preconditions(ctx, current, options)
-        if meta.condition_is_true(current.object, condition["type"]):
-            return write.Plan(current.object)
+        old = meta.condition(current.object, condition["type"]) or {}
+        if old.get("status") == "True":
+            if old.get("reason") == condition["reason"]:
+                return write.Plan(current.object)
+            condition["lastTransitionTime"] = old.get("lastTransitionTime") or condition["lastTransitionTime"]
         new = deepcopy(current.object)
         status = new.setdefault("status", {})
         others = [each for each in status.get("conditions") or () if each["type"] != condition["type"]]
@@ -99,8 +102,10 @@ async def _budget(ctx: Context, pod: Object) -> Object | None:
         if selectors.from_label_selector((budget.get("spec") or {}).get("selector")).matches(labels)
     ]
     if len(matching) > 1:
-        raise errors.internal(
-            "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support."
+        raise errors.StatusError(
+            500,
+            "",
+            "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
         )
     return matching[0] if matching else None
 
@@ -146,12 +151,37 @@ def _check_and_count(budget: Object, pod: Object, now: str) -> None:
         why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
         raise errors.forbidden("policy", "poddisruptionbudgets", name, why)
     if allowed == 0:
-        message = (
-            f"The disruption budget {name} needs {status.get('desiredHealthy', 0)} healthy pods and has "
-        )
-        raise _refusal(name, message + f"{status.get('currentHealthy', 0)} currently")
+        raise _refusal(name, f"The disruption budget {name} {_why_not(budget)}")
+    if allowed == 1:
+        _say_exhausted(status, now)
     status["disruptionsAllowed"] = allowed - 1
     status["disruptedPods"] = {**disrupted, pod["metadata"]["name"]: now}
+
+
+def _why_not(budget: Object) -> str:
+    """Say why a budget allows no eviction."""
+    status, condition = budget["status"], meta.condition(budget, "DisruptionAllowed") or {}
+    message = condition.get("message") if condition.get("status") == "False" else ""
+    healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
+    refuses = "does not allow evicting pods currently"
+    if message and condition.get("reason") == "SyncFailed":
+        return f"{refuses} because it failed sync: {message}"
+    if healthy <= desired:
+        return f"needs {desired} healthy pods and has {healthy} currently"
+    return f"{refuses} ({condition.get('reason', '')}): {message}" if message else refuses
+
+
+def _say_exhausted(status: Object, now: str) -> None:
+    condition = {
+        "type": "DisruptionAllowed",
+        "status": "False",
+        "reason": "InsufficientPods",
+        "message": "",
+        "observedGeneration": status.get("observedGeneration", 0),
+        "lastTransitionTime": now,
+    }
+    others = [each for each in status.get("conditions") or () if each["type"] != condition["type"]]
+    status["conditions"] = [*others, condition]
 
 
 def _refusal(name: str, message: str) -> errors.StatusError:

@@ -113,6 +113,33 @@ def test_eviction_deletes_a_pod(api: Harness, pods: str) -> None:
     assert api.request("GET", pods + "/p").status == 404
 
 
+def test_a_refused_eviction_says_why(api: Harness, pods: str, namespace: str) -> None:
+    budgets = f"/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets"
+    api.create(budgets, {"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {}}})
+    for name in ("p1", "p2"):
+        make_pod(api, pods, name, nodeName="n1")
+        status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+        api.request("PATCH", f"{pods}/{name}/status", {"status": status}, STRATEGIC)
+
+    def evict(name: str, **status: object) -> Object:
+        api.request("PATCH", budgets + "/b/status", {"status": status}, MERGE)
+        return api.request("POST", f"{pods}/{name}/eviction", {"metadata": {"name": name}}).body
+
+    assert api.request("POST", pods + "/p1/eviction", {"metadata": {}}).status == 400
+    evict("p1", observedGeneration=1, disruptionsAllowed=1, currentHealthy=2, desiredHealthy=1)
+    (condition,) = api.get(budgets + "/b")["status"]["conditions"]
+    assert (condition["status"], condition["reason"]) == ("False", "InsufficientPods")
+    for reason, message, end in (
+        ("InsufficientPods", "", "pods currently"),
+        ("SyncFailed", "no", "because it failed sync: no"),
+        ("Other", "no", "(Other): no"),
+    ):
+        refusal = evict("p2", conditions=[{**condition, "reason": reason, "message": message}])
+        assert refusal["details"]["causes"][0]["message"].endswith(end)
+    api.create(budgets, {"metadata": {"name": "c"}, "spec": {"selector": {}}})
+    assert evict("p2")["message"].startswith("This pod has more than one")
+
+
 def test_a_budget_refuses_evictions(api: Harness, pods: str, namespace: str) -> None:
     labels = {"app": "guarded"}
     for name in ("p1", "p2"):
@@ -142,7 +169,7 @@ def test_a_budget_refuses_evictions(api: Harness, pods: str, namespace: str) -> 
     assert refused.body["message"] == "Cannot evict pod as it would violate the pod's disruption budget."
     cause = refused.body["details"]["causes"][0]
     assert cause["reason"] == "DisruptionBudget"
-    assert cause["message"] == "The disruption budget b needs 1 healthy pods and has 2 currently"
+    assert cause["message"] == "The disruption budget b does not allow evicting pods currently"
 
 
 # --- tokens
