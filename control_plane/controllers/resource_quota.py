@@ -4,29 +4,34 @@ Admission charges a quota before it lets an object through, and never gives back
 corrects the status; of the kinds that it watches, it counts only the changes again (`quota_tally`). An object that
 has been charged may not be visible yet: a quota is counted once it has been left alone for a moment, or, where
 something is created all the time, now and then all the same (the swap on the quota's resourceVersion then still
-fails against a newer charge).
+fails against a newer charge). What a deletion or an update frees is given back at once, and no more than that.
+
+A kind is watched from when a quota first names it; of most kinds, the metadata are enough.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from functools import partial
 
 from control_plane.api import meta
+from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.api.pod_resources import Resources
-from control_plane.api.quota import ledger
-from control_plane.api.quota.usage import DEVICE_CLASS_SUFFIX, LEGACY_COUNTS, RESOURCE_CLAIMS
+from control_plane.api.quantity import Quantity
+from control_plane.api.quota import ledger, scopes
+from control_plane.api.quota.usage import DEVICE_CLASS_SUFFIX, LEGACY_COUNTS, RESOURCE_CLAIMS, usage
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PODS, RESOURCE_QUOTAS, SERVICES
-from control_plane.client.informer import EVENTS_PER_TURN, Informer
+from control_plane.client.informer import EVENTS_PER_TURN, Informer, InformerFactory
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
-from control_plane.controllers.discovery import served_resources
+from control_plane.controllers.discovery import Catalog, Served
 from control_plane.controllers.quota_tally import Tally
 
 SETTLE_S = 2.0
 MAX_WAIT_S = 10.0
-RESYNC_S = 60.0  # kinds without an informer are noticed only then
+RESYNC_S = 60.0  # for kinds that cannot be watched, and pods whose time to end runs out
 
 Kind = tuple[str, str]
 
@@ -47,10 +52,34 @@ class ResourceQuotaController(Controller):
         self.quotas.add_handler(
             on_add=self.enqueue, on_update=lambda old, new: self._touch(new), on_delete=self._forget
         )
+        self._freed: dict[str, Counter[str]] = {}  # by key: nanos of each resource, not yet given back
+        self._built_in = frozenset(self.counted)
+        self._catalog = Catalog(self.client, context.now)
+        self._monitors = InformerFactory(self.client.metadata_only())
         for kind, informer in self.counted.items():
-            seen = partial(self._seen, kind)
-            informer.add_handler(seen, seen, seen)
-            informer.add_handler(on_update=self._changed, on_delete=self._released)
+            self._listen(kind, informer)
+
+    async def run(self) -> None:
+        await self._monitors.start()
+        try:
+            await super().run()
+        finally:
+            await self._monitors.stop()
+
+    def _listen(self, kind: Kind, informer: Informer) -> None:
+        seen = partial(self._seen, kind)
+        informer.add_handler(seen, seen, seen)
+        informer.add_handler(on_update=partial(self._changed, kind), on_delete=partial(self._released, kind))
+
+    def _watch(self, kind: Kind, served: Served) -> None:
+        """Follow a kind in the version that is served now."""
+        if "watch" not in served.verbs or (kind in self.counted and self.counted[kind].gvr == served.gvr):
+            return
+        shared = self.context.informers
+        is_whole = kind == RESOURCE_CLAIMS or shared.of_all(served.gvr) is not None
+        self.counted[kind] = (shared if is_whole else self._monitors).informer(served.gvr)
+        self._tallies = {key: each for key, each in self._tallies.items() if kind not in each}
+        self._listen(kind, self.counted[kind])
 
     def _touch(self, quota: Object) -> None:
         self._touched[meta.key_of(quota)] = self.context.now()
@@ -60,50 +89,80 @@ class ResourceQuotaController(Controller):
         self._touched.pop(meta.key_of(quota), None)
         self._waiting.pop(meta.key_of(quota), None)
         self._tallies.pop(meta.key_of(quota), None)
+        self._freed.pop(meta.key_of(quota), None)
 
     def _seen(self, kind: Kind, obj: Object, *_: Object) -> None:
         for quota in self.quotas.list(meta.namespace_of(obj)) if self._tallies else ():
             if tally := self._tallies.get(meta.key_of(quota), {}).get(kind):
                 tally.changed.add(meta.name_of(obj))
 
-    def _changed(self, old: Object, new: Object) -> None:
-        """A pod that ends uses nothing any more."""
-        if meta.nested(old, "status", "phase") != meta.nested(new, "status", "phase"):
-            self._released(new)
+    def _changed(self, kind: Kind, old: Object, new: Object) -> None:
+        if self._tallies and kind in self._built_in and _charged_parts(old) != _charged_parts(new):
+            self._released(kind, old, new)
 
-    def _released(self, obj: Object) -> None:
-        for quota in self.quotas.list(meta.namespace_of(obj)):
-            self.enqueue(quota)
+    def _released(self, kind: Kind, old: Object, new: Object | None = None) -> None:
+        """Note what an object has stopped using, for each quota that counts its kind."""
+        now = self.context.now()
+        for quota in self.quotas.list(meta.namespace_of(old)):
+            if not any(ledger.counts_in(name, *kind) for name in _names(quota)):
+                continue
+            before, after = _use(quota, kind, old, now), _use(quota, kind, new, now)
+            if before != after:
+                self._freed.setdefault(meta.key_of(quota), Counter()).update(before - after)
+                self.enqueue(quota)
 
     async def reconcile(self, key: str) -> float | None:
         quota = named(self.quotas, key)
-        if quota is None or meta.is_deleting(quota):
+        if quota is None:
             return None
         now = self.context.now()
         since = self._waiting.setdefault(key, now)
-        settled_s = now - self._touched.get(key, 0.0)
-        if ledger.is_counted(quota) and settled_s < SETTLE_S and now - since < MAX_WAIT_S:
-            return SETTLE_S - settled_s
-        self._waiting.pop(key, None)
-        counted = await self._count(quota, now)
+        unsettled_s = SETTLE_S - (now - self._touched.get(key, 0.0))
+        is_early = ledger.is_counted(quota) and unsettled_s > 0 and now - since < MAX_WAIT_S
+        freed = Counter(self._freed.get(key))
+        if is_early and not freed:
+            return unsettled_s
+        counted, refusal = await self._count(quota, now)
+        if is_early:
+            counted = _given_back(quota, counted, freed)
+        else:
+            self._waiting.pop(key, None)
         if ledger.used(counted) != ledger.used(quota) or ledger.hard(counted) != ledger.hard(quota):
             await self.client.update(RESOURCE_QUOTAS, counted, "status")
-        return RESYNC_S
+        if left := self._freed.pop(key, freed) - freed:
+            self._freed[key] = left
+        if refusal is not None:
+            raise refusal
+        is_starting = any(kind in self.counted and not self._is_watched(kind) for kind in _kinds(quota))
+        return SETTLE_S if is_early or is_starting else RESYNC_S
 
-    async def _count(self, quota: Object, now: float) -> Object:
-        namespace = meta.namespace_of(quota)
-        names = meta.nested(quota, "spec", "hard", default=None) or {}
-        kinds = [kind for kind in _kinds(names) if any(ledger.counts_in(name, *kind) for name in names)]
-        tallies = self._tallies_of(quota, [kind for kind in kinds if kind in self.counted])
-        listed = {kind: await self._objects(kind, namespace) for kind in kinds if kind not in tallies}
+    async def _count(self, quota: Object, now: float) -> tuple[Object, StatusError | None]:
+        """Count everything. A kind whose list is refused keeps its last count, and the refusal is returned."""
+        kinds, refusal = _kinds(quota), None
+        listed: dict[Kind, list[Object]] = {}
+        kept: Resources = {}
+        for kind in kinds:
+            try:
+                if (objects := await self._unwatched(kind, meta.namespace_of(quota))) is not None:
+                    listed[kind] = objects
+            except StatusError as error:
+                refusal, listed[kind] = error, []
+                kept |= {
+                    name: each for name, each in ledger.used(quota).items() if ledger.counts_in(name, *kind)
+                }
+        tallies = self._tallies_of(quota, [kind for kind in kinds if kind not in listed])
         counted = ledger.recount(quota, lambda *kind: listed[kind], list(listed), now)
-        for kind, tally in tallies.items():
-            counted = ledger.charge(counted, await self._total(tally, kind, now), enforce=False) or counted
-        return counted
+        for total in [kept, *[await self._total(tally, kind, now) for kind, tally in tallies.items()]]:
+            counted = ledger.charge(counted, total, enforce=False) or counted
+        return counted, refusal
 
     def _tallies_of(self, quota: Object, kinds: list[Kind]) -> dict[Kind, Tally]:
         tallies = self._tallies.get(meta.key_of(quota))
-        if not tallies or any(each.quota["spec"] != quota["spec"] for each in tallies.values()):
+        if (
+            not tallies
+            or list(tallies) != kinds
+            or any(each.quota["spec"] != quota["spec"] for each in tallies.values())
+        ):
             there = {kind: self.counted[kind].list(meta.namespace_of(quota)) for kind in kinds}
             tallies = {kind: Tally(quota, kind, map(meta.name_of, there[kind])) for kind in kinds}
             self._tallies[meta.key_of(quota)] = tallies
@@ -116,15 +175,23 @@ class ResourceQuotaController(Controller):
                 await asyncio.sleep(0)
         return tally.total()
 
-    async def _objects(self, kind: Kind, namespace: str) -> list[Object]:
-        for served in await served_resources(self.client):
-            if (served.gvr.group, served.gvr.resource) == kind:
-                return list((await self.client.list(served.gvr, namespace)).items)
-        return []  # a quota may name what is not served
+    def _is_watched(self, kind: Kind) -> bool:
+        return kind in self.counted and self.counted[kind].synced
+
+    async def _unwatched(self, kind: Kind, namespace: str) -> list[Object] | None:
+        """List the objects of a kind, unless an informer has them."""
+        if kind in self._built_in:
+            return None
+        served = await self._catalog.by_resource(*kind)
+        if served is None or not served.gvr.namespaced:
+            return []  # a quota may name what is not served
+        self._watch(kind, served)
+        return None if self._is_watched(kind) else list((await self.client.list(served.gvr, namespace)).items)
 
 
-def _kinds(names: dict[str, str]) -> list[Kind]:
-    """What the quota's names can be about."""
+def _kinds(quota: Object) -> list[Kind]:
+    """List the kinds that a quota counts."""
+    names = _names(quota)
     kinds = [("", resource) for resource in sorted(LEGACY_COUNTS)]
     for name in names:
         if name.startswith("count/"):
@@ -132,4 +199,42 @@ def _kinds(names: dict[str, str]) -> list[Kind]:
             kinds.append((group, resource))
         elif name.endswith(DEVICE_CLASS_SUFFIX):
             kinds.append(RESOURCE_CLAIMS)
-    return list(dict.fromkeys(kinds))
+    return [kind for kind in dict.fromkeys(kinds) if any(ledger.counts_in(name, *kind) for name in names)]
+
+
+def _names(quota: Object) -> dict[str, str]:
+    return meta.nested(quota, "spec", "hard", default=None) or {}
+
+
+def _charged_parts(obj: Object) -> tuple[object, ...]:
+    """Pick what decides how much a pod, a service or a claim uses, and of which quotas."""
+    status = obj.get("status") or {}
+    containers = (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ()))
+    return (
+        obj.get("spec"),
+        status.get("phase"),
+        status.get("allocatedResources"),
+        status.get("currentVolumeAttributesClassName"),
+        status.get("modifyVolumeStatus"),
+        meta.condition(obj, "PodResizePending"),
+        [(each.get("resources"), each.get("allocatedResources")) for each in containers],
+    )
+
+
+def _use(quota: Object, kind: Kind, obj: Object | None, now: float) -> Counter[str]:
+    """Return what an object uses of a quota, in nanos."""
+    if obj is None or not scopes.matches(quota, *kind, obj):
+        return Counter()
+    return Counter(
+        {name: each.nanos for name, each in usage(*kind, obj, now).items() if name in _names(quota)}
+    )
+
+
+def _given_back(quota: Object, counted: Object, freed: Counter[str]) -> Object:
+    """Take what was freed off the charges, but go no lower than the count."""
+    charged = {
+        name: Quantity(each.nanos - freed[name], each.format) for name, each in ledger.used(quota).items()
+    }
+    return ledger.with_used(
+        counted, {name: max(each, charged[name]) for name, each in ledger.used(counted).items()}
+    )

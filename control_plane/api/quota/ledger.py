@@ -51,10 +51,11 @@ def is_counted(quota: Object) -> bool:
 def missing_requests(pod: Object, names: Iterable[str]) -> str:
     """What a pod must say since a quota counts it, as `limits.cpu for: a,b; …`; "" if nothing is missing."""
     spec = pod.get("spec") or {}
-    at_pod_level = _specified(spec)
+    if pod_resources.of_pod_level(spec, "requests") or pod_resources.of_pod_level(spec, "limits"):
+        return ""
     missing: dict[str, set[str]] = {}
     for container in [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]:
-        for name in (REQUIRED_OF_PODS & set(names)) - _specified(container) - at_pod_level:
+        for name in (REQUIRED_OF_PODS & set(names)) - _specified(container):
             missing.setdefault(name, set()).add(container.get("name", ""))
     return "; ".join(f"{name} for: {','.join(sorted(missing[name]))}" for name in sorted(missing))
 

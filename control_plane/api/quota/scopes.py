@@ -38,7 +38,7 @@ def matches(quota: Object, group: str, resource: str, obj: Object) -> bool:
 def _matches(requirement: Object, group: str, resource: str, obj: Object) -> bool:
     name = requirement.get("scopeName")
     if (group, resource) == ("", "persistentvolumeclaims") and name == "VolumeAttributesClass":
-        return _selects(requirement, (obj.get("spec") or {}).get("volumeAttributesClassName") or "")
+        return any(_selects(requirement, each) for each in _attributes_classes(obj) or [""])
     if (group, resource) != ("", "pods") or name not in POD_SCOPES:
         return False
     spec = obj.get("spec") or {}
@@ -55,6 +55,17 @@ def _matches(requirement: Object, group: str, resource: str, obj: Object) -> boo
             return _selects(requirement, spec.get("priorityClassName") or "")
         case _:
             return has_cross_namespace_affinity(spec)
+
+
+def _attributes_classes(claim: Object) -> list[str]:
+    """List the classes that a claim asks for, has, and is being moved to."""
+    status = claim.get("status") or {}
+    names = (
+        (claim.get("spec") or {}).get("volumeAttributesClassName"),
+        status.get("currentVolumeAttributesClassName"),
+        (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName"),
+    )
+    return [each for each in names if each]
 
 
 def _selects(requirement: Object, value: str) -> bool:

@@ -6,6 +6,7 @@ use what they request and limit, services ports and load balancers, claims stora
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from control_plane.api import meta, pod_resources, quantity
@@ -55,19 +56,20 @@ def usage(group: str, resource: str, obj: Object, now_s: float) -> Resources:
 
 
 def is_done(pod: Object, now_s: float) -> bool:
-    """Whether the pod no longer uses anything: it has ended, or its time to end is over."""
+    """Whether the pod no longer uses anything: it has ended, or is a whole grace period overdue."""
     if meta.nested(pod, "status", "phase") in ("Succeeded", "Failed"):
         return True
     deletion_s = meta.parse_time(meta.metadata(pod).get("deletionTimestamp"))
-    if deletion_s is None or meta.metadata(pod).get("deletionGracePeriodSeconds") is None:
+    grace_s: int | None = meta.metadata(pod).get("deletionGracePeriodSeconds")
+    if deletion_s is None or grace_s is None:
         return False
-    return now_s > deletion_s
+    return now_s > deletion_s + grace_s
 
 
 def _pod(pod: Object, now_s: float) -> Resources:
     if is_done(pod, now_s):
         return {}
-    spec = pod.get("spec") or {}
+    spec = _resizing_spec(pod)
     used: Resources = {"pods": ONE}
     for name, value in pod_resources.of_pod(spec, "requests").items():
         used[f"requests.{name}"] = value
@@ -77,6 +79,46 @@ def _pod(pod: Object, now_s: float) -> Resources:
         if name in ("cpu", "memory", "ephemeral-storage"):
             used[f"limits.{name}"] = value
     return used
+
+
+def _resizing_spec(pod: Object) -> Object:
+    """Return the pod's spec, each container with the most that it has or may get during a resize."""
+    spec, status = pod.get("spec") or {}, pod.get("status") or {}
+    reported = (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ()))
+    by_name = {each.get("name"): each for each in reported if each.get("resources") is not None}
+    if not by_name:
+        return spec
+    is_infeasible = (meta.condition(pod, "PodResizePending") or {}).get("reason") == "Infeasible"
+    resized = partial(_resizing_container, by_name, is_infeasible)
+    first = [
+        resized(each) if each.get("restartPolicy") == "Always" else each
+        for each in spec.get("initContainers") or ()
+    ]
+    return {
+        **spec,
+        "containers": [resized(each) for each in spec.get("containers") or ()],
+        "initContainers": first,
+    }
+
+
+def _resizing_container(statuses: dict[str, Object], is_infeasible: bool, container: Object) -> Object:
+    status = statuses.get(container.get("name", ""))
+    if status is None:
+        return container
+    wanted, actual = {} if is_infeasible else container.get("resources") or {}, status["resources"]
+    requests = _greatest(wanted.get("requests"), actual.get("requests"), status.get("allocatedResources"))
+    limits = _greatest(wanted.get("limits"), actual.get("limits"))
+    return {**container, "resources": {"requests": requests, "limits": limits}}
+
+
+def _greatest(*lists: Object | None) -> Object:
+    found: Object = {}
+    for amounts in filter(None, lists):
+        for name, text in amounts.items():
+            known = found.setdefault(name, text)
+            if known != text:
+                found[name] = max(known, text, key=quantity.parse_or_zero)
+    return found
 
 
 def _service(service: Object) -> Resources:

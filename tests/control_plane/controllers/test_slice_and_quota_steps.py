@@ -108,9 +108,9 @@ async def test_a_quota_is_counted_when_it_was_left_alone_for_two_seconds() -> No
         assert (await loop.step(), loop.writes) == (60, [])
         loop.edit(PODS, "a", metadata={"labels": {"a": "b"}})
         assert await loop.woken() == []
-        for phase in ("Succeeded", "Failed"):
+        for phase, woken in (("Succeeded", WEB), ("Failed", [])):
             loop.edit(PODS, "a", status={"phase": phase})
-            assert await loop.woken() == WEB
+            assert await loop.woken() == woken
 
 
 async def test_a_quota_that_is_charged_all_the_time_is_counted_after_ten_seconds() -> None:

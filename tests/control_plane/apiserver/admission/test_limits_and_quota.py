@@ -197,7 +197,7 @@ def test_usage(resource: str, made: Object, expected: Any) -> None:
 
 def test_a_pod_whose_time_to_end_is_over_uses_nothing() -> None:
     made = pod(container("c", {"cpu": "1"}))
-    made["metadata"] |= {"deletionTimestamp": meta.rfc3339(NOW_S - 1), "deletionGracePeriodSeconds": 30}
+    made["metadata"] |= {"deletionTimestamp": meta.rfc3339(NOW_S - 31), "deletionGracePeriodSeconds": 30}
     assert text(usage("", "pods", made, NOW_S)) == {"count/pods": "1"}
 
 

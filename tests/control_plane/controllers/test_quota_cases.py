@@ -1,0 +1,121 @@
+"""Quota comes back as soon as an object goes or shrinks, whatever its kind."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api.quota import ledger, scopes
+from control_plane.api.quota.usage import usage
+from control_plane.client.gvr import CONFIGMAPS, GVR, JOBS, PODS, RESOURCE_QUOTAS, SERVICES
+from control_plane.controllers.resource_quota import ResourceQuotaController
+from tests.control_plane.controllers.objects import NOW, Obj, pod
+from tests.control_plane.controllers.running import World
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
+
+
+def quota(hard: Obj, **spec: object) -> Obj:
+    return object_named("web", "default", spec={"hard": hard, **spec})
+
+
+def used(world: World) -> Obj:
+    return world.get(RESOURCE_QUOTAS, "web", "default")["status"]["used"]
+
+
+def charge(world: World, amounts: Obj) -> None:
+    found = world.get(RESOURCE_QUOTAS, "web", "default")
+    world.update(RESOURCE_QUOTAS, changed(found, status={"used": amounts}))
+
+
+def asking(cpu: str) -> Obj:
+    return {"name": "c", "resources": {"requests": {"cpu": cpu}}}
+
+
+@pytest.mark.parametrize(("gvr", "name"), [(CONFIGMAPS, "configmaps"), (JOBS, "count/jobs.batch")])
+async def test_a_deletion_frees_quota_at_once_and_keeps_what_has_just_been_charged(
+    gvr: GVR, name: str
+) -> None:
+    world = World()
+    world.serve((gvr, "Any", "list watch"))
+    world.create(gvr, object_named("a", "default"))
+    world.create(RESOURCE_QUOTAS, quota({name: "3"}))
+    async with world.running(ResourceQuotaController):
+        await world.clock.advance(5)
+        charge(world, {name: "3"})  # for b, and for one that is not stored yet
+        world.create(gvr, object_named("b", "default"))
+        await world.clock.advance(0.01)
+        world.delete(gvr, "b", "default")
+        await world.clock.advance(0.01)
+        assert used(world) == {name: "2"}
+        await world.clock.advance(5)
+        assert used(world) == {name: "1"}
+
+
+@pytest.mark.parametrize(
+    ("gvr", "name", "before", "patch"),
+    [
+        (SERVICES, "services.loadbalancers", {"type": "LoadBalancer"}, {"type": "ClusterIP"}),
+        (PODS, "cpu", {"containers": [asking("1")]}, {"containers": [asking("0")]}),
+        (PODS, "pods", {}, {"activeDeadlineSeconds": 5}),
+    ],
+)
+async def test_an_update_frees_quota_at_once(gvr: GVR, name: str, before: Obj, patch: Obj) -> None:
+    async with Stepper(ResourceQuotaController) as loop:
+        loop.add(gvr, object_named("a", "default", spec=before))
+        loop.add(RESOURCE_QUOTAS, quota({name: "3"}, scopes=["NotTerminating"] * (gvr == PODS)))
+        await loop.step()
+        await loop.woken()
+        assert used(loop) == {name: "1"}
+        loop.edit(gvr, "a", spec=patch)
+        assert await loop.woken() == ["default/web"]
+        await loop.step()
+        assert used(loop) == {name: "0"}
+
+
+async def test_a_kind_that_cannot_be_listed_holds_up_no_other() -> None:
+    async with Stepper(ResourceQuotaController) as loop:
+        loop.serve((JOBS, "Job", "list"))
+        status = {"used": {"count/jobs.batch": "2"}}
+        made = quota({"pods": "3", "count/jobs.batch": "3"})
+        loop.add(RESOURCE_QUOTAS, changed(made, status=status, metadata=DELETING))
+        loop.add(PODS, pod("a"))
+        loop.refuse("GET", "/jobs")
+        assert (await loop.step(), used(loop)) == ("Forbidden", {"pods": "1", "count/jobs.batch": "2"})
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason", "expected"),
+    [("1", "Deferred", "2"), ("3", "Deferred", "3"), ("3", "Infeasible", "2")],
+)
+def test_a_pod_that_is_being_resized_uses_the_most_that_it_may_get(
+    wanted: str, reason: str, expected: str
+) -> None:
+    status = {
+        "containerStatuses": [asking("2")],
+        "conditions": [{"type": "PodResizePending", "reason": reason}],
+    }
+    found = {"spec": {"containers": [asking(wanted)]}, "status": status}
+    assert str(usage("", "pods", found, NOW)["cpu"]) == expected
+
+
+@pytest.mark.parametrize(("late_s", "counts"), [(29, True), (31, False)])
+def test_a_stuck_pod_counts_for_one_more_grace_period(late_s: int, counts: bool) -> None:
+    found = {"metadata": {"deletionTimestamp": at(-late_s), "deletionGracePeriodSeconds": 30}}
+    assert ("pods" in usage("", "pods", found, NOW)) == counts
+
+
+def test_a_pod_with_resources_of_its_own_need_not_state_others() -> None:
+    found = {"spec": {"containers": [{"name": "c"}], **asking("1")}}
+    assert ledger.missing_requests(found, ["limits.memory"]) == ""
+
+
+@pytest.mark.parametrize("name", ["wanted", "current", "target"])
+def test_a_claim_is_in_the_scope_of_each_attributes_class_that_it_refers_to(name: str) -> None:
+    status = {
+        "currentVolumeAttributesClassName": "current",
+        "modifyVolumeStatus": {"targetVolumeAttributesClassName": "target"},
+    }
+    claim = {"spec": {"volumeAttributesClassName": "wanted"}, "status": status}
+    term = {"scopeName": "VolumeAttributesClass", "operator": "In", "values": [name]}
+    assert scopes.matches(
+        quota({}, scopeSelector={"matchExpressions": [term]}), "", "persistentvolumeclaims", claim
+    )
