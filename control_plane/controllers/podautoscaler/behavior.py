@@ -3,6 +3,9 @@
 Stabilisation looks back: up only to the lowest, down only to the highest recommendation of the window. Policies say
 how many replicas may come or go within a period. Both need history, which is kept in memory: after a restart the
 windows start over with what is there.
+
+An autoscaler without `behavior` follows older rules: it takes the highest recommendation of five minutes, and
+at each look grows to twice its size or to four replicas at most.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from control_plane.api import quantity
 from control_plane.api.meta import Object
@@ -41,6 +44,11 @@ class History:
     recommendations: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=HISTORY_LIMIT))
     ups: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=HISTORY_LIMIT))
     downs: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=HISTORY_LIMIT))
+
+    def begin(self, current: int, now: float) -> None:
+        """Take the size that is found at the first look for a recommendation."""
+        if not self.recommendations:
+            self.recommendations.append((now, current))
 
     def scaled(self, before: int, after: int, now: float) -> None:
         if after > before:
@@ -78,9 +86,19 @@ def _fraction(text: object) -> float:
 
 def limit(autoscaler: Object, current: int, wanted: int, history: History, now: float) -> Limited:
     stable, stabilized = _stabilize(autoscaler, current, wanted, history, now)
+    return replace(_bounded(autoscaler, current, stable, history, now), stabilized=stabilized)
+
+
+def _has_behavior(autoscaler: Object) -> bool:
+    return autoscaler["spec"].get("behavior") is not None
+
+
+def _bounded(autoscaler: Object, current: int, stable: int, history: History, now: float) -> Limited:
     lowest, highest = bounds(autoscaler)
     if stable > current:
-        most = max(_most(rules(autoscaler, "scaleUp"), current, history, now), current)
+        most = max(2 * current, 4)
+        if _has_behavior(autoscaler):
+            most = max(_most(rules(autoscaler, "scaleUp"), current, history, now), current)
         if stable > min(most, highest):
             return _too_many(min(most, highest), by_rate=most < highest)
     elif stable < current:
@@ -91,7 +109,7 @@ def limit(autoscaler: Object, current: int, wanted: int, history: History, now: 
         return _too_many(highest, by_rate=False)
     if stable < lowest:
         return _too_few(lowest, by_rate=False)
-    return Limited(stable, stabilized=stabilized)
+    return Limited(stable)
 
 
 def bounds(autoscaler: Object) -> tuple[int, int]:
@@ -121,14 +139,13 @@ def _too_few(replicas: int, *, by_rate: bool) -> Limited:
 def _stabilize(
     autoscaler: Object, current: int, wanted: int, history: History, now: float
 ) -> tuple[int, str]:
-    if not history.recommendations:
-        history.recommendations.append((now, current))  # what was recommended before we knew of it
+    history.begin(current, now)
     up_s = int(rules(autoscaler, "scaleUp")["stabilizationWindowSeconds"])
     down_s = int(rules(autoscaler, "scaleDown")["stabilizationWindowSeconds"])
     floor = min([wanted, *_since(history.recommendations, now - up_s)])
     ceiling = max([wanted, *_since(history.recommendations, now - down_s)])
     history.recommendations.append((now, wanted))
-    stable = min(max(current, floor), ceiling)
+    stable = min(max(current, floor), ceiling) if _has_behavior(autoscaler) else ceiling
     if stable == wanted:
         return stable, ""
     return stable, "ScaleDownStabilized" if wanted < stable else "ScaleUpStabilized"

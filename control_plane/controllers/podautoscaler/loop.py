@@ -6,20 +6,22 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from control_plane.api import meta, selectors
-from control_plane.api.errors import StatusError
+from control_plane.api.errors import StatusError, is_conflict
 from control_plane.api.meta import Object
+from control_plane.api.selector_table import SelectorTable
 from control_plane.client.gvr import GVR, HORIZONTAL_POD_AUTOSCALERS, PODS
 from control_plane.client.selector_index import LabelIndex
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
-from control_plane.controllers.discovery import Served, served_resources
+from control_plane.controllers.discovery import Catalog, Served
 from control_plane.controllers.podautoscaler import behavior, conditions
 from control_plane.controllers.podautoscaler.behavior import History, Limited
-from control_plane.controllers.podautoscaler.metrics import Found, Target, evaluate
+from control_plane.controllers.podautoscaler.metrics import Found, Target, evaluate, failure_text
 from control_plane.controllers.podautoscaler.samples import MetricError
 from control_plane.controllers.podautoscaler.sources import MetricSources
 
 KINDS_MAX_AGE_S = 60.0
+_SCALE_ATTEMPTS = 5
 
 
 @dataclass(slots=True)
@@ -30,6 +32,7 @@ class Decision:
     conditions: list[Object]
     metrics: list[Object] = field(default_factory=list)
     reason: str = ""  # of a new size
+    has_failed: bool = False  # then the last desired count stays in the status
 
 
 class HorizontalPodAutoscalerController(Controller):
@@ -44,8 +47,8 @@ class HorizontalPodAutoscalerController(Controller):
         self._labelled = LabelIndex(self.pods)
         self.sources = MetricSources(self.client)
         self._histories: dict[str, History] = {}
-        self._served: list[Served] = []
-        self._served_at = 0.0
+        self._catalog = Catalog(self.client, context.now, KINDS_MAX_AGE_S)
+        self._selectors = SelectorTable[str]()  # of the targets, by the keys of their autoscalers
         self.autoscalers.add_handler(on_add=self.enqueue, on_update=self._changed, on_delete=self._forget)
 
     def _changed(self, old: Object, new: Object) -> None:
@@ -55,10 +58,11 @@ class HorizontalPodAutoscalerController(Controller):
 
     def _forget(self, autoscaler: Object) -> None:
         self._histories.pop(meta.uid_of(autoscaler), None)
+        self._selectors.remove(meta.key_of(autoscaler))
 
     async def reconcile(self, key: str) -> float | None:
         autoscaler = named(self.autoscalers, key)
-        if autoscaler is None or meta.is_deleting(autoscaler):
+        if autoscaler is None:
             return None
         now = self.context.now()
         old = list(meta.nested(autoscaler, "status", "conditions", default=()))
@@ -73,9 +77,19 @@ class HorizontalPodAutoscalerController(Controller):
             return period_s
         text = "the HPA controller was able to get the target's current scale"
         old = conditions.put(old, "AbleToScale", True, "SucceededGetScale", text, now)
+        self._history(autoscaler).begin(_replicas(scale), self.context.attention.awake_s())
         decision = await self._decide(autoscaler, scale, old, now)
         await self._carry_out(autoscaler, gvr, scale, decision, now)
         return period_s
+
+    def _history(self, autoscaler: Object) -> History:
+        if not self._exists(autoscaler):
+            return History()
+        return self._histories.setdefault(meta.uid_of(autoscaler), History())
+
+    def _exists(self, autoscaler: Object) -> bool:
+        """Tell whether it has outlasted the requests of this look; if not, nothing is to be kept for it."""
+        return meta.uid_of(named(self.autoscalers, meta.key_of(autoscaler)) or {}) == meta.uid_of(autoscaler)
 
     # ---- what is scaled
 
@@ -83,7 +97,8 @@ class HorizontalPodAutoscalerController(Controller):
         reference = autoscaler["spec"]["scaleTargetRef"]
         served = await self._find(reference.get("apiVersion", "v1"), reference["kind"])
         if served is None:
-            text = f'no matches for kind "{reference["kind"]}" in group "{reference.get("apiVersion", "")}"'
+            group, _ = meta.group_version(reference.get("apiVersion", ""))
+            text = f'no matches for kind "{reference["kind"]}" in group "{group}"'
             raise MetricError("FailedGetScale", text)
         namespace = meta.namespace_of(autoscaler)
         return served.gvr, await self.client.get(
@@ -91,11 +106,7 @@ class HorizontalPodAutoscalerController(Controller):
         )
 
     async def _find(self, api_version: str, kind: str) -> Served | None:
-        group, _ = meta.group_version(api_version)
-        if not self._served or self.context.now() - self._served_at > KINDS_MAX_AGE_S:
-            self._served = await served_resources(self.client)
-            self._served_at = self.context.now()
-        return next((each for each in self._served if (each.gvr.group, each.kind) == (group, kind)), None)
+        return await self._catalog.by_kind(meta.group_version(api_version)[0], kind)
 
     async def _resource_name(self, api_version: str, kind: str) -> str:
         served = await self._find(api_version, kind)
@@ -106,7 +117,7 @@ class HorizontalPodAutoscalerController(Controller):
     # ---- how many
 
     async def _decide(self, autoscaler: Object, scale: Object, conds: list[Object], now: float) -> Decision:
-        current = int(meta.nested(scale, "spec", "replicas", default=0))
+        current = _replicas(scale)
         lowest, highest = behavior.bounds(autoscaler)
         if current == 0 and lowest != 0:
             text = "scaling is disabled since the replica count of the target is zero"
@@ -120,37 +131,70 @@ class HorizontalPodAutoscalerController(Controller):
     async def _measure(
         self, autoscaler: Object, scale: Object, current: int, conds: list[Object], now: float
     ) -> Decision:
-        target = self._target(autoscaler, scale, current, now)
-        found: list[Found] = []
-        failures: list[MetricError] = []
-        for metric in autoscaler["spec"].get("metrics") or ():
-            try:
-                found.append(await evaluate(metric, target, self.sources, self._resource_name))
-            except MetricError as error:
-                failures.append(error)
-                self.record(autoscaler, WARNING, error.reason, str(error))
-        best = max(found, key=lambda each: each.replicas, default=None)
-        shown = [each.status for each in found]
+        try:
+            target = self._target(autoscaler, scale, current, now)
+        except MetricError as error:
+            self.record(autoscaler, WARNING, error.reason, str(error))
+            self.record(autoscaler, WARNING, "FailedComputeMetricsReplicas", str(error))
+            return Decision(current, _say_bad_selector(conds, error, now), has_failed=True)
+        metrics = autoscaler["spec"].get("metrics") or ()
+        results = [await self._evaluate(autoscaler, each, target) for each in metrics]
+        failures = [
+            (metric, each)
+            for metric, each in zip(metrics, results, strict=True)
+            if isinstance(each, MetricError)
+        ]
+        best = max(
+            (each for each in results if isinstance(each, Found)),
+            key=lambda each: each.replicas,
+            default=None,
+        )
+        shown = [
+            each.status if isinstance(each, Found) else {"type": ""} for each in results
+        ]  # matched by position
         if best is None or (failures and best.replicas < current):
-            first = failures[0] if failures else MetricError("NoMetrics", "no metrics are given")
-            text = f"the HPA was unable to compute the replica count: {first}"
-            return Decision(
-                current, conditions.put(conds, "ScalingActive", False, first.reason, text, now), shown
-            )
+            conds = self._say_no_count(autoscaler, failures, conds, now)
+            return Decision(current, conds, shown, has_failed=True)
         text = f"the HPA was able to successfully calculate a replica count from {best.name}"
         conds = conditions.put(conds, "ScalingActive", True, "ValidMetricFound", text, now)
-        history = self._histories.setdefault(meta.uid_of(autoscaler), History())
         awake_s = self.context.attention.awake_s()  # what was not looked at is no part of a window
-        limited = behavior.limit(autoscaler, current, best.replicas, history, awake_s)
-        conds = _say_limits(conds, limited, now)
-        above = limited.replicas > current
-        reason = f"{best.name} above target" if above else "All metrics below target"
-        return Decision(limited.replicas, conds, shown, reason)
+        limited = behavior.limit(autoscaler, current, best.replicas, self._history(autoscaler), awake_s)
+        reason = f"{best.name} above target" if limited.replicas > current else "All metrics below target"
+        return Decision(limited.replicas, _say_limits(conds, limited, now), shown, reason)
+
+    async def _evaluate(self, autoscaler: Object, metric: Object, target: Target) -> Found | MetricError:
+        try:
+            return await evaluate(metric, target, self.sources, self._resource_name)
+        except MetricError as error:
+            self.record(autoscaler, WARNING, error.reason, str(error))
+            return error
+
+    def _say_no_count(
+        self, autoscaler: Object, failures: list[tuple[Object, MetricError]], conds: list[Object], now: float
+    ) -> list[Object]:
+        first = MetricError("NoMetrics", "no metrics are given")
+        if failures:
+            metric, first = failures[0]
+            share = f"{len(failures)} invalid out of {len(autoscaler['spec']['metrics'])}"
+            text = f"invalid metrics ({share}), first error is: {failure_text(metric, first)}"
+            self.record(autoscaler, WARNING, "FailedComputeMetricsReplicas", text)
+        text = f"the HPA was unable to compute the replica count: {first}"
+        return conditions.put(conds, "ScalingActive", False, first.reason, text, now)
 
     def _target(self, autoscaler: Object, scale: Object, current: int, now: float) -> Target:
-        namespace = meta.namespace_of(autoscaler)
+        """Find the pods to measure. Raises MetricError unless they are this autoscaler's alone."""
+        namespace, key = meta.namespace_of(autoscaler), meta.key_of(autoscaler)
         selector = meta.nested(scale, "status", "selector", default="")
-        pods = self._labelled.matching(namespace, selectors.parse_labels(selector)) if selector else []
+        parsed = _parse_selector(selector)
+        if self._exists(autoscaler):
+            self._selectors.put(key, namespace, parsed, key)
+        pods = self._labelled.matching(namespace, parsed)
+        rivals = {each for pod in pods for each in self._selectors.selecting(namespace, meta.labels(pod))}
+        if len(rivals) > 1:
+            text = (
+                f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(rivals))}]"
+            )
+            raise MetricError("AmbiguousSelector", text)
         there = int(meta.nested(scale, "status", "replicas", default=0))
         return Target(namespace, current, there, selector, pods, behavior.tolerances(autoscaler), now)
 
@@ -159,52 +203,76 @@ class HorizontalPodAutoscalerController(Controller):
     async def _carry_out(
         self, autoscaler: Object, gvr: GVR, scale: Object, decision: Decision, now: float
     ) -> None:
-        current = int(meta.nested(scale, "spec", "replicas", default=0))
-        conds = decision.conditions
+        current, news = _replicas(scale), f"New size: {decision.desired}; reason: {decision.reason}"
         if decision.desired != current:
             try:
-                wanted = {**scale, "spec": {**scale["spec"], "replicas": decision.desired}}
-                await self.client.update(gvr, wanted, "scale")
+                await self._rescale(gvr, scale, decision.desired)
             except StatusError as error:
                 text = f"the HPA controller was unable to update the target scale: {error}"
-                conds = conditions.put(conds, "AbleToScale", False, "FailedUpdateScale", text, now)
-                self.record(
-                    autoscaler, WARNING, "FailedRescale", f"New size: {decision.desired}; error: {error}"
+                conds = conditions.put(
+                    decision.conditions, "AbleToScale", False, "FailedUpdateScale", text, now
                 )
-                await self._write(autoscaler, self._status(autoscaler, scale, decision, conds, current, now))
+                self.record(autoscaler, WARNING, "FailedRescale", f"{news}; error: {error}")
+                failed = Decision(current, conds, decision.metrics, has_failed=True)
+                await self._write(autoscaler, _status(autoscaler, current, failed, now))
                 raise
             text = f"the HPA controller was able to update the target scale to {decision.desired}"
-            conds = conditions.put(conds, "AbleToScale", True, "SucceededRescale", text, now)
-            text = f"New size: {decision.desired}; reason: {decision.reason}"
-            self.record(autoscaler, NORMAL, "SuccessfulRescale", text)
-            history = self._histories.setdefault(meta.uid_of(autoscaler), History())
-            history.scaled(current, decision.desired, self.context.attention.awake_s())
-        await self._write(autoscaler, self._status(autoscaler, scale, decision, conds, decision.desired, now))
+            decision.conditions = conditions.put(
+                decision.conditions, "AbleToScale", True, "SucceededRescale", text, now
+            )
+            self.record(autoscaler, NORMAL, "SuccessfulRescale", news)
+            self._history(autoscaler).scaled(current, decision.desired, self.context.attention.awake_s())
+        await self._write(autoscaler, _status(autoscaler, current, decision, now))
 
-    def _status(
-        self,
-        autoscaler: Object,
-        scale: Object,
-        decision: Decision,
-        conds: list[Object],
-        desired: int,
-        now: float,
-    ) -> dict[str, Any]:
-        old = autoscaler.get("status") or {}
-        made: dict[str, Any] = {
-            "currentReplicas": int(meta.nested(scale, "status", "replicas", default=0)),
-            "desiredReplicas": desired,
-            "currentMetrics": decision.metrics,
-            "conditions": conds,
-            "lastScaleTime": old.get("lastScaleTime"),
-        }
-        if desired != int(meta.nested(scale, "spec", "replicas", default=0)):
-            made["lastScaleTime"] = meta.rfc3339(now)
-        return {key: value for key, value in made.items() if value not in (None, [])}
+    async def _rescale(self, gvr: GVR, scale: Object, replicas: int) -> None:
+        """Write the new size. The target's own controller writes its status meanwhile, hence the attempts."""
+        for attempt in range(1, _SCALE_ATTEMPTS + 1):
+            try:
+                await self.client.update(gvr, {**scale, "spec": {"replicas": replicas}}, "scale")
+                return
+            except StatusError as error:
+                if not is_conflict(error) or attempt == _SCALE_ATTEMPTS:
+                    raise
+            scale = await self.client.get(
+                gvr, meta.name_of(scale), meta.namespace_of(scale), subresource="scale"
+            )
 
     async def _write(self, autoscaler: Object, status: dict[str, Any]) -> None:
         if status != (autoscaler.get("status") or {}):
             await self.client.update(HORIZONTAL_POD_AUTOSCALERS, {**autoscaler, "status": status}, "status")
+
+
+def _replicas(scale: Object) -> int:
+    return int(meta.nested(scale, "spec", "replicas", default=0))
+
+
+def _parse_selector(text: str) -> selectors.LabelSelector:
+    if not text:
+        raise MetricError("SelectorRequired", "selector is required")
+    try:
+        return selectors.parse_labels(text)
+    except ValueError as error:
+        why = f"couldn't convert selector into a corresponding internal selector object: {error}"
+        raise MetricError("InvalidSelector", why) from error
+
+
+def _status(autoscaler: Object, current: int, decision: Decision, now: float) -> dict[str, Any]:
+    old = autoscaler.get("status") or {}
+    made: dict[str, Any] = {
+        "currentReplicas": current or None,
+        "desiredReplicas": old.get("desiredReplicas", 0) if decision.has_failed else decision.desired,
+        "currentMetrics": decision.metrics,
+        "conditions": decision.conditions,
+        "lastScaleTime": old.get("lastScaleTime") if decision.desired == current else meta.rfc3339(now),
+    }
+    return {key: value for key, value in made.items() if value not in (None, [])}
+
+
+def _say_bad_selector(conds: list[Object], error: MetricError, now: float) -> list[Object]:
+    reason, text = error.reason, str(error)
+    if reason == "SelectorRequired":
+        reason, text = "InvalidSelector", "the HPA target's scale is missing a selector"
+    return conditions.put(conds, "ScalingActive", False, reason, text, now)
 
 
 def _say_limits(conds: list[Object], limited: Limited, now: float) -> list[Object]:

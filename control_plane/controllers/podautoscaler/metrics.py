@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from control_plane.api import meta, quantity
 from control_plane.api.meta import Object
+from control_plane.controllers import go_text
 from control_plane.controllers import pods as podlib
 from control_plane.controllers.podautoscaler import replicas
 from control_plane.controllers.podautoscaler.replicas import Proposal, Tolerances
@@ -28,7 +30,9 @@ class Target:
 
     @property
     def ready(self) -> int:
-        return sum(podlib.is_ready(pod) and podlib.is_active(pod) for pod in self.pods)
+        return sum(
+            podlib.is_ready(pod) and meta.nested(pod, "status", "phase") == "Running" for pod in self.pods
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +42,39 @@ class Found:
     status: Object
 
 
+_TYPES = ("Resource", "ContainerResource", "Pods", "Object", "External")
 Resolve = Callable[[str, str], Awaitable[str]]  # apiVersion, kind -> resource.group
 
 
 async def evaluate(metric: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
     """Evaluate one metric of an autoscaler. Raises MetricError."""
+    with _failing(reason=f"FailedGet{metric['type']}Metric" if metric["type"] in _TYPES else ""):
+        return await _evaluate(metric, target, sources, resolve)
+
+
+def failure_text(metric: Object, error: MetricError) -> str:
+    """Say which metric of the spec an error is about."""
+    kind = metric["type"]
+    if kind not in _TYPES:
+        return str(error)
+    subject = {
+        "Resource": f"{meta.nested(metric, 'resource', 'name')} resource",
+        "ContainerResource": f"{meta.nested(metric, 'containerResource', 'container')} container",
+        "External": f"{meta.nested(metric, 'external', 'metric', 'name')} external",
+    }.get(kind, kind.lower())
+    return f"failed to get {subject} metric value: {error}"
+
+
+@contextmanager
+def _failing(prefix: str = "", reason: str = "") -> Iterator[None]:
+    """Put words before the message of a MetricError, or give it another reason."""
+    try:
+        yield
+    except MetricError as error:
+        raise MetricError(reason or error.reason, f"{prefix}{error}") from error
+
+
+async def _evaluate(metric: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
     match metric["type"]:
         case "Resource":
             return await _resource(metric["resource"], "", target, sources)
@@ -62,36 +94,41 @@ def _milli(text: str) -> int:
     return max(quantity.parse(text).milli_value(), 1)
 
 
-def _text(milli: int) -> str:
+def _text(milli: int, resource: str = "") -> str:
+    if resource == "memory" and milli % 1000 == 0:
+        return str(quantity.from_units(milli // 1000, quantity.Format.BINARY_SI))
     return str(quantity.from_milli(milli))
 
 
 async def _resource(source: Object, container: str, target: Target, sources: MetricSources) -> Found:
     name, wanted = source["name"], source["target"]
-    samples = await sources.resource(target.namespace, target.selector, name, container)
-    common = (target.pods, samples, name)
-    if wanted.get("averageUtilization") is not None:
-        percent = int(wanted["averageUtilization"])
-        found = replicas.by_utilization(
-            target.current, percent, *common, container, target.tolerances, target.now
-        )
-        shown = f"{name} resource utilization (percentage of request)"
-    else:
-        value = _milli(wanted["averageValue"])
-        found = replicas.by_average(target.current, value, *common, target.tolerances, target.now)
-        shown = f"{name} resource"
-    current: Object = {"averageValue": _text(found.average_milli)}
+    is_plain = wanted.get("averageValue") is not None
+    with _failing(f"failed to get {name} {'usage' if is_plain else 'utilization'}: "):
+        with _failing(f"unable to get metrics for resource {name}: "):
+            samples = await sources.resource(target.namespace, target.selector, name, container)
+        common = (target.pods, samples, name)
+        if is_plain:
+            value = _milli(wanted["averageValue"])
+            found = replicas.by_average(target.current, value, *common, target.tolerances, target.now)
+            shown = f"{name} resource"
+        else:
+            percent = int(wanted["averageUtilization"])
+            found = replicas.by_utilization(
+                target.current, percent, *common, container, target.tolerances, target.now
+            )
+            shown = f"{name} {'container ' if container else ''}resource utilization (percentage of request)"
+    current: Object = {"averageValue": _text(found.average_milli, name)}
     if found.utilization is not None:
         current["averageUtilization"] = found.utilization
     if container:
         status = {"name": name, "container": container, "current": current}
-        text = shown.replace(" resource", " container resource", 1)
-        return Found(found.replicas, text, {"type": "ContainerResource", "containerResource": status})
+        return Found(found.replicas, shown, {"type": "ContainerResource", "containerResource": status})
     return Found(found.replicas, shown, {"type": "Resource", "resource": {"name": name, "current": current}})
 
 
 async def _pods(source: Object, target: Target, sources: MetricSources) -> Found:
-    samples = await sources.pods(target.namespace, target.selector, source["metric"])
+    with _failing(f"unable to get metric {source['metric']['name']}: "):
+        samples = await sources.pods(target.namespace, target.selector, source["metric"])
     value = _milli(source["target"]["averageValue"])
     found = replicas.by_average(
         target.current, value, target.pods, samples, "", target.tolerances, target.now
@@ -106,8 +143,10 @@ async def _object(source: Object, target: Target, sources: MetricSources, resolv
     if source["target"].get(field) is None:  # here the type decides, whichever values are given
         text = "invalid object metric source: neither a value target nor an average value target was set"
         raise MetricError("FailedGetObjectMetric", text)
-    resource = await resolve(described.get("apiVersion", "v1"), described["kind"])
-    measured = await sources.object(target.namespace, resource, described["name"], source["metric"])
+    about = f"{source['metric']['name']}: {described['kind']} on {target.namespace} {described['name']}"
+    with _failing(f"unable to get metric {about}/"):
+        resource = await resolve(described.get("apiVersion", "v1"), described["kind"])
+        measured = await sources.object(target.namespace, resource, described["name"], source["metric"])
     found, current = _whole({field: source["target"][field]}, measured, target)
     status = {"metric": source["metric"], "describedObject": described, "current": current}
     name = f"{described['kind']} metric {source['metric']['name']}"
@@ -116,8 +155,11 @@ async def _object(source: Object, target: Target, sources: MetricSources, resolv
 
 async def _external(source: Object, target: Target, sources: MetricSources) -> Found:
     metric = source["metric"]
-    found, current = _whole(source["target"], await sources.external(target.namespace, metric), target)
-    name = f"external metric {metric['name']}({meta.nested(metric, 'selector', default={})})"
+    selector = go_text.label_selector(metric.get("selector"))
+    with _failing(f"unable to get external metric {target.namespace}/{metric['name']}/{selector}: "):
+        measured = await sources.external(target.namespace, metric)
+    found, current = _whole(source["target"], measured, target)
+    name = f"external metric {metric['name']}({selector})"
     return Found(
         found.replicas, name, {"type": "External", "external": {"metric": metric, "current": current}}
     )
@@ -128,5 +170,7 @@ def _whole(wanted: Object, measured: int, target: Target) -> tuple[Proposal, Obj
         found = replicas.by_share(target.shown, measured, _milli(wanted["averageValue"]), target.tolerances)
         return found, {"averageValue": _text(found.average_milli)}
     value = _milli(wanted["value"])
+    if target.current and not target.pods and not target.tolerances.within(measured / value):
+        raise MetricError("FailedGetObjectMetric", f"unable to calculate ready pods: {replicas.NO_PODS}")
     found = replicas.by_value(target.current, target.ready, measured, value, target.tolerances)
     return found, {"value": _text(measured)}

@@ -17,6 +17,7 @@ from control_plane.controllers.podautoscaler.samples import MetricError, Sample,
 
 DEFAULT_TOLERANCE = 0.1
 NO_SAMPLES = "did not receive metrics for targeted pods (pods might be unready)"
+NO_PODS = "no pods returned by selector while calculating replica count"
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +96,9 @@ def _propose(
     tolerances: Tolerances,
     now: float,
 ) -> Proposal:
+    reason = "FailedGetResourceMetric" if resource else "FailedGetPodsMetric"
+    if not pods:
+        raise MetricError(reason, NO_PODS)
     groups = sampling.group(pods, samples, resource, now)
     counted = {
         name: each
@@ -102,7 +106,7 @@ def _propose(
         if name not in groups.unready and name not in groups.ignored
     }
     if not counted:
-        raise MetricError("FailedGetResourceMetric" if resource else "FailedGetPodsMetric", NO_SAMPLES)
+        raise MetricError(reason, NO_SAMPLES)
     ratio, utilization, average = ratio_of(counted)
 
     def proposal(replicas: int) -> Proposal:
@@ -111,7 +115,7 @@ def _propose(
     softened = bool(groups.missing) or (bool(groups.unready) and ratio > 1.0)
     if not softened:
         return proposal(current if tolerances.within(ratio) else math.ceil(ratio * groups.ready))
-    for name in groups.missing:
+    for name in groups.missing if ratio != 1.0 else ():
         counted[name] = Sample(busy(name) if ratio < 1.0 else 0)
     if ratio > 1.0:
         counted.update({name: Sample(0) for name in groups.unready})
@@ -137,7 +141,7 @@ def by_value(
 
 def by_share(current: int, measured_milli: int, target_milli: int, tolerances: Tolerances) -> Proposal:
     """One number for the whole target, of which each replica is to have `target_milli`."""
-    share = measured_milli // current if current else measured_milli
+    share = -(-measured_milli // current) if current else measured_milli
     if current and tolerances.within(measured_milli / (target_milli * current)):
         return Proposal(current, None, share)
     return Proposal(math.ceil(measured_milli / target_milli), None, share)

@@ -10,11 +10,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from control_plane.api import meta, quantity
+from control_plane.api import meta, pod_resources, quantity
 from control_plane.api.meta import Object
 
 CPU_INITIALIZATION_S = 300.0
 INITIAL_READINESS_DELAY_S = 30.0
+_FAILED = "FailedGetResourceMetric"
 
 
 class MetricError(Exception):
@@ -73,21 +74,26 @@ def _is_starting(pod: Object, sample: Sample, now: float) -> bool:
 
 def requests(pods: Sequence[Object], resource: str, container: str = "") -> dict[str, int]:
     """Return each pod's request in thousandths. Raises MetricError for a pod that requests nothing."""
-    found: dict[str, int] = {}
-    for pod in pods:
-        spec = pod.get("spec") or {}
-        sidecars = [
-            each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always"
-        ]
-        for each in (*(spec.get("containers") or ()), *sidecars):
-            if container and each["name"] != container:
-                continue
-            asked = meta.nested(each, "resources", "requests", resource)
-            if asked is None:
-                text = (
-                    f"missing request for {resource} in container {each['name']} of Pod {meta.name_of(pod)}"
-                )
-                raise MetricError("FailedGetResourceMetric", text)
-            name = meta.name_of(pod)
-            found[name] = found.get(name, 0) + quantity.parse(asked).milli_value()
-    return found
+    return {meta.name_of(pod): _request(pod, resource, container) for pod in pods}
+
+
+def _request(pod: Object, resource: str, container: str) -> int:
+    name, spec = meta.name_of(pod), pod.get("spec") or {}
+    if not container and pod_resources.of_pod_level(spec, "requests"):
+        if (whole := pod_resources.of_pod(spec, "requests").get(resource)) is None:
+            raise MetricError(_FAILED, f"missing pod-level request for {resource} in Pod {name}")
+        return whole.milli_value()
+    sidecars = [each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always"]
+    counted = [
+        each for each in (*(spec.get("containers") or ()), *sidecars) if container in ("", each["name"])
+    ]
+    if container and not counted:
+        raise MetricError(_FAILED, f"container {container} not found in Pod {name}")
+    total = 0
+    for each in counted:
+        if (asked := meta.nested(each, "resources", "requests", resource)) is None:
+            raise MetricError(
+                _FAILED, f"missing request for {resource} in container {each['name']} of Pod {name}"
+            )
+        total += quantity.parse(asked).milli_value()
+    return total

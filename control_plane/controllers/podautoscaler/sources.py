@@ -34,14 +34,16 @@ class MetricSources:
         found = {}
         for pod in items:
             used = [
-                quantity.parse(each["usage"][resource]).milli_value()
+                meta.nested(each, "usage", resource)
                 for each in pod.get("containers") or ()
-                if resource in each["usage"] and container in ("", each["name"])
+                if container in ("", each["name"])
             ]
-            if used:
-                found[meta.name_of(pod)] = _sample(pod, sum(used))
-        if not found:
-            raise MetricError(reason, f"no metrics returned from resource metrics API for {resource}")
+            if used and None not in used:  # a part of a pod says nothing about the whole
+                found[meta.name_of(pod)] = _sample(
+                    pod, sum(quantity.parse(each).milli_value() for each in used)
+                )
+        if not items:
+            raise MetricError(reason, "no metrics returned from resource metrics API")
         return found
 
     async def pods(self, namespace: str, selector: str, metric: Object) -> dict[str, Sample]:

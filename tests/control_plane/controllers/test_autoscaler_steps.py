@@ -69,7 +69,7 @@ def summary(loop: Stepper) -> str:
             {},
             6,
             "SucceededRescale ValidMetricFound !DesiredWithinRange",
-            "external metric queue({}) above target",
+            "external metric queue(nil) above target",
         ),
         (
             4,
@@ -77,7 +77,7 @@ def summary(loop: Stepper) -> str:
             {},
             8,
             "SucceededRescale ValidMetricFound ScaleUpLimit",
-            "external metric queue({}) above target",
+            "external metric queue(nil) above target",
         ),
         (4, 30, {}, 4, "ScaleDownStabilized ValidMetricFound !DesiredWithinRange", ""),
         (
@@ -97,7 +97,7 @@ def summary(loop: Stepper) -> str:
             {"minReplicas": 0},
             3,
             "SucceededRescale ValidMetricFound !DesiredWithinRange",
-            "external metric queue({}) above target",
+            "external metric queue(nil) above target",
         ),
         (4, 30, {"metrics": []}, 4, "SucceededGetScale !NoMetrics", ""),
         (4, 30, {"metrics": [BROKEN, EXTERNAL]}, 4, "SucceededGetScale !InvalidMetricSourceType", ""),
@@ -119,7 +119,11 @@ async def test_one_decision(
         assert (await loop.step(), summary(loop)) == (15, expected)
         assert loop.documents[SCALE]["spec"].get("replicas", 0) == desired
         found = status_of(loop)
-        assert (found["currentReplicas"], found["desiredReplicas"]) == (current, desired)
+        has_failed = "!NoMetrics" in expected or "!Invalid" in expected
+        assert (found.get("currentReplicas", 0), found["desiredReplicas"]) == (
+            current,
+            0 if has_failed else desired,
+        )
         assert found.get("lastScaleTime") == (at(0) if why else None)
         rescaled = [text for _, reason, text in loop.events if reason == "SuccessfulRescale"]
         assert rescaled == ([f"New size: {desired}; reason: {why}"] if why else [])
@@ -137,7 +141,7 @@ async def test_stabilization_says_which_recommendation_holds(queue: int, side: s
         assert (await loop.step(), loop.writes) == (15, [])
 
 
-async def test_only_the_spec_wakes_an_autoscaler_and_a_deleted_one_rests() -> None:
+async def test_only_the_spec_wakes_an_autoscaler_which_works_until_it_is_gone() -> None:
     async with Stepper(HorizontalPodAutoscalerController) as loop:
         assert await loop.step() is None
         prepare(loop, 4, 40)
@@ -146,10 +150,10 @@ async def test_only_the_spec_wakes_an_autoscaler_and_a_deleted_one_rests() -> No
         assert await loop.woken() == []
         loop.edit(HORIZONTAL_POD_AUTOSCALERS, spec={"maxReplicas": 3}, metadata=DELETING)
         assert await loop.woken() == ["default/web"]
-        assert (await loop.step(), loop.writes) == (None, [])
+        assert (await loop.step(), status_of(loop)["desiredReplicas"]) == (15, 3)
 
 
-async def test_a_new_kind_is_found_when_discovery_is_over_a_minute_old() -> None:
+async def test_a_new_kind_is_found_when_discovery_is_over_two_seconds_old() -> None:
     async with Stepper(HorizontalPodAutoscalerController) as loop:
         prepare(loop, 4, 40)
         loop.serve((SERVICES, "Service", "get"))
@@ -159,9 +163,9 @@ async def test_a_new_kind_is_found_when_discovery_is_over_a_minute_old() -> None
             ["FailedGetScale"],
         )
         loop.serve((DEPLOYMENTS, "Deployment", "get"))
-        loop.elapsed_s = 60
+        loop.elapsed_s = 2
         assert (await loop.step(), summary(loop)) == (15, "!FailedGetScale")
-        loop.elapsed_s = 61
+        loop.elapsed_s = 3
         await loop.step()
         assert summary(loop).startswith("ReadyForNewScale")
 
@@ -174,8 +178,14 @@ async def test_a_refused_scale_is_reported() -> None:
         loop.add(DEPLOYMENTS, owner("Deployment", replicas=12))
         loop.refuse("PUT", "/scale")
         assert (await loop.step(), summary(loop)) == ("Forbidden", "!FailedUpdateScale")
-        assert loop.events == [("Warning", "FailedRescale", "New size: 10; error: no")]
-        assert (status_of(loop)["desiredReplicas"], status_of(loop).get("lastScaleTime")) == (12, None)
+        assert loop.events == [
+            (
+                "Warning",
+                "FailedRescale",
+                "New size: 10; reason: Current number of replicas above Spec.MaxReplicas; error: no",
+            )
+        ]
+        assert (status_of(loop)["desiredReplicas"], status_of(loop).get("lastScaleTime")) == (0, None)
 
 
 @pytest.mark.parametrize(
@@ -191,7 +201,7 @@ async def test_a_refused_scale_is_reported() -> None:
         (
             "Resource",
             {"name": "memory", "target": {"averageValue": "60"}},
-            5,
+            4,
             {"averageValue": "150"},
             "memory resource",
         ),
@@ -216,7 +226,7 @@ async def test_a_refused_scale_is_reported() -> None:
                 "describedObject": {"kind": "Service", "name": "s"},
                 "target": {"type": "Value", "value": "10", "averageValue": "25"},
             },
-            5,
+            4,
             {"value": "25"},
             "Service metric hits",
         ),
@@ -227,7 +237,7 @@ async def test_a_refused_scale_is_reported() -> None:
                 "describedObject": {"kind": "Namespace", "name": "another"},
                 "target": {"type": "Value", "value": "10"},
             },
-            3,
+            4,
             {"value": "15"},
             "Namespace metric hits",
         ),
@@ -245,7 +255,6 @@ async def test_each_kind_of_metric(kind: str, source: Obj, desired: int, current
         usage = [
             {"name": "a", "usage": {"memory": "100"}},
             {"name": "b", "usage": {"memory": "50"}},
-            {"name": "c", "usage": {}},
         ]
         custom = f"{sources.CUSTOM}/namespaces/default"
         loop.documents |= {
@@ -268,7 +277,7 @@ async def test_each_kind_of_metric(kind: str, source: Obj, desired: int, current
         for path in [each for each in loop.documents if "metrics.k8s.io" in each]:
             loop.documents[path] = {}
         await loop.step()
-        assert loop.event_reasons == [f"FailedGet{kind}Metric"]
+        assert loop.event_reasons == [f"FailedGet{kind}Metric", "FailedComputeMetricsReplicas"]
 
 
 @pytest.mark.parametrize(
@@ -336,7 +345,7 @@ def test_replicas_by_one_value(current: int, ready: int, measured: int, expected
 
 @pytest.mark.parametrize(
     ("current", "measured", "expected", "share"),
-    [(0, 250, 3, 250), (4, 430, 4, 107), (4, 450, 5, 112), (4, 250, 3, 62)],
+    [(0, 250, 3, 250), (4, 430, 4, 108), (4, 450, 5, 113), (4, 250, 3, 63)],
 )
 def test_replicas_by_a_shared_value(current: int, measured: int, expected: int, share: int) -> None:
     assert replicas.by_share(current, measured, 100, Tolerances()) == Proposal(expected, None, share)

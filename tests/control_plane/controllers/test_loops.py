@@ -134,16 +134,16 @@ async def test_a_namespace_loses_its_pods_first_and_its_finalizer_last() -> None
 @pytest.mark.parametrize(
     ("spec", "is_owned", "expected"),
     [
-        ({"minAvailable": 1}, False, (4, 1, 2)),
-        ({"minAvailable": 3}, False, (4, 3, 0)),
-        ({"minAvailable": 0}, False, (4, 0, 3)),
-        ({}, False, (4, 1, 2)),
+        ({"minAvailable": 1}, False, (5, 1, 2)),
+        ({"minAvailable": 3}, False, (5, 3, 0)),
+        ({"minAvailable": 0}, False, (5, 0, 3)),
+        ({}, False, (0, 0, 0)),
         ({"minAvailable": "30%"}, True, (5, 2, 1)),
         ({"maxUnavailable": 3}, True, (5, 2, 1)),
         ({"maxUnavailable": "30%"}, True, (5, 3, 0)),
         ({"maxUnavailable": 9}, True, (5, 0, 3)),
-        ({"maxUnavailable": 9}, False, (4, 4, 0)),
-        ({"minAvailable": "1%"}, False, (4, 4, 0)),
+        ({"maxUnavailable": 9}, False, (0, 0, 0)),
+        ({"minAvailable": "1%"}, False, (0, 0, 0)),
     ],
 )
 async def test_what_a_budget_allows(spec: dict, is_owned: bool, expected: tuple) -> None:
@@ -256,7 +256,8 @@ async def test_one_look_of_an_autoscaler(
     world = with_autoscaler(replicas, metrics, **spec)
     async with world.running(HorizontalPodAutoscalerController):
         status = world.get(gvr.HORIZONTAL_POD_AUTOSCALERS, "h", "default")["status"]
-    assert world.documents[SCALE]["spec"]["replicas"] == status.get("desiredReplicas", 2) == desired
+    assert world.documents[SCALE]["spec"]["replicas"] == desired
+    assert status.get("desiredReplicas", 0) == (0 if reasons.startswith(("Failed", "No")) else desired)
     assert " ".join(sorted(each["reason"] for each in status["conditions"])) == reasons
     assert ("lastScaleTime" in status) is (desired != replicas)
     failed = {each["reason"] for each in status["conditions"] if each["status"] == "False"}

@@ -114,7 +114,7 @@ SLOW = policies(("Pods", 1, 60))
     ("obj", "current", "wanted", "replicas_", "reason"),
     [
         pytest.param(autoscaler(), 2, 3, 3, "", id="a little more"),
-        pytest.param(autoscaler(), 2, 15, 6, "ScaleUpLimit", id="four more at a time"),
+        pytest.param(autoscaler(scaleUp={}), 2, 15, 6, "ScaleUpLimit", id="four more at a time"),
         pytest.param(autoscaler(), 10, 30, 20, "TooManyReplicas", id="the maximum"),
         pytest.param(autoscaler(low=3, scaleDown=policies(("Percent", 100, 15))), 5, 1, 3, "TooFewReplicas",
                      id="the minimum"),
@@ -186,7 +186,7 @@ SERVICE = {"apiVersion": "v1", "kind": "Service", "name": "s"}
                                                    "target": {"type": "Value", "value": "10"}}}, 6,
                      "Service metric q", {"value": "30"}, id="object"),
         pytest.param({"type": "External", "external": {"metric": {"name": "q"}, "target": {"averageValue": "10"}}},
-                     5, "external metric q({})", {"averageValue": "25"}, id="external"),
+                     5, "external metric q(nil)", {"averageValue": "25"}, id="external"),
     ],
 )  # fmt: skip
 def test_each_type_of_metric(metric: Obj, expected: int, name: str, current: Obj) -> None:
