@@ -2,7 +2,7 @@
 
 Everything in it is deleted, kind by kind, the pods before all else; while anything is left its conditions say what,
 and what holds it. When nothing is left the finalizer `kubernetes` is removed through the finalize subresource, and
-with it the namespace.
+with it the namespace. It stays as long as an aggregated API does not answer, which may hold some of its objects.
 """
 
 from __future__ import annotations
@@ -17,11 +17,13 @@ from control_plane.client.errors import ConnectionFailed
 from control_plane.client.gvr import NAMESPACES, PODS
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
-from control_plane.controllers.discovery import Served, served_resources
+from control_plane.controllers.discovery import Served, served_and_stale
 
 FINALIZER = "kubernetes"
 LOOK_AGAIN_S = 0.5
 LOOK_AGAIN_FOR_PODS_S = 1.0
+_LOOK_AGAIN_FOR_APIS_S = 5.0
+_NOT_SERVED = (404, 405)
 _LISTED_A_SECOND = 5000  # a look may list all that is left, so a large namespace is looked at less often
 _SAMPLE = 20  # objects, which mostly suffice to see that a collection has to be deleted
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
@@ -35,10 +37,11 @@ class Remaining:
     finalizers: dict[str, int] = field(default_factory=dict)
     discovery_failure: str = ""
     deletion_failures: list[str] = field(default_factory=list)
+    stale_apis: list[str] = field(default_factory=list)  # group versions whose server does not answer
 
     @property
     def empty(self) -> bool:
-        return not (self.counts or self.discovery_failure or self.deletion_failures)
+        return not (self.counts or self.discovery_failure or self.stale_apis or self.deletion_failures)
 
 
 class NamespaceController(Controller):
@@ -60,17 +63,23 @@ class NamespaceController(Controller):
         remaining = await self._empty(meta.name_of(namespace))
         if remaining.empty:
             self._counted.pop(key, None)
+            if meta.finalizers(namespace) or set(meta.nested(namespace, "spec", "finalizers", default=())) - {
+                FINALIZER
+            }:
+                namespace = await self._report(namespace, remaining)  # it stays, for somebody else
             await self._finalize(namespace)
             return None
         self._counted[key] = remaining.counts
         await self._report(namespace, remaining)
+        if remaining.stale_apis and not remaining.counts:
+            return _LOOK_AGAIN_FOR_APIS_S
         least_s = LOOK_AGAIN_FOR_PODS_S if "pods." in remaining.counts else LOOK_AGAIN_S
         return max(least_s, sum(remaining.counts.values()) / _LISTED_A_SECOND)
 
     async def _empty(self, namespace: str) -> Remaining:
         remaining = Remaining()
         try:
-            resources = await served_resources(self.client)
+            resources, remaining.stale_apis = await served_and_stale(self.client)
         except (StatusError, ConnectionFailed) as error:
             remaining.discovery_failure = str(error)
             return remaining
@@ -79,14 +88,19 @@ class NamespaceController(Controller):
                 await self._empty_of(namespace, served, remaining)
             except (StatusError, ConnectionFailed) as error:
                 remaining.deletion_failures.append(str(error))
-            if served.gvr == PODS and not remaining.empty:
+            if served.gvr == PODS and (remaining.counts or remaining.deletion_failures):
                 break  # what pods still use (their network policies, their secrets) outlives them
         return remaining
 
     async def _empty_of(self, namespace: str, served: Served, remaining: Remaining) -> None:
         client = self.client.metadata_only()
         in_one_request = "deletecollection" in served.verbs
-        first = await client.list(served.gvr, namespace, limit=_SAMPLE if in_one_request else 0)
+        try:
+            first = await client.list(served.gvr, namespace, limit=_SAMPLE if in_one_request else 0)
+        except StatusError as error:
+            if error.code not in _NOT_SERVED:
+                raise
+            return  # the kind has gone since it was discovered
         objects = first.items
         if first.continue_token and not any(map(_needs_deleting, objects)):
             count = len(objects) + first.remaining_count
@@ -95,17 +109,24 @@ class NamespaceController(Controller):
                 return
             objects = (await client.list(served.gvr, namespace)).items
         if present := list(filter(_needs_deleting, objects)):
-            if in_one_request:
-                await self.client.without_answers().delete_collection(
-                    served.gvr, namespace, propagation="Background"
-                )
-            else:
+            if not (in_one_request and await self._delete_collection(namespace, served)):
                 for each in present:
-                    await self.client.delete(
-                        served.gvr, meta.name_of(each), namespace, propagation="Background"
-                    )
+                    with missing_is_fine():
+                        await self.client.delete(
+                            served.gvr, meta.name_of(each), namespace, propagation="Background"
+                        )
             objects = (await client.list(served.gvr, namespace)).items
         count_left(remaining, served, objects)
+
+    async def _delete_collection(self, namespace: str, served: Served) -> bool:
+        """Delete all objects of a kind in one request; False if the server has no such request."""
+        try:
+            await self.writer.delete_collection(served.gvr, namespace, propagation="Background")
+        except StatusError as error:
+            if error.code not in _NOT_SERVED:
+                raise
+            return False
+        return True
 
     async def _finalize(self, namespace: Object) -> None:
         left = [
@@ -115,11 +136,13 @@ class NamespaceController(Controller):
         with missing_is_fine():
             await self.client.update(NAMESPACES, body, "finalize")
 
-    async def _report(self, namespace: Object, remaining: Remaining) -> None:
+    async def _report(self, namespace: Object, remaining: Remaining) -> Object:
+        """Write the conditions, and return the namespace as it is then."""
         wanted = conditions(namespace.get("status") or {}, remaining, meta.rfc3339(self.context.now()))
-        if wanted != meta.nested(namespace, "status", "conditions"):
-            status = {**(namespace.get("status") or {}), "conditions": wanted}
-            await self.client.update(NAMESPACES, {**namespace, "status": status}, "status")
+        if wanted == meta.nested(namespace, "status", "conditions"):
+            return namespace
+        status = {**(namespace.get("status") or {}), "conditions": wanted}
+        return await self.client.update(NAMESPACES, {**namespace, "status": status}, "status")
 
 
 def _needs_deleting(obj: Object) -> bool:
@@ -159,12 +182,13 @@ def conditions(status: Mapping[str, object], remaining: Remaining, now: str) -> 
     held = ", ".join(
         f"{name} in {count} resource instances" for name, count in sorted(remaining.finalizers.items())
     )
+    failures = sorted(remaining.deletion_failures)
     wanted = (
         (
             "NamespaceDeletionDiscoveryFailure",
-            ("DiscoveryFailed", f"Discovery failed for some groups: {remaining.discovery_failure}"),
+            ("DiscoveryFailed", remaining.discovery_failure or _stale_text(remaining.stale_apis)),
             ("ResourcesDiscovered", "All resources successfully discovered"),
-            bool(remaining.discovery_failure),
+            bool(remaining.discovery_failure or remaining.stale_apis),
         ),
         (
             "NamespaceDeletionGroupVersionParsingFailure",
@@ -176,7 +200,7 @@ def conditions(status: Mapping[str, object], remaining: Remaining, now: str) -> 
             "NamespaceDeletionContentFailure",
             (
                 "ContentDeletionFailed",
-                f"Failed to delete all resource types, {'; '.join(remaining.deletion_failures)}",
+                f"Failed to delete all resource types, {len(failures)} remaining: {', '.join(failures)}",
             ),
             ("ContentDeleted", "All content successfully deleted, may be waiting on finalization"),
             bool(remaining.deletion_failures),
@@ -195,10 +219,17 @@ def conditions(status: Mapping[str, object], remaining: Remaining, now: str) -> 
         ),
     )
     old = {each["type"]: each for each in status.get("conditions") or []}  # type: ignore[attr-defined]
-    return [
-        _condition(old.get(type_), type_, bad if is_bad else good, is_bad, now)
+    ours = {
+        type_: _condition(old.get(type_), type_, bad if is_bad else good, is_bad, now)
         for type_, bad, good, is_bad in wanted
-    ]
+    }
+    return list((old | ours).values())
+
+
+def _stale_text(apis: list[str]) -> str:
+    each = ", ".join(f"{api}: stale GroupVersion discovery: {api}" for api in apis)
+    why = f"unable to retrieve the complete list of server APIs: {each}"
+    return f"Discovery failed for some groups, {len(apis)} failing: {why}"
 
 
 def _condition(old: Object | None, type_: str, words: tuple[str, str], is_true: bool, now: str) -> Object:

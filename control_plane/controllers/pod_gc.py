@@ -1,7 +1,8 @@
 """pod-garbage-collector: deletes pods that nobody else will.
 
-Finished pods above the threshold (oldest first), pods bound to a node that is gone, pods that were deleted before
-they were scheduled, and pods on a node that is out of service.
+Finished pods above the threshold (evicted ones first, then the oldest), pods bound to a node that is gone, pods
+that were deleted before they were scheduled, and pods on a node that is out of service. A pod that has not finished
+is marked as failed first: a finalizer may keep it, and its Job waits for its end.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from control_plane.client.gvr import NODES, PODS
 from control_plane.controllers import pods
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller
+from store.component import logs
 
 PERIOD_S = 20.0
 NODE_GONE_QUARANTINE_S = 40.0
@@ -24,13 +26,16 @@ OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 SWEEP = "sweep"
 _BY_FATE, _FINISHED, _DELETING = "fate", "finished", "deleting"
 
+log = logs.get("pod-garbage-collector")
+
 
 def excess_finished(all_pods: Iterable[Object], threshold: int) -> list[Object]:
-    """Finished pods above the threshold, oldest first; a threshold of 0 or less keeps all."""
+    """Finished pods above the threshold, in the order in which they go; a threshold of 0 or less keeps all."""
     if threshold <= 0:
         return []
     finished = [pod for pod in all_pods if pods.is_finished(pod) and not meta.is_deleting(pod)]
     finished.sort(key=lambda pod: (meta.metadata(pod).get("creationTimestamp", ""), meta.name_of(pod)))
+    finished.sort(key=lambda pod: pod["status"].get("reason") != "Evicted")
     return finished[: max(len(finished) - threshold, 0)]
 
 
@@ -89,7 +94,7 @@ class PodGarbageCollector(Controller):
         }
         stranded = [pod for node in sorted(missing) for pod in self.pods.by_index(pods.BY_NODE, node)]
         for pod in on_missing_nodes(stranded, await self._present(missing)):
-            await self._delete(pod, because=f"node {pod['spec']['nodeName']} does not exist")
+            await self._delete(pod, because="node no longer exists")
         return PERIOD_S
 
     async def _present(self, missing: set[str]) -> set[str]:
@@ -108,11 +113,15 @@ class PodGarbageCollector(Controller):
         return True
 
     async def _delete(self, pod: Object, because: str = "") -> None:
+        """Delete a pod. A refusal waits for the next sweep, and holds up no other pod."""
         name, namespace, uid = meta.name_of(pod), meta.namespace_of(pod), meta.uid_of(pod)
-        with missing_is_fine():
-            if because and not pods.is_finished(pod):
-                await self._fail(pod, because)
-            await self.client.delete(PODS, name, namespace, uid=uid, grace_period_s=0)
+        try:
+            with missing_is_fine():
+                if not pods.is_finished(pod):
+                    await self._fail(pod, because)
+                await self.client.delete(PODS, name, namespace, uid=uid, grace_period_s=0)
+        except StatusError as error:
+            log.info("refused, will try again", pod=meta.key_of(pod), error=str(error))
 
     async def _fail(self, pod: Object, because: str) -> None:
         condition = {
@@ -122,8 +131,12 @@ class PodGarbageCollector(Controller):
             "message": f"PodGC: {because}",
             "lastTransitionTime": meta.rfc3339(self.context.now()),
         }
-        patch = {
-            "metadata": {"uid": meta.uid_of(pod)},
-            "status": {"phase": "Failed", "conditions": [condition]},
+        generation = meta.metadata(pod).get("generation")
+        observed = {"observedGeneration": generation} if generation else {}
+        status = {
+            "phase": "Failed",
+            **observed,
+            **({"conditions": [condition | observed]} if because else {}),
         }
+        patch = {"metadata": {"uid": meta.uid_of(pod)}, "status": status}
         await self.client.patch(PODS, meta.name_of(pod), patch, meta.namespace_of(pod), "strategic", "status")

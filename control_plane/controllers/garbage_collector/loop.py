@@ -7,6 +7,7 @@ import re
 from collections import deque
 from collections.abc import Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import ClassVar
 
 from control_plane.api import meta
@@ -42,6 +43,8 @@ BRING_KINDS = ("CustomResourceDefinition", "APIService")
 MAX_STARTING = 8  # kinds that are listed for the first time
 START_TIMEOUT_S = 1.0  # for one that cannot be listed
 UNSEEN_OWNER_PERIOD_S = 5.0
+_FIRST_LIST_TIMEOUT_S = 30.0  # for which owners wait until a new kind shows its dependents
+_LOOK_FOR_LISTS_S = 0.2
 IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 ORPHAN_WORK = "orphan:"
 SYNC = "sync"
@@ -64,7 +67,10 @@ class GarbageCollector(Controller):
         self.graph = Graph()
         self.monitors = InformerFactory(self.client.metadata_only())
         self.kinds: dict[tuple[str, str], Served] = {}  # (apiVersion, kind)
+        self._preferred: dict[tuple[str, str], Served] = {}  # (group, kind)
         self._kinds_may_come_until_s = self.client.clock.monotonic() + QUIET_SYNC_PERIOD_S
+        self._unlisted: dict[Informer, float] = {}  # new monitors, and until when they are waited for
+        self._has_all_monitors = False
         self.queue.add(SYNC)
 
     async def run(self) -> None:
@@ -79,10 +85,11 @@ class GarbageCollector(Controller):
             await self._sync_monitors()
             return self._until_sync_s()
         if key.startswith(ORPHAN_WORK):
+            if not self._knows_all_dependents():
+                return _LOOK_FOR_LISTS_S
             await self._orphan_dependents(key.removeprefix(ORPHAN_WORK))
-        else:
-            return await self._check(key)
-        return None
+            return None
+        return await self._check(key)
 
     # Monitors
 
@@ -102,14 +109,34 @@ class GarbageCollector(Controller):
         for served in await served_resources(self.client):
             key = (served.gvr.api_version, served.kind)
             collectable = {"list", "watch", "delete"} <= served.verbs
-            if key in self.kinds or not collectable or (served.gvr.group, served.gvr.resource) in IGNORED:
+            is_known = key in self.kinds and self.kinds[key].gvr == served.gvr
+            if is_known or not collectable or (served.gvr.group, served.gvr.resource) in IGNORED:
                 continue
-            self.kinds[key] = served
+            self._register(served)
             starting.append(self._monitor(served))
+            self._unlisted[starting[-1]] = self.client.clock.monotonic() + _FIRST_LIST_TIMEOUT_S
             if len(starting) >= MAX_STARTING:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(START_TIMEOUT_S):
                         await starting.popleft().wait_synced()
+        self._has_all_monitors = True
+
+    def _register(self, served: Served) -> None:
+        """Reach a kind through the version that is preferred now: an earlier one may not be served any more."""
+        earlier = self._preferred.get((served.gvr.group, served.kind))
+        if earlier is not None:
+            self.kinds |= {key: served for key, each in self.kinds.items() if each is earlier}
+        self.kinds[served.gvr.api_version, served.kind] = self._preferred[served.gvr.group, served.kind] = (
+            served
+        )
+
+    def _knows_all_dependents(self) -> bool:
+        """Tell whether every kind has been listed, or has had its time."""
+        now_s = self.client.clock.monotonic()
+        self._unlisted = {
+            each: until_s for each, until_s in self._unlisted.items() if not each.synced and now_s < until_s
+        }
+        return self._has_all_monitors and not self._unlisted
 
     def _monitor(self, served: Served) -> Informer:
         def identity(obj: Object) -> Identity:
@@ -163,6 +190,8 @@ class GarbageCollector(Controller):
         if node.virtual:
             return await self._verify_virtual(node)
         if node.foreground:
+            if not self._knows_all_dependents():
+                return _LOOK_FOR_LISTS_S
             await self._finish_foreground(node)
         elif node.owners and not node.deleting:
             return await self._check_owned(node)
@@ -202,7 +231,7 @@ class GarbageCollector(Controller):
             self.queue.add(node.identity.uid)
         elif verdict.delete:
             log.info("deleting", kind=node.identity.kind, name=meta.key_of(obj), policy=verdict.delete)
-            await self._delete(node.identity, verdict.delete)
+            await self._delete(node.identity, obj, verdict.delete)
 
     async def _owner_state(self, reference: Object, namespace: str) -> OwnerState:
         known = self.graph.nodes.get(reference["uid"])
@@ -261,7 +290,7 @@ class GarbageCollector(Controller):
 
     def _gvr(self, identity: Identity) -> tuple[GVR, str]:
         """The resource, and the namespace to look in. Raises KeyError for a kind that is not served."""
-        gvr = self.kinds[identity.api_version, identity.kind].gvr
+        gvr = self._preferred[meta.group_version(identity.api_version)[0], identity.kind].gvr
         return gvr, identity.namespace if gvr.namespaced else ""
 
     async def _live(self, identity: Identity) -> Object | None:
@@ -284,16 +313,12 @@ class GarbageCollector(Controller):
             return await self._find_kind(identity)
 
     async def _find_kind(self, identity: Identity) -> tuple[GVR, str]:
-        """A kind of another version than the preferred one, or of a group that has just come."""
+        """Look for a kind that may have just come."""
         await self._sync_monitors()
-        if (identity.api_version, identity.kind) in self.kinds:
+        try:
             return self._gvr(identity)
-        group, version = meta.group_version(identity.api_version)
-        for served in self.kinds.values():
-            if (served.gvr.group, served.kind) == (group, identity.kind):
-                gvr = GVR(group, version, served.gvr.resource, served.gvr.namespaced)
-                return gvr, identity.namespace if gvr.namespaced else ""
-        raise ConnectionFailed(f"{identity.api_version} {identity.kind} is not served (yet)")
+        except KeyError:
+            raise ConnectionFailed(f"{identity.api_version} {identity.kind} is not served (yet)") from None
 
     async def _set_owners(self, identity: Identity, obj: Object, references: list[Object]) -> None:
         gvr, namespace = self._gvr(identity)
@@ -314,11 +339,24 @@ class GarbageCollector(Controller):
         }
         await self._tolerant(self.client.patch(gvr, identity.name, {"metadata": metadata}, namespace))
 
-    async def _delete(self, identity: Identity, propagation: str) -> None:
+    async def _delete(self, identity: Identity, judged: Object, propagation: str) -> None:
+        """Delete an object, unless its owners have changed since it was judged."""
         gvr, namespace = self._gvr(identity)
-        await self._tolerant(
-            self.client.delete(gvr, identity.name, namespace, uid=identity.uid, propagation=propagation)
+        delete = partial(
+            self.client.delete, gvr, identity.name, namespace, uid=identity.uid, propagation=propagation
         )
+        try:
+            await self._tolerant(delete(resource_version=meta.resource_version_of(judged)))
+        except StatusError as error:
+            if not is_conflict(error) or not await self._has_changed_otherwise(identity, judged):
+                raise
+            await self._tolerant(delete())
+
+    async def _has_changed_otherwise(self, identity: Identity, judged: Object) -> bool:
+        """Tell whether an object has a newer version with the same owners."""
+        live = await self._live(identity) or judged
+        is_newer = meta.resource_version_of(live) != meta.resource_version_of(judged)
+        return is_newer and meta.owner_references(live) == meta.owner_references(judged)
 
     async def _tolerant(self, call: Coroutine[None, None, Object]) -> None:
         """What is gone already needs nothing; a conflict means another state, which is checked again."""

@@ -93,7 +93,10 @@ async def test_a_namespace_is_emptied_of_pods_first_and_then_let_go() -> None:
         ] == [at(0)] * 4 + [at(5)]
         loop.drop(SECRETS, "a")
         loop.drop(SECRETS, "b")
-        assert (await loop.step("default"), loop.writes) == (None, ["PUT namespaces default finalize"])
+        assert (await loop.step("default"), loop.writes) == (
+            None,
+            ["PUT namespaces default status", "PUT namespaces default finalize"],
+        )
         assert loop.one(NAMESPACES, "default")["spec"] == {"finalizers": ["a", "z"]}
 
 
@@ -103,13 +106,13 @@ async def test_a_namespace_stays_while_its_content_cannot_be_seen() -> None:
         loop.refuse("GET", "secrets")
         assert (await loop.step("default"), complaints(loop)) == (
             0.5,
-            ["Failed to delete all resource types, no"],
+            ["Failed to delete all resource types, 1 remaining: no"],
         )
         del loop.documents["/api"]
         loop.refuse("GET", "/api")
         assert (await loop.step("default"), complaints(loop)) == (
             0.5,
-            ["Discovery failed for some groups: no"],
+            ["no"],
         )
 
 

@@ -212,7 +212,12 @@ async def test_deleted_pods_that_no_agent_will_end_go_at_once() -> None:
         for name in ("dead", "up", "down", ""):
             loop.add(PODS, pod(f"going-{name}", node=name, deleting=True), pod(f"staying-{name}", node=name))
         await loop.step("sweep")
-        assert loop.writes == ["DELETE pods going-", "DELETE pods going-dead"]
+        assert loop.writes == [
+            "PATCH pods going- status",
+            "DELETE pods going-",
+            "PATCH pods going-dead status",
+            "DELETE pods going-dead",
+        ]
         assert len(loop.names(PODS)) == 6
 
 
