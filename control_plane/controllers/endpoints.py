@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from control_plane.api import meta
-from control_plane.api.errors import StatusError, is_already_exists, is_not_found, missing_is_fine
+from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import ENDPOINTS
 from control_plane.controllers import service_backends, trigger_times
@@ -25,6 +25,7 @@ def plan(service: Object, backends: Sequence[Backend], current: Object | None) -
     """The Endpoints object as it should be."""
     shown = [backend for backend in backends if backend.ready or not backend.terminating]
     labels = {**meta.labels(service), MANAGED_BY_LABEL: MANAGER}
+    labels.pop(HEADLESS_LABEL, None)
     if not service_backends.has_address(service):
         labels[HEADLESS_LABEL] = ""
     annotations = dict(meta.annotations(current)) if current else {}
@@ -48,11 +49,20 @@ def plan(service: Object, backends: Sequence[Backend], current: Object | None) -
 
 
 def subsets(backends: Iterable[Backend], bare: bool = False) -> list[Object]:
-    """Backends with the same ports share a subset. `bare`: those without any count too."""
-    by_ports: dict[tuple[Port, ...], list[Backend]] = {}
-    for backend in backends:
-        by_ports.setdefault(backend.ports, []).append(backend)
-    return [_subset(ports, group) for ports, group in sorted(by_ports.items()) if ports or bare]
+    """Ports with the same backends share a subset. `bare`: backends without any port count too."""
+    members = list(backends)
+    offered = {backend.ports for backend in members}
+    by_offers: dict[frozenset[tuple[Port, ...]], list[Port]] = {}
+    for port in sorted({port for ports in offered for port in ports}):
+        by_offers.setdefault(frozenset(ports for ports in offered if port in ports), []).append(port)
+    if bare and () in offered:
+        by_offers[frozenset({()})] = []
+    return [
+        _subset(
+            tuple(ports), members if offers == offered else [each for each in members if each.ports in offers]
+        )
+        for offers, ports in by_offers.items()
+    ]
 
 
 def _subset(ports: tuple[Port, ...], backends: Sequence[Backend]) -> Object:
@@ -98,12 +108,14 @@ def target_ref(pod: Object) -> Object:
 
 class EndpointsController(ServiceFollower):
     name = "endpoints"
-    account = "endpoint-controller"
+    source = account = "endpoint-controller"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.endpoints = self.informer(ENDPOINTS)
-        self.endpoints.add_handler(on_delete=self.enqueue)
+        self.endpoints.add_handler(on_add=self._endpoints_seen, on_delete=self.enqueue)
+        self._deleted: set[str] = set()  # keys of services, until their Endpoints have followed them
+        self.services.add_handler(on_delete=lambda service: self._deleted.add(meta.key_of(service)))
         self.changes = trigger_times.TriggerTimes()
 
     async def reconcile(self, key: str) -> None:
@@ -113,6 +125,7 @@ class EndpointsController(ServiceFollower):
             self.changes.forget(key)
             await self._remove(key, current)
             return
+        self._deleted.discard(key)
         if not service_backends.selects(service):
             return
         candidates = self.selected_pods(service)
@@ -126,20 +139,27 @@ class EndpointsController(ServiceFollower):
         if current is None:
             await self._create(wanted)
         else:
-            await self.writer.update(ENDPOINTS, wanted)
+            with self._reporting(wanted, "FailedToUpdateEndpoint", "Failed to update endpoint"):
+                await self.writer.update(ENDPOINTS, wanted)
+
+    def _endpoints_seen(self, found: Object) -> None:
+        """Look at Endpoints of ours whose service may have gone while this loop did not run."""
+        if not self.endpoints.synced and _is_ours(found) and named(self.services, meta.key_of(found)) is None:
+            self.enqueue(found)
 
     async def _create(self, wanted: Object) -> None:
-        try:
+        what = "Failed to create endpoint for service"
+        with missing_is_fine(), self._reporting(wanted, "FailedToCreateEndpoint", what):
             await self.writer.create(ENDPOINTS, wanted)
-        except StatusError as error:
-            if is_already_exists(error):
-                raise
-            if not is_not_found(error) and "being terminated" not in str(error):
-                raise
 
     async def _remove(self, key: str, current: Object | None) -> None:
-        if current is None or meta.labels(current).get(MANAGED_BY_LABEL) != MANAGER:
-            return
-        with missing_is_fine():
-            namespace, name = meta.split_key(key)
-            await self.client.delete(ENDPOINTS, name, namespace, uid=meta.uid_of(current))
+        """Delete the Endpoints of a service that is gone. Others' may have been written ahead of their service."""
+        if current is not None and (key in self._deleted or _is_ours(current)):
+            with missing_is_fine():
+                namespace, name = meta.split_key(key)
+                await self.client.delete(ENDPOINTS, name, namespace, uid=meta.uid_of(current))
+        self._deleted.discard(key)
+
+
+def _is_ours(found: Object) -> bool:
+    return meta.labels(found).get(MANAGED_BY_LABEL) == MANAGER

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections import Counter
-from collections.abc import Awaitable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
@@ -17,7 +17,7 @@ from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import ENDPOINT_SLICES, NODES
 from control_plane.controllers import service_backends, topology_hints, trigger_times
-from control_plane.controllers.context import Context
+from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import named
 from control_plane.controllers.deployment.revision import template_hash
 from control_plane.controllers.endpoint_packing import pack
@@ -55,9 +55,11 @@ def plan(
     zones: dict[str, str],
     current: Iterable[Object],
     shares: topology_hints.Shares | None = None,
+    is_taken: Callable[[str], bool] = lambda _: False,
 ) -> Plan:
     """`backends`: by address family. `zones`: of the nodes; `shares`: how large each zone is. Slices are compared,
-    not rewritten: an unchanged one is in none of the three lists."""
+    not rewritten: an unchanged one is in none of the three lists.
+    `is_taken` tells of names that other slices have."""
     planned = Plan()
     left = list(current)
     for family in backends:
@@ -67,7 +69,7 @@ def plan(
         groups: dict[Ports, list[Object]] = {}
         for backend, endpoint in zip(backends[family], hinted, strict=True):
             groups.setdefault(backend.ports, []).append(endpoint)
-        _plan_family(planned, service, family, groups, fitting)
+        _plan_family(planned, service, family, groups, fitting, is_taken)
     planned.delete += left
     return planned
 
@@ -78,7 +80,7 @@ def _ports_of(slice_: Object) -> Ports:
             Port(
                 each.get("name") or "",
                 each.get("protocol", "TCP"),
-                int(each["port"]),
+                int(each.get("port") or 0),
                 each.get("appProtocol") or "",
             )
             for each in slice_.get("ports") or ()
@@ -92,6 +94,7 @@ def _plan_family(
     family: str,
     groups: Mapping[Ports, Sequence[Object]],
     slices: list[Object],
+    is_taken: Callable[[str], bool],
 ) -> None:
     """Slices of one address family; each holds endpoints with the same ports."""
     new: list[tuple[Ports, list[Object]]] = []
@@ -109,7 +112,9 @@ def _plan_family(
             _write(planned, service, current, *new.pop())
         else:
             planned.delete.append(current)
-    names = _free_names(service, family, {meta.name_of(each) for each in slices})
+    names = itertools.filterfalse(
+        is_taken, _free_names(service, family, {meta.name_of(each) for each in slices})
+    )
     for ports, chunk in new:
         made = {"metadata": {"name": next(names)}, "addressType": family}
         planned.create.append(_slice(service, ports, chunk, made))
@@ -199,6 +204,7 @@ def _endpoint(backend: Backend, zones: dict[str, str]) -> Object:
 
 class EndpointSliceController(ServiceFollower):
     name = "endpointslice"
+    source = "endpoint-slice-controller"
     account = "endpointslice-controller"
 
     def __init__(self, context: Context) -> None:
@@ -206,17 +212,16 @@ class EndpointSliceController(ServiceFollower):
         self.nodes = self.informer(NODES)
         self.slices = self.informer(ENDPOINT_SLICES)
         self.slices.add_index(BY_SERVICE, _service_key)
-        self.slices.add_handler(
-            self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed
-        )
+        self.slices.add_handler(self._slice_changed, self._slice_changed, self._slice_changed)
         self.expectations = Expectations(self.slices)
         self.shares: topology_hints.Shares | None = None
         self.changes = trigger_times.TriggerTimes()
+        self._hinted: dict[str, set[str]] = {}  # by service: the families that have automatic hints
         self._parts: Counter[tuple[str, int]] = Counter()  # how many nodes add so much to a zone
         self._part_of: dict[str, tuple[str, int]] = {}  # by node
         self.services.add_index(_AUTO, lambda each: [_AUTO] if topology_hints.is_auto(each) else [])
         index_by_node(self.pods)
-        self.nodes.add_handler(self._node_seen, self._node_changed, lambda node: self._weigh(node, None))
+        self.nodes.add_handler(self._node_added, self._node_changed, lambda node: self._weigh(node, None))
 
     async def reconcile(self, key: str) -> float | None:
         if key == ZONES:
@@ -224,7 +229,8 @@ class EndpointSliceController(ServiceFollower):
             return None
         service = named(self.services, key)
         current = [each for each in self.slices.by_index(BY_SERVICE, key) if not meta.is_deleting(each)]
-        if service is None or meta.is_deleting(service):
+        if service is None:
+            self._hinted.pop(key, None)
             self.changes.forget(key)
             self.expectations.forget(key)
             return None  # the slices belong to the service: the garbage collector takes them
@@ -242,12 +248,49 @@ class EndpointSliceController(ServiceFollower):
             for family, members in found.items()
         }
         pods = [each.pod for members in backends.values() for each in members]
-        planned = plan(service, backends, zones, current, self.shares)
+        namespace = meta.namespace_of(service)
+        planned = plan(
+            service,
+            backends,
+            zones,
+            current,
+            self.shares,
+            lambda name: bool(self.slices.get(namespace, name)),
+        )
+        if meta.is_deleting(service):
+            planned.create.clear()  # the garbage collector would take them, again and again
         changed_at = self.changes.observe(key, service, pods)
         for each in (*planned.create, *planned.update):
             trigger_times.annotate(each, changed_at)
-        await self._carry_out(key, planned)
+        with self._reporting(
+            service, "FailedToUpdateEndpointSlices", "Error updating Endpoint Slices for Service"
+        ):
+            await self._carry_out(key, planned)
+        self._report_hints(service, backends, zones)
         return None if backends == found else LOOK_FOR_NODES_S
+
+    def _report_hints(
+        self, service: Object, backends: Mapping[str, Sequence[Backend]], zones: dict[str, str]
+    ) -> None:
+        """Tell a service when it gets automatic hints, and why it has none."""
+        key, is_auto = meta.key_of(service), topology_hints.is_auto(service)
+        before = self._hinted.pop(key, set())
+        for family in backends if is_auto else sorted(before):
+            why, suffix = "Topology Aware Hints has been disabled", f", addressType: {family}"
+            if is_auto:
+                homes = [
+                    zones.get(each.pod["spec"].get("nodeName", ""), "")
+                    for each in backends[family]
+                    if each.ready
+                ]
+                why = topology_hints.obstacle(homes, self.shares)
+            if why:
+                self.record(service, WARNING, "TopologyAwareHintsDisabled", why + suffix)
+                continue
+            self._hinted.setdefault(key, set()).add(family)
+            if family not in before:
+                text = "Topology Aware Hints has been enabled" + suffix
+                self.record(service, NORMAL, "TopologyAwareHintsEnabled", text)
 
     async def _carry_out(self, key: str, planned: Plan) -> None:
         async def noted(write: Awaitable[Object]) -> None:
@@ -269,6 +312,11 @@ class EndpointSliceController(ServiceFollower):
         """Return the zone of each node of these pods that exists."""
         nodes = (self.nodes.get("", pod["spec"].get("nodeName", "")) for pod in pods)
         return {meta.name_of(node): meta.labels(node).get(ZONE_LABEL, "") for node in nodes if node}
+
+    def _node_added(self, node: Object) -> None:
+        self._node_seen(node)
+        for pod in self.pods.by_index(BY_NODE, meta.name_of(node)):
+            self._pod_seen(pod)
 
     def _node_seen(self, node: Object) -> None:
         self._weigh(node, topology_hints.part(node))
@@ -299,9 +347,10 @@ class EndpointSliceController(ServiceFollower):
             for service in self.services.by_index(_AUTO, _AUTO):
                 self.enqueue(service)
 
-    def _slice_changed(self, slice_: Object) -> None:
-        for key in _service_key(slice_):
-            self.queue.add(key)
+    def _slice_changed(self, *states: Object) -> None:
+        for slice_ in states:
+            for key in _service_key(slice_):
+                self.queue.add(key)
 
 
 def _is_somewhere(backend: Backend, nodes: Container[str]) -> bool:

@@ -1,21 +1,22 @@
 """endpointslicemirroring: Endpoints that somebody writes by hand, for a service without selector, as slices.
 
-Each subset is mirrored by slices of at most 100 endpoints, whose names follow from what they hold, so that none is
-made twice. The slices belong to the Endpoints object.
+The addresses that have the same ports are mirrored by slices of at most 100 endpoints, whose names follow from what
+they hold, so that none is made twice. The slices belong to the Endpoints object.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ipaddress
-from collections.abc import Iterable, Iterator, Mapping
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from control_plane.api import meta
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, SERVICES
-from control_plane.controllers.context import Context
+from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.deployment.revision import template_hash
 from control_plane.controllers.endpoint_packing import MAX_ENDPOINTS
@@ -24,7 +25,9 @@ from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, SERVICE_LA
 MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP_LABEL = "endpointslice.kubernetes.io/skip-mirror"
 LEADER_ANNOTATION = "control-plane.alpha.kubernetes.io/leader"
-NOT_COPIED = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
+NOT_COPIED = frozenset(
+    {"kubectl.kubernetes.io/last-applied-configuration", "endpoints.kubernetes.io/last-change-trigger-time"}
+)
 MAX_PER_SUBSET = 1000
 BY_ENDPOINTS = "mirrored endpoints"
 
@@ -42,26 +45,51 @@ def should_mirror(endpoints: Object, service: Object | None) -> bool:
     return service is not None and not (service.get("spec") or {}).get("selector")
 
 
-def plan(endpoints: Object | None, current: Iterable[Object]) -> Plan:
-    """None: nothing is to be mirrored (any more)."""
+def plan(
+    endpoints: Object | None, current: Iterable[Object], is_taken: Callable[[str], bool] = lambda _: False
+) -> Plan:
+    """`endpoints` is None if nothing is to be mirrored (any more). `is_taken` tells of names that slices have."""
     planned, left = Plan(), {meta.name_of(each): each for each in current}
     for wanted in slices(endpoints) if endpoints is not None else ():
+        first = meta.name_of(wanted)
+        names = itertools.chain([first], (f"{first}-{number}" for number in itertools.count(1)))
+        wanted["metadata"]["name"] = next(name for name in names if name in left or not is_taken(name))
         known = left.pop(meta.name_of(wanted), None)
         if known is None:
             planned.create.append(wanted)
         elif _differs(known, wanted):
-            planned.update.append({**wanted, "metadata": {**known["metadata"], **wanted["metadata"]}})
+            metadata = {**known["metadata"], "annotations": {}, **wanted["metadata"]}
+            planned.update.append({**wanted, "metadata": metadata})
     planned.delete += left.values()
     return planned
 
 
 def slices(endpoints: Object) -> Iterator[Object]:
-    for subset in endpoints.get("subsets") or ():
+    for subset in _merged(endpoints):
         ports = [_port(each) for each in subset.get("ports") or ()]
         for family, members in _by_family(subset).items():
             for start in range(0, len(members), MAX_ENDPOINTS):
                 group = {"family": family, "ports": ports, "start": start}
                 yield _slice(endpoints, family, ports, members[start : start + MAX_ENDPOINTS], group)
+
+
+def _merged(endpoints: Object) -> list[Object]:
+    """Join the subsets that have the same ports. An address counts once, as unready if any of them says so."""
+    groups: dict[frozenset[object], list[Object]] = {}
+    for subset in endpoints.get("subsets") or ():
+        ports = frozenset(tuple(_port(each).items()) for each in subset.get("ports") or ())
+        groups.setdefault(ports, []).append(subset)
+    merged = []
+    for group in groups.values():
+        ready, unready = _addresses(group, "addresses"), _addresses(group, "notReadyAddresses")
+        only_ready = [each for key, each in ready.items() if key not in unready]
+        merged.append({**group[0], "addresses": only_ready, "notReadyAddresses": list(unready.values())})
+    return merged
+
+
+def _addresses(subsets: list[Object], which: str) -> dict[tuple[str, str], Object]:
+    found = (each for subset in subsets for each in subset.get(which) or ())
+    return {(each["ip"], meta.nested(each, "targetRef", "uid", default="")): each for each in found}
 
 
 def _by_family(subset: Object) -> dict[str, list[Object]]:
@@ -125,6 +153,7 @@ def _differs(known: Object, wanted: Object) -> bool:
 
 class EndpointSliceMirroringController(Controller):
     name = "endpointslicemirroring"
+    source = "endpoint-slice-mirroring-controller"
     account = "endpointslicemirroring-controller"
 
     def __init__(self, context: Context) -> None:
@@ -135,15 +164,18 @@ class EndpointSliceMirroringController(Controller):
         self.slices.add_index(BY_ENDPOINTS, _endpoints_key)
         self.reconcile_each(self.endpoints)
         self.reconcile_each(self.services)
-        self.slices.add_handler(
-            on_update=lambda _, new: self._slice_changed(new), on_delete=self._slice_changed
-        )
+        self.slices.add_handler(on_update=self._slice_changed, on_delete=self._slice_changed)
 
     async def reconcile(self, key: str) -> float | None:
         endpoints, service = named(self.endpoints, key), named(self.services, key)
         current = [each for each in self.slices.by_index(BY_ENDPOINTS, key) if not meta.is_deleting(each)]
         wanted = endpoints if endpoints is not None and should_mirror(endpoints, service) else None
-        planned = plan(wanted, current)
+        namespace, _ = meta.split_key(key)
+        planned = plan(wanted, current, lambda name: bool(self.slices.get(namespace, name)))
+        if wanted is not None:
+            self._report_skipped(wanted)
+            if meta.is_deleting(wanted):
+                planned.create.clear()  # the garbage collector would take them, again and again
         await asyncio.gather(
             *(self.client.create(ENDPOINT_SLICES, each) for each in planned.create),
             *(self.client.update(ENDPOINT_SLICES, each) for each in planned.update),
@@ -151,14 +183,25 @@ class EndpointSliceMirroringController(Controller):
         )
         return None
 
+    def _report_skipped(self, endpoints: Object) -> None:
+        sizes = (len(each["addresses"]) + len(each["notReadyAddresses"]) for each in _merged(endpoints))
+        if skipped := sum(max(size - MAX_PER_SUBSET, 0) for size in sizes):
+            limit = (
+                f"A max of {MAX_PER_SUBSET} addresses can be mirrored to EndpointSlices per Endpoints subset"
+            )
+            self.record(
+                endpoints, WARNING, "TooManyAddressesToMirror", f"{limit}. {skipped} addresses were skipped"
+            )
+
     async def _delete(self, slice_: Object) -> None:
         name, namespace = meta.name_of(slice_), meta.namespace_of(slice_)
         with missing_is_fine():
             await self.client.delete(ENDPOINT_SLICES, name, namespace, uid=meta.uid_of(slice_))
 
-    def _slice_changed(self, slice_: Object) -> None:
-        for key in _endpoints_key(slice_):
-            self.queue.add(key)
+    def _slice_changed(self, *states: Object) -> None:
+        for slice_ in states:
+            for key in _endpoints_key(slice_):
+                self.queue.add(key)
 
 
 def _endpoints_key(slice_: Object) -> list[str]:

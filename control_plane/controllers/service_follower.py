@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from control_plane.api import meta
+from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client.gvr import PODS, SERVICES
 from control_plane.client.selector_index import LabelIndex, SelectorIndex, of_set
+from control_plane.client.workers import is_passing
 from control_plane.controllers import service_backends
-from control_plane.controllers.context import Context
+from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller
 
 
@@ -27,6 +32,18 @@ class ServiceFollower(Controller):
 
     def selected_pods(self, service: Object) -> list[Object]:
         return self._labelled.matching(meta.namespace_of(service), of_set(service))
+
+    @contextmanager
+    def _reporting(self, obj: Object, reason: str, what: str) -> Iterator[None]:
+        """Record a refused write as an event, unless the next look puts it right or the namespace is going."""
+        try:
+            yield
+        except StatusError as error:
+            if "being terminated" in str(error):
+                return
+            if not is_passing(error):
+                self.record(obj, WARNING, reason, f"{what} {meta.key_of(obj)}: {error}")
+            raise
 
     def _pod_seen(self, pod: Object) -> None:
         """A pod without an address is no endpoint."""

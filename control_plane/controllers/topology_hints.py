@@ -18,7 +18,7 @@ from control_plane.api.quantity import parse_or_zero
 
 SAME_ZONE = ("PreferClose", "PreferSameZone")
 SAME_NODE = "PreferSameNode"
-MODES = ("service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints")
+MODES = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
 ZONE = "topology.kubernetes.io/zone"
 WITHOUT_WORK = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 OVERLOAD = 0.2
@@ -64,6 +64,21 @@ def add(service: Object, endpoints: Sequence[Object], by_zone: Shares | None) ->
         return list(endpoints)
     meant = {each["addresses"][0]: zone for each, zone in zip(ready, zones, strict=True)}
     return [_meant_for(each, meant.get(each["addresses"][0])) for each in endpoints]
+
+
+def obstacle(homes: Sequence[str], by_zone: Shares | None) -> str:
+    """Say why ready endpoints in these zones get no automatic hints; "" if they get them."""
+    if by_zone is None:
+        return "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes"
+    counts = f"({len(homes)} endpoints, {len(by_zone)} zones)"
+    if len(homes) < len(by_zone):
+        return f"Insufficient number of endpoints {counts}"
+    if not all(homes):
+        return "One or more endpoints do not have a zone specified"
+    if _balanced(homes, by_zone) is None:
+        what = "Unable to allocate minimum required endpoints to each zone"
+        return f"{what} without exceeding overload threshold {counts}"
+    return ""
 
 
 def _is_ready(endpoint: Object) -> bool:

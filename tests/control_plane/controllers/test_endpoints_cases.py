@@ -1,0 +1,162 @@
+"""Endpoints and slices of services that are going or gone, and objects that others have written or held."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import meta
+from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
+from control_plane.controllers import endpoints, topology_hints
+from control_plane.controllers.endpoints import EndpointsController
+from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, EndpointSliceController
+from control_plane.controllers.endpointslice_mirroring import EndpointSliceMirroringController
+from tests.control_plane.controllers.objects import Obj, node, pod
+from tests.control_plane.controllers.running import World
+from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
+from tests.control_plane.controllers.test_endpoints_steps import by_hand, service
+from tests.control_plane.controllers.test_slice_and_quota_steps import zoned
+
+WEB = ["default/web"]
+
+
+def addresses(loop: Stepper) -> list[list[str]]:
+    return [[one["addresses"][0] for one in each["endpoints"]] for each in loop.list(ENDPOINT_SLICES)]
+
+
+async def test_endpoints_that_were_written_by_hand_go_with_their_service() -> None:
+    async with Stepper(EndpointsController) as loop:
+        loop.add(SERVICES, service(selector=None))
+        loop.add(ENDPOINTS, by_hand(1))
+        await loop.step()
+        loop.drop(SERVICES)
+        assert (await loop.step(), loop.names(ENDPOINTS)) == (None, [])
+        loop.add(ENDPOINTS, by_hand(1))
+        assert (await loop.step(), loop.writes) == (None, [])
+
+
+async def test_endpoints_whose_service_went_while_nobody_looked_are_deleted() -> None:
+    world = World()
+    world.create(ENDPOINTS, by_hand(1, metadata={"labels": {endpoints.MANAGED_BY_LABEL: endpoints.MANAGER}}))
+    async with world.running(EndpointsController):
+        assert world.names(ENDPOINTS) == []
+
+
+async def test_ports_with_the_same_addresses_share_a_subset() -> None:
+    async with Stepper(EndpointsController) as loop:
+        ports = [{"name": "all", "port": 80}, {"name": "some", "port": 81, "targetPort": "extra"}]
+        loop.add(SERVICES, changed(service(ports=ports), metadata={"labels": {endpoints.HEADLESS_LABEL: ""}}))
+        extra = {"containers": [{"ports": [{"name": "extra", "containerPort": 9}]}]}
+        loop.add(PODS, pod("a", ready=True, ip="10.0.0.1"), pod("b", ready=True, ip="10.0.0.2", spec=extra))
+        await loop.step()
+        found = loop.one(ENDPOINTS)
+        shown = [
+            ([port["name"] for port in each["ports"]], len(each["addresses"])) for each in found["subsets"]
+        ]
+        assert shown == [(["all"], 2), (["some"], 1)]
+        assert endpoints.HEADLESS_LABEL not in meta.labels(found)
+
+
+@pytest.mark.parametrize(
+    ("controller", "reasons"),
+    [
+        (EndpointsController, ["FailedToCreateEndpoint", "FailedToUpdateEndpoint"]),
+        (EndpointSliceController, ["FailedToUpdateEndpointSlices"] * 2),
+    ],
+)
+async def test_a_refused_write_is_an_event(controller: type, reasons: list[str]) -> None:
+    async with Stepper(controller) as loop:
+        loop.add(SERVICES, service())
+        for method, reason in zip(("POST", "PUT"), reasons, strict=True):
+            loop.refuse(method, "endpoint")
+            assert (await loop.step(), loop.event_reasons) == ("Forbidden", [reason])
+            await loop.step()
+            loop.edit(SERVICES, metadata={"labels": {"a": "b"}})
+
+
+async def test_the_slices_of_a_service_that_is_being_deleted_follow_its_pods() -> None:
+    async with Stepper(EndpointSliceController) as loop:
+        loop.add(SERVICES, service())
+        loop.add(PODS, pod("a", ready=True, ip="10.0.0.1"), pod("b", ready=True, ip="10.0.0.2"))
+        await loop.woken()
+        loop.add(NODES, node("n1"))
+        assert "default/web" in await loop.woken()
+        await loop.step()
+        loop.edit(SERVICES, metadata=DELETING)
+        loop.drop(PODS, "a")
+        await loop.step()
+        assert addresses(loop) == [["10.0.0.2"]]
+
+
+@pytest.mark.parametrize("metadata", [DELETING, {"labels": {MANAGED_BY_LABEL: "other"}}])
+@pytest.mark.parametrize("controller", [EndpointSliceController, EndpointSliceMirroringController])
+async def test_a_slice_that_is_held_or_taken_over_is_replaced(controller: type, metadata: Obj) -> None:
+    async with Stepper(controller) as loop:
+        loop.add(SERVICES, service() if controller is EndpointSliceController else service(selector=None))
+        loop.add(ENDPOINTS, by_hand(1))
+        await loop.step()
+        await loop.woken()
+        loop.edit(ENDPOINT_SLICES, loop.names(ENDPOINT_SLICES)[0], metadata=metadata)
+        assert await loop.woken() == WEB
+        assert (await loop.step(), loop.writes) == (None, ["POST endpointslices"])
+        assert (await loop.step(), loop.writes) == (None, [])
+
+
+async def test_subsets_with_the_same_ports_are_mirrored_together() -> None:
+    async with Stepper(EndpointSliceMirroringController) as loop:
+        subsets = [{"addresses": [{"ip": f"10.0.0.{each}"}], "ports": [{"port": 80}]} for each in (1, 2, 1)]
+        loop.add(SERVICES, service(selector=None))
+        loop.add(ENDPOINTS, object_named("web", "default", subsets=subsets))
+        assert (await loop.step(), addresses(loop)) == (None, [["10.0.0.1", "10.0.0.2"]])
+
+
+async def test_a_mirror_loses_annotations_with_its_endpoints_and_has_no_trigger_time() -> None:
+    async with Stepper(EndpointSliceMirroringController) as loop:
+        loop.add(SERVICES, service(selector=None))
+        annotations = {"a": "b", "endpoints.kubernetes.io/last-change-trigger-time": "then"}
+        loop.add(ENDPOINTS, by_hand(1, metadata={"annotations": annotations}))
+        await loop.step()
+        loop.edit(ENDPOINTS, metadata={"annotations": {"a": None}})
+        await loop.step()
+        assert meta.annotations(loop.list(ENDPOINT_SLICES)[0]) == {}
+
+
+async def test_endpoints_that_are_being_deleted_get_no_new_mirror() -> None:
+    async with Stepper(EndpointSliceMirroringController) as loop:
+        loop.add(SERVICES, service(selector=None))
+        loop.add(ENDPOINTS, by_hand(1001, metadata=DELETING))
+        assert (await loop.step(), loop.writes, loop.event_reasons) == (
+            None,
+            [],
+            ["TooManyAddressesToMirror"],
+        )
+
+
+def test_the_older_annotation_of_topology_wins() -> None:
+    annotations = {
+        "service.kubernetes.io/topology-mode": "Auto",
+        "service.kubernetes.io/topology-aware-hints": "disabled",
+    }
+    assert not topology_hints.is_auto({"metadata": {"annotations": annotations}})
+
+
+async def test_a_service_hears_why_it_has_no_hints() -> None:
+    async def told() -> list[str]:
+        await loop.step("zones")
+        await loop.step()
+        return [text.removesuffix(", addressType: IPv4") for *_, text in loop.events]
+
+    async with Stepper(EndpointSliceController) as loop:
+        loop.add(SERVICES, changed(service(), metadata={"annotations": {topology_hints.MODES[0]: "Auto"}}))
+        assert (await told())[0].startswith("Insufficient Node information")
+        loop.add(NODES, zoned("n1", "a"), zoned("n2", "b"))
+        assert await told() == ["Insufficient number of endpoints (0 endpoints, 2 zones)"]
+        loop.add(
+            PODS, *(pod(f"p{each}", ready=True, node=f"n{each}", ip=f"10.0.0.{each}") for each in (1, 2))
+        )
+        assert (await told(), await told()) == (["Topology Aware Hints has been enabled"], [])
+        loop.add(PODS, pod("p3", ready=True, ip="10.0.0.3"))
+        assert (await told())[0].endswith("overload threshold (3 endpoints, 2 zones)")
+        loop.drop(PODS, "p3")
+        await told()
+        loop.edit(SERVICES, metadata={"annotations": None})
+        assert (await told(), await told()) == (["Topology Aware Hints has been disabled"], [])
