@@ -99,7 +99,9 @@ class AttachDetachController(Controller):
         reference = volume["spec"].get("claimRef") or {}
         key = f"{reference.get('namespace', '')}/{reference.get('name', '')}"
         claim = self.claims.get(*meta.split_key(key))
-        bound = claim is not None and claim["spec"].get("volumeName") == meta.name_of(volume)
+        if claim is None or claim["spec"].get("volumeName") != meta.name_of(volume):
+            return []
+        bound = reference.get("uid") in (None, "", meta.uid_of(claim))
         return list(self.pods.by_index(BY_CLAIM, key)) if bound else []
 
     def _unwanted(self, key: str, users: list[Object], found: list[Object], now: float) -> dict[str, float]:

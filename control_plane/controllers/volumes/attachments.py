@@ -69,7 +69,14 @@ def is_managed(node: Object) -> bool:
 
 
 def wants(pod: Object) -> bool:
-    return bool(meta.nested(pod, "spec", "nodeName")) and not pods.is_finished(pod)
+    """Tell whether a pod needs its volumes on a node. One that is being deleted does while a container runs."""
+    if not meta.nested(pod, "spec", "nodeName") or pods.is_finished(pod):
+        return False
+    if not meta.is_deleting(pod):
+        return True
+    lists = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+    statuses = [each for name in lists for each in meta.nested(pod, "status", name, default=())]
+    return any({"waiting", "terminated"}.isdisjoint(each.get("state") or ()) for each in statuses)
 
 
 def is_attached(found: Object) -> bool:

@@ -16,6 +16,7 @@ from control_plane.client.gvr import (
     PODS,
     STORAGE_CLASSES,
 )
+from control_plane.controllers import pods
 from control_plane.controllers.context import NORMAL, WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import claims, local_path
@@ -24,6 +25,7 @@ from control_plane.controllers.volumes.volume_side import VolumeSide
 RESYNC_S = 15.0
 BY_CLAIM = "claim"
 _RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting"
+_NAMES_VOLUME = "names volume"
 WAITING_FOR_PROVISIONER = (
     "Waiting for a volume to be created either by the external provisioner '{}' or manually by the system "
     "administrator. If volume creation is delayed, please verify that the provisioner is running and correctly "
@@ -51,17 +53,18 @@ class PersistentVolumeBinder(Controller):
         self.claims.add_index(
             _WAITING, lambda each: [] if claims.BIND_COMPLETED in meta.annotations(each) else [_WAITING]
         )
+        self.claims.add_index(_NAMES_VOLUME, lambda each: [each["spec"].get("volumeName") or ""])
         self.side = VolumeSide(self.client, self.record, context.now, self.claims)
         self.reconcile_each(self.claims)
         self.reconcile_each(self.volumes)
         self.claims.add_handler(on_update=lambda _, new: self._volume_of(new), on_delete=self._volume_of)
         self.volumes.add_handler(
-            on_add=self._volume_seen,
-            on_update=lambda _, new: self._volume_seen(new),
+            on_add=self._volume_added,
+            on_update=self._volume_changed,
             on_delete=self._volume_gone,
         )
         self.classes.add_handler(on_add=self._class_seen, on_update=lambda _, new: self._class_seen(new))
-        self.pods.add_handler(on_add=self._pod_seen, on_update=lambda _, new: self._pod_seen(new))
+        self.pods.add_handler(on_add=self._pod_added, on_update=lambda _, new: self._pod_seen(new))
 
     async def reconcile(self, key: str) -> float | None:
         if "/" not in key:
@@ -79,19 +82,20 @@ class PersistentVolumeBinder(Controller):
 
     async def _reconcile_claim(self, key: str) -> float | None:
         claim = named(self.claims, key)
-        if claim is None or meta.is_deleting(claim):
+        if claim is None:
             return None
         if claims.BIND_COMPLETED in meta.annotations(claim):
             await self._check_bound(claim)
             return None
-        return await self._find_volume(claim)
+        return None if meta.is_deleting(claim) else await self._find_volume(claim)
 
     # ---- a claim without a volume
 
     async def _find_volume(self, claim: Object) -> float | None:
         if name := claim["spec"].get("volumeName"):
             return await self._bind_named(claim, name)
-        if claims.has_no_class(claim) and (found := claims.default_class(self.classes.list())):
+        needs_class = claims.has_no_class(claim) and self._match(claim, None) is None
+        if needs_class and (found := claims.default_class(self.classes.list())):
             spec = {**claim["spec"], "storageClassName": meta.name_of(found)}
             claim = await self.client.update(PERSISTENT_VOLUME_CLAIMS, {**claim, "spec": spec})
         storage_class = self.classes.get("", claims.class_of(claim))
@@ -102,8 +106,7 @@ class PersistentVolumeBinder(Controller):
         if claims.waits_for_consumer(claim, storage_class):
             consumer = self._consumer_node(claim)
             if consumer is None:
-                text = "waiting for first consumer to be created before binding"
-                self.record(claim, NORMAL, "WaitForFirstConsumer", text)
+                self._say_who_is_awaited(claim)
                 await self._write_claim_status(claim, "Pending")
                 return None
             claim = claims.annotated(claim, claims.SELECTED_NODE, meta.name_of(consumer))
@@ -114,13 +117,26 @@ class PersistentVolumeBinder(Controller):
         await self._write_claim_status(claim, "Pending")
         return RESYNC_S
 
+    def _say_who_is_awaited(self, claim: Object) -> None:
+        users = self.pods.by_index(BY_CLAIM, meta.key_of(claim))
+        names = sorted(
+            meta.name_of(pod) for pod in users if pods.is_active(pod) and not pod["spec"].get("nodeName")
+        )
+        if names:
+            text = f"waiting for {'pods' if names[1:] else 'pod'} {','.join(names)} to be scheduled"
+            self.record(claim, NORMAL, "WaitForPodScheduled", text)
+        else:
+            text = "waiting for first consumer to be created before binding"
+            self.record(claim, NORMAL, "WaitForFirstConsumer", text)
+
     def _match(self, claim: Object, storage_class: Object | None) -> Object | None:
         """Find a volume for a claim. If its class waits for a consumer: one reserved for it, or at that node."""
         reserved = self._reserved_for(claim)
         volumes = reserved + self.volumes.by_index(_FREE_IN_CLASS, claims.class_of(claim))
-        if not claims.waits_for_consumer(claim, storage_class):
+        if (storage_class or {}).get("volumeBindingMode") != "WaitForFirstConsumer":
             return claims.find(claim, volumes)
-        node = self._consumer_node(claim)
+        # Where the scheduler has selected a node, it has found no free volume that fits.
+        node = self._consumer_node(claim) if claims.waits_for_consumer(claim, storage_class) else None
         return claims.find(claim, reserved) or (claims.find(claim, volumes, node) if node else None)
 
     def _reserved_for(self, claim: Object) -> list[Object]:
@@ -204,6 +220,7 @@ class PersistentVolumeBinder(Controller):
             return RESYNC_S
         provisioner = storage_class.get("provisioner", "")
         if provisioner == "kubernetes.io/no-provisioner":
+            self.record(claim, WARNING, "ProvisioningFailed", f"no volume plugin matched name: {provisioner}")
             await self._write_claim_status(claim, "Pending")
             return None
         claim = await self._name_provisioner(claim, provisioner)
@@ -234,6 +251,18 @@ class PersistentVolumeBinder(Controller):
             for volume in self._reserved_for(claim):
                 self.enqueue(volume)
 
+    def _volume_added(self, volume: Object) -> None:
+        """Wake the claims that name a volume: they may have lost it, or may have it back."""
+        self._volume_seen(volume)
+        for claim in self.claims.by_index(_NAMES_VOLUME, meta.name_of(volume)):
+            self.enqueue(claim)
+
+    def _volume_changed(self, old: Object, new: Object) -> None:
+        if _is_reserved(old) and old["spec"]["claimRef"] != new["spec"].get("claimRef"):
+            self._volume_added(new)
+        else:
+            self._volume_seen(new)
+
     def _volume_seen(self, volume: Object) -> None:
         if meta.nested(volume, "status", "phase") == "Available":
             self._enqueue_waiting()
@@ -248,6 +277,12 @@ class PersistentVolumeBinder(Controller):
     def _enqueue_waiting(self) -> None:
         for claim in self.claims.by_index(_WAITING, _WAITING):
             self.enqueue(claim)
+
+    def _pod_added(self, pod: Object) -> None:
+        """Have a waiting claim name the pod, if that is not scheduled soon."""
+        self._pod_seen(pod)
+        for key in () if pod["spec"].get("nodeName") else claim_keys(pod):
+            self.queue.add_after(key, RESYNC_S)
 
     def _pod_seen(self, pod: Object) -> None:
         if not pod["spec"].get("nodeName"):

@@ -24,6 +24,9 @@ STORAGE_PROVISIONER = "volume.kubernetes.io/storage-provisioner"
 BETA_STORAGE_PROVISIONER = "volume.beta.kubernetes.io/storage-provisioner"
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
+_BETA_DEFAULT_CLASS = "storageclass.beta.kubernetes.io/is-default-class"
+_PRE_RESIZE_CAPACITY = "volume.alpha.kubernetes.io/pre-resize-capacity"
+_OF_THE_VOLUME = ("accessModes", "capacity", "currentVolumeAttributesClassName")  # in a claim's status
 POPULATOR_WILL_PROVISION = "Assuming an external populator will provision the volume"
 _COPIED_BY_PROVISIONERS = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 
@@ -40,7 +43,11 @@ def has_no_class(claim: Object) -> bool:
 
 def default_class(classes: Iterable[Object]) -> Object | None:
     """The newest of those that are marked."""
-    marked = [each for each in classes if meta.annotations(each).get(DEFAULT_CLASS) == "true"]
+    marked = [
+        each
+        for each in classes
+        if "true" in map(meta.annotations(each).get, (DEFAULT_CLASS, _BETA_DEFAULT_CLASS))
+    ]
     marked.sort(key=meta.name_of)
     return max(marked, key=lambda each: meta.metadata(each).get("creationTimestamp", ""), default=None)
 
@@ -79,6 +86,8 @@ def refers_to(volume: Object, claim: Object) -> bool:
 
 def mismatch(volume: Object, claim: Object) -> str:
     """Why a volume that was asked for by name cannot serve the claim; "" if it can."""
+    if meta.is_deleting(volume):
+        return f'the volume is marked for deletion "{meta.name_of(volume)}"'
     if capacity(volume) < requested(claim):
         return "requested PV is too small"
     if class_of(volume) != class_of(claim):
@@ -93,13 +102,13 @@ def mismatch(volume: Object, claim: Object) -> str:
 
 
 def find(claim: Object, volumes: Iterable[Object], node: Object | None = None) -> Object | None:
-    """The volume that is meant for the claim, else the smallest free one that satisfies it (and can be reached from
-    `node`, if given)."""
+    """The volume that is meant for the claim, else a free one that satisfies it (and can be reached from `node`, if
+    given): of those with the fewest access modes, the smallest."""
     best: Object | None = None
     for volume in volumes:
         if meta.is_deleting(volume) or capacity(volume) < requested(claim):
             continue
-        if refers_to(volume, claim) and _mode(volume) == _mode(claim):
+        if refers_to(volume, claim) and _is_usable(volume, claim):
             return volume
         if not _is_free(volume) or not _satisfies(volume, claim):
             continue
@@ -110,8 +119,18 @@ def find(claim: Object, volumes: Iterable[Object], node: Object | None = None) -
     return best
 
 
-def _order(volume: Object) -> tuple[Quantity, str]:
-    return capacity(volume), meta.name_of(volume)
+def has_other_mode(volume: Object, claim: Object) -> bool:
+    """Tell whether one is a block device and the other a file system."""
+    return _mode(volume) != _mode(claim)
+
+
+def _is_usable(volume: Object, claim: Object) -> bool:
+    is_alike = not has_other_mode(volume, claim) and _attributes_class(volume) == _attributes_class(claim)
+    return is_alike and _offers_access(volume, claim)
+
+
+def _order(volume: Object) -> tuple[int, Quantity, str]:
+    return len(volume["spec"].get("accessModes") or ()), capacity(volume), meta.name_of(volume)
 
 
 def _is_free(volume: Object) -> bool:
@@ -189,10 +208,12 @@ def status(claim: Object, phase: str, volume: Object | None = None) -> dict[str,
     """With a volume: what it offers. The capacity of a claim that is bound already changes with a resize only."""
     old = claim.get("status") or {}
     if volume is None:
-        return {**old, "phase": phase}
+        return {**{key: each for key, each in old.items() if key not in _OF_THE_VOLUME}, "phase": phase}
     shown = {**old, "phase": phase, "accessModes": list(volume["spec"].get("accessModes") or ())}
     if old.get("phase") != "Bound" or not old.get("capacity"):
         shown["capacity"] = dict(volume["spec"].get("capacity") or {})
+        if not (before := quantity.parse_or_zero(meta.annotations(volume).get(_PRE_RESIZE_CAPACITY))).is_zero:
+            shown["capacity"]["storage"] = str(before)  # its file system has yet to grow
     if old.get("phase") != "Bound" and _attributes_class(volume):  # later changes are the resizer's to report
         shown["currentVolumeAttributesClassName"] = _attributes_class(volume)
     return shown

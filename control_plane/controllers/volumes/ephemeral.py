@@ -9,6 +9,7 @@ from control_plane.api.meta import Object
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PODS
 from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller, named
+from control_plane.controllers.volumes.binder import BY_CLAIM, claim_keys
 
 
 def claim_for(pod: Object, volume: Object) -> Object:
@@ -44,6 +45,7 @@ class EphemeralVolumeController(Controller):
         super().__init__(context)
         self.pods = self.informer(PODS)
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
+        self.pods.add_index(BY_CLAIM, claim_keys)
         self.pods.add_handler(on_add=self._pod_seen)
         self.claims.add_handler(on_delete=self._claim_gone)
 
@@ -64,13 +66,13 @@ class EphemeralVolumeController(Controller):
                 text = (
                     f"PVC {meta.key_of(wanted)} was not created for pod {meta.key_of(pod)} (pod is not owner)"
                 )
-                self.record(pod, WARNING, "EphemeralVolumeConflict", text)
+                self.record(pod, WARNING, "FailedBinding", f"ephemeral volume {volume['name']}: {text}")
             return
         try:
             await self.client.create(PERSISTENT_VOLUME_CLAIMS, wanted)
         except StatusError as error:
             text = f"ephemeral volume {volume['name']}: create PVC {meta.name_of(wanted)}: {error}"
-            self.record(pod, WARNING, "EphemeralVolumeCreateFailed", text)
+            self.record(pod, WARNING, "FailedBinding", text)
             raise
 
     def _pod_seen(self, pod: Object) -> None:
@@ -78,6 +80,5 @@ class EphemeralVolumeController(Controller):
             self.enqueue(pod)
 
     def _claim_gone(self, claim: Object) -> None:
-        owner = meta.controller_of(claim)
-        if owner is not None and owner["kind"] == "Pod":
-            self.queue.add(f"{meta.namespace_of(claim)}/{owner['name']}")
+        for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim)):
+            self._pod_seen(pod)

@@ -6,7 +6,7 @@ that it is waited for.
 
 from __future__ import annotations
 
-from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, STORAGE_CLASSES
+from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 from control_plane.controllers.context import NORMAL, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.volumes import claims, local_path
@@ -21,7 +21,6 @@ class PersistentVolumeExpander(Controller):
         super().__init__(context)
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
-        self.classes = self.informer(STORAGE_CLASSES)
         self.reconcile_each(self.claims)
 
     async def reconcile(self, key: str) -> float | None:
@@ -29,10 +28,7 @@ class PersistentVolumeExpander(Controller):
         if claim is None or not claims.wants_more(claim):
             return None
         volume = self.volumes.get("", claim["spec"].get("volumeName", ""))
-        storage_class = self.classes.get("", claims.class_of(claim))
-        if volume is None or storage_class is None or not storage_class.get("allowVolumeExpansion"):
-            return None
-        if not local_path.made(volume):
+        if volume is not None and not local_path.made(volume):
             text = "waiting for an external controller to expand this PVC"
             self.record(claim, NORMAL, "ExternalExpanding", text)
         return None

@@ -29,7 +29,10 @@ class VolumeSide:
 
     async def reconcile(self, volume: Object) -> Plan:
         """What was planned."""
-        planned = volumes.plan(volume, await self._claim_of(volume))
+        claim = await self._claim_of(volume)
+        if claim is not None and not claim["spec"].get("volumeName") and claims.has_other_mode(volume, claim):
+            self._say_other_mode(volume, claim)
+        planned = volumes.plan(volume, claim)
         if planned.release is not None:
             volume = await self._client.update(PERSISTENT_VOLUMES, planned.release)
         volume = await self.write_phase(volume, planned.phase)
@@ -45,6 +48,11 @@ class VolumeSide:
         if message:
             status["message"] = message
         return await self._client.update(PERSISTENT_VOLUMES, {**volume, "status": status}, "status")
+
+    def _say_other_mode(self, volume: Object, claim: Object) -> None:
+        text = "Cannot bind PersistentVolume{} to requested PersistentVolumeClaim{} due to incompatible volumeMode."
+        self._record(volume, WARNING, "VolumeMismatch", text.format("", f' "{meta.name_of(claim)}"'))
+        self._record(claim, WARNING, "VolumeMismatch", text.format(f' "{meta.name_of(volume)}"', ""))
 
     async def _claim_of(self, volume: Object) -> Object | None:
         reference = volume["spec"].get("claimRef") or {}
@@ -63,7 +71,7 @@ class VolumeSide:
             return
         if policy == "Recycle":
             await self._fail(volume, "VolumeFailedRecycle", "No recycler plugin found for the volume!")
-        elif not provisioner:  # what another provisioner made, that one deletes
+        elif not provisioner and "csi" not in volume["spec"]:  # else its provisioner or its driver deletes it
             name = meta.name_of(volume)
             text = f'error getting deleter volume plugin for volume "{name}": no volume plugin matched'
             await self._fail(volume, "VolumeFailedDelete", text)

@@ -68,7 +68,7 @@ def phase(loop: Stepper) -> str:
         ({"volumeName": "v"}, [reserved("x", "other")], 15, "Pending", ["FailedBinding"]),
         ({"volumeName": "v"}, [volume(capacity={"storage": "1Mi"})], 15, "Pending", ["VolumeMismatch"]),
         ({"storageClassName": "gone"}, [], 15, "Pending", ["ProvisioningFailed"]),
-        ({"storageClassName": "manual"}, [], None, "Pending", []),
+        ({"storageClassName": "manual"}, [], None, "Pending", ["ProvisioningFailed"]),
         ({"storageClassName": "local"}, [], None, "Pending", []),
         ({"storageClassName": "a"}, [], None, "Pending", ["ExternalProvisioning"]),
         (
@@ -166,7 +166,7 @@ async def test_an_ephemeral_claim_is_made_once_and_again_when_it_is_lost() -> No
         loop.add(PODS, pod("web", spec=EPHEMERAL), pod("plain", spec=USES))
         assert await loop.woken() == WEB
         loop.refuse("POST", "claims")
-        assert (await loop.step(), loop.event_reasons) == ("Forbidden", ["EphemeralVolumeCreateFailed"])
+        assert (await loop.step(), loop.event_reasons) == ("Forbidden", ["FailedBinding"])
         await loop.step()
         assert meta.labels(loop.one(CLAIMS, "web-d")) == {"a": "b"}
         assert (await loop.step(), loop.writes, loop.events) == (None, [], [])
@@ -179,9 +179,9 @@ async def test_an_ephemeral_claim_is_made_once_and_again_when_it_is_lost() -> No
                     "web-d", "default", metadata={"ownerReferences": [reference(owner(kind, "other"))]}
                 ),
             )
-            assert (await loop.step(), loop.event_reasons) == (None, ["EphemeralVolumeConflict"])
+            assert (await loop.step(), loop.event_reasons) == (None, ["FailedBinding"])
             loop.drop(CLAIMS, "web-d")
-            assert await loop.woken() == []
+            assert await loop.woken() == WEB
         loop.edit(PODS, metadata=DELETING)
         assert (await loop.step(), loop.writes) == (None, [])
 

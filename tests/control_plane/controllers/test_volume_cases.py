@@ -1,0 +1,163 @@
+"""Which volume a claim gets, what becomes of lost claims and released volumes, and whose volumes are attached."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.client.gvr import PODS, STORAGE_CLASSES
+from control_plane.controllers.volumes import claims
+from control_plane.controllers.volumes.attach_detach import AttachDetachController
+from control_plane.controllers.volumes.binder import PersistentVolumeBinder
+from control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
+from control_plane.controllers.volumes.expander import PersistentVolumeExpander
+from tests.control_plane.controllers.objects import Obj, pod
+from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
+from tests.control_plane.controllers.test_volume_steps import (
+    CLAIMS,
+    EPHEMERAL,
+    USES,
+    VOLUMES,
+    add_user,
+    claim,
+    phase,
+    reserved,
+    volume,
+)
+
+LATE = object_named("late", provisioner="z.example", volumeBindingMode="WaitForFirstConsumer")
+DEFAULT = object_named(
+    "usual", provisioner="z.example", metadata={"annotations": {claims.DEFAULT_CLASS: "true"}}
+)
+
+
+@pytest.mark.parametrize(
+    ("wanted", "there", "expected"),
+    [
+        pytest.param(claim(), volume(), "Bound", id="a volume comes before the default class"),
+        pytest.param(
+            claim(volumeName="v"), changed(volume(), metadata=DELETING), "Pending", id="being deleted"
+        ),
+        pytest.param(
+            claim(), reserved("", accessModes=["ReadOnlyMany"]), "Pending", id="reserved, other access"
+        ),
+        pytest.param(
+            claim(), reserved("", volumeAttributesClassName="a"), "Pending", id="reserved, other attributes"
+        ),
+        pytest.param(
+            changed(claim(storageClassName="late"), metadata={"annotations": {claims.SELECTED_NODE: "n1"}}),
+            volume(storageClassName="late"),
+            "Pending",
+            id="the scheduler has chosen to provision",
+        ),
+    ],
+)
+async def test_whether_a_claim_takes_a_volume(wanted: Obj, there: Obj, expected: str) -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(STORAGE_CLASSES, LATE, DEFAULT)
+        loop.add(VOLUMES, there)
+        loop.add(CLAIMS, wanted)
+        await loop.step()
+        assert phase(loop) == expected
+
+
+def test_fewer_access_modes_come_before_a_smaller_size() -> None:
+    versatile, large = (
+        volume(accessModes=["ReadWriteOnce", "ReadWriteMany"]),
+        volume(capacity={"storage": "9Gi"}),
+    )
+    assert claims.find(claim(), [versatile, large]) is large
+
+
+def test_the_beta_annotation_marks_a_default_class_too() -> None:
+    marked = object_named(
+        "a", metadata={"annotations": {"storageclass.beta.kubernetes.io/is-default-class": "true"}}
+    )
+    assert claims.default_class([marked]) is marked
+
+
+def test_a_claim_shows_the_size_before_an_unfinished_resize() -> None:
+    grown = changed(
+        volume(), metadata={"annotations": {"volume.alpha.kubernetes.io/pre-resize-capacity": "5Mi"}}
+    )
+    assert claims.status(claim(), "Bound", grown)["capacity"] == {"storage": "5Mi"}
+
+
+async def test_a_lost_claim_shows_no_size_and_is_bound_again_when_its_volume_returns() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(VOLUMES, volume())
+        loop.add(CLAIMS, claim())
+        await loop.step()
+        loop.drop(VOLUMES, "v")
+        await loop.step()
+        assert loop.one(CLAIMS)["status"] == {"phase": "Lost"}
+        await loop.woken()
+        loop.add(VOLUMES, volume())
+        assert "default/web" in await loop.woken()
+        await loop.step()
+        await loop.woken()
+        assert phase(loop) == "Bound"
+        loop.edit(VOLUMES, "v", spec={"claimRef": {"name": "other", "uid": "other"}})
+        assert "default/web" in await loop.woken()
+
+
+async def test_a_claim_names_the_pods_that_it_waits_for() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(STORAGE_CLASSES, LATE)
+        loop.add(CLAIMS, claim(storageClassName="late"))
+        await loop.woken()
+        loop.add(PODS, pod("a", node="", spec=USES), pod("b", node="", spec=USES, phase="Failed"))
+        await loop.clock.advance(16)
+        assert await loop.woken() == ["default/web"]
+        await loop.step()
+        assert loop.events == [("Normal", "WaitForPodScheduled", "waiting for pod a to be scheduled")]
+
+
+@pytest.mark.parametrize(("source", "expected"), [("csi", "Released"), ("nfs", "Failed")])
+async def test_a_volume_of_a_csi_driver_is_left_to_it_to_delete(source: str, expected: str) -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(VOLUMES, reserved(persistentVolumeReclaimPolicy="Delete", **{source: {"driver": "d"}}))
+        await loop.step("v")
+        assert loop.one(VOLUMES, "v")["status"]["phase"] == expected
+
+
+async def test_both_sides_hear_that_a_reserved_volume_has_another_mode() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(VOLUMES, reserved(volumeMode="Block"))
+        loop.add(CLAIMS, claim())
+        await loop.step("v")
+        assert loop.event_reasons == ["VolumeMismatch"] * 2
+
+
+async def test_an_ephemeral_claim_is_made_once_a_strangers_claim_of_its_name_is_gone() -> None:
+    async with Stepper(EphemeralVolumeController) as loop:
+        loop.add(CLAIMS, object_named("web-d", "default"))
+        loop.add(PODS, pod("web", spec=EPHEMERAL))
+        await loop.woken()
+        loop.drop(CLAIMS, "web-d")
+        assert await loop.woken() == ["default/web"]
+
+
+@pytest.mark.parametrize(("state", "writes"), [("running", 1), ("waiting", 0), ("terminated", 0)])
+async def test_a_deleted_pod_needs_its_volume_only_while_something_runs(state: str, writes: int) -> None:
+    async with Stepper(AttachDetachController) as loop:
+        add_user(loop)
+        loop.edit(PODS, metadata=DELETING, status={"containerStatuses": [{"state": {state: {}}}]})
+        await loop.step("v")
+        assert len(loop.writes) == writes
+
+
+async def test_a_volume_is_not_attached_for_a_later_claim_of_the_same_name() -> None:
+    async with Stepper(AttachDetachController) as loop:
+        add_user(loop)
+        loop.edit(VOLUMES, "v", spec={"claimRef": {"uid": "earlier"}})
+        assert (await loop.step("v"), loop.writes) == (None, [])
+
+
+async def test_a_claim_waits_for_a_resizer_even_if_its_class_is_gone() -> None:
+    async with Stepper(PersistentVolumeExpander) as loop:
+        loop.add(VOLUMES, reserved())
+        loop.add(
+            CLAIMS, changed(claim(volumeName="v"), status={"phase": "Bound", "capacity": {"storage": "1Mi"}})
+        )
+        await loop.step()
+        assert loop.event_reasons == ["ExternalExpanding"]
