@@ -38,6 +38,9 @@ CONDITION_TAINTS: Mapping[str, Mapping[str, str]] = {
 }
 WATCHED_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 OURS = frozenset(taint for taints in CONDITION_TAINTS.values() for taint in taints.values()) | {UNSCHEDULABLE}
+_MANAGED = {(key, "NoSchedule") for key in OURS} | {(NOT_READY, "NoExecute"), (UNREACHABLE, "NoExecute")}
+_LABELS_WITH_BETA = ("kubernetes.io/os", "kubernetes.io/arch")
+_STARTUP_GRACE_FACTOR = 1.5  # for a node that has never reported: a minute, by default
 ASKING_TIMEOUT_S, LONGEST_ASKING_S = 5.0, 30.0
 SILENT = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
 NEVER_SPOKE = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
@@ -63,6 +66,7 @@ def silenced(node: Object, now: float) -> list[Object] | None:
     """The conditions of a node that has not been heard for the grace period; None when they say so already."""
     conditions = list(meta.nested(node, "status", "conditions", default=()))
     stamp, changed = meta.rfc3339(now), False
+    created = meta.metadata(node).get("creationTimestamp") or stamp
     for type_ in WATCHED_CONDITIONS:
         current = next((each for each in conditions if each["type"] == type_), None)
         if current is not None and current["status"] == "Unknown":
@@ -76,8 +80,12 @@ def silenced(node: Object, now: float) -> list[Object] | None:
             "message": message,
             "lastTransitionTime": stamp,
         }
-        unknown["lastHeartbeatTime"] = (current or {}).get("lastHeartbeatTime") or stamp
-        conditions = [each for each in conditions if each["type"] != type_] + [unknown]
+        unknown["lastHeartbeatTime"] = (current or {}).get("lastHeartbeatTime") or created
+        conditions = (
+            [unknown if each is current else each for each in conditions]
+            if current
+            else [*conditions, unknown]
+        )
     return conditions if changed else None
 
 
@@ -102,14 +110,26 @@ def wanted_taints(node: Object, now: float, evict: bool = True) -> list[Object]:
     if meta.nested(node, "spec", "unschedulable"):
         keys[UNSCHEDULABLE, "NoSchedule"] = None
     current = list(meta.nested(node, "spec", "taints", default=()))
-    kept = [each for each in current if each["key"] not in OURS or (each["key"], each["effect"]) in keys]
+    unwanted = _MANAGED - keys.keys()
+    kept = [each for each in current if (each["key"], each["effect"]) not in unwanted]
+    # Where one NoExecute taint takes the place of the other, tolerations go on counting.
+    since = {
+        each["effect"]: each.get("timeAdded")
+        for each in current
+        if each not in kept and each["effect"] == "NoExecute"
+    }
     have = {(each["key"], each["effect"]) for each in kept}
-    return kept + [_taint(key, effect, now) for key, effect in keys if (key, effect) not in have]
+    return kept + [
+        {"key": key, "effect": effect, "timeAdded": since.get(effect) or meta.rfc3339(now)}
+        for key, effect in keys
+        if (key, effect) not in have
+    ]
 
 
-def _taint(key: str, effect: str, now: float) -> Object:
-    taint = {"key": key, "effect": effect}
-    return {**taint, "timeAdded": meta.rfc3339(now)} if effect == "NoExecute" else taint
+def _wanted_labels(node: Object) -> dict[str, str]:
+    """Repeat the operating system and the architecture under the beta labels that older manifests select."""
+    labels = meta.labels(node)
+    return labels | {f"beta.{name}": labels[name] for name in _LABELS_WITH_BETA if name in labels}
 
 
 class NodeLifecycleController(Controller):
@@ -127,6 +147,7 @@ class NodeLifecycleController(Controller):
         )  # of all namespaces: so the garbage collector needs no watch of its own
         pods.index_by_node(self.pods)
         self.heartbeats: dict[str, Heartbeat] = {}
+        self._registered: set[str] = set()
         self.zones = Zones(context.options)
         self._asking_timeout = AdaptiveTimeout(ASKING_TIMEOUT_S, LONGEST_ASKING_S)
         self.nodes.add_handler(self._node_seen, lambda _, new: self._node_seen(new), self._node_gone)
@@ -140,7 +161,13 @@ class NodeLifecycleController(Controller):
         now, options, awake_s = self.context.now(), self.context.options, self.context.attention.awake_s()
         heartbeat = observe(self.heartbeats.get(key), node, self.leases.get(LEASE_NAMESPACE, key), awake_s)
         self.heartbeats[key] = heartbeat
-        left_s = heartbeat.since + options.node_monitor_grace_period_s - awake_s
+        if key not in self._registered:
+            self._registered.add(key)
+            self.record(
+                node, NORMAL, "RegisteredNode", f"Node {key} event: Registered Node {key} in Controller"
+            )
+        factor = 1.0 if meta.condition(node, "Ready") else _STARTUP_GRACE_FACTOR
+        left_s = heartbeat.since + options.node_monitor_grace_period_s * factor - awake_s
         is_silent = left_s <= 0 and await self._is_silent(node, heartbeat)
         if is_silent:
             node = await self._silence(node, now) or node
@@ -189,7 +216,10 @@ class NodeLifecycleController(Controller):
         conditions = silenced(node, now)
         if conditions is None:
             return None
-        self.record(node, NORMAL, "NodeNotReady", f"Node {meta.name_of(node)} status is now: NodeNotReady")
+        if meta.condition_is_true(node, "Ready"):
+            self.record(
+                node, NORMAL, "NodeNotReady", f"Node {meta.name_of(node)} status is now: NodeNotReady"
+            )
         status: dict[str, Any] = {**(node.get("status") or {}), "conditions": conditions}
         return await self.client.update(NODES, {**node, "status": status}, "status")
 
@@ -198,8 +228,12 @@ class NodeLifecycleController(Controller):
         marked = evicting(node) and not self.zones.all_disrupted
         evict = not healthy and (marked or self.zones.may_evict(node, now))
         taints = wanted_taints(node, now, evict)
-        if taints != list(meta.nested(node, "spec", "taints", default=())):
-            await self.client.update(NODES, {**node, "spec": {**node.get("spec", {}), "taints": taints}})
+        labels = _wanted_labels(node)
+        if taints != list(meta.nested(node, "spec", "taints", default=())) or labels != meta.labels(node):
+            metadata = {**node["metadata"], "labels": labels}
+            await self.client.update(
+                NODES, {**node, "metadata": metadata, "spec": {**node.get("spec", {}), "taints": taints}}
+            )
 
     def _node_seen(self, node: Object) -> None:
         self.zones.observe(node)
@@ -213,7 +247,10 @@ class NodeLifecycleController(Controller):
             self.heartbeats[name] = observe(self.heartbeats.get(name), node, lease, awake_s)
 
     def _node_gone(self, node: Object) -> None:
-        self.zones.forget(meta.name_of(node))
+        name = meta.name_of(node)
+        self.zones.forget(name)
+        self._registered.discard(name)
+        self.record(node, NORMAL, "RemovingNode", f"Node {name} event: Removing Node {name} from Controller")
         self.enqueue(node)
 
     async def _unready_pods(self, node: str, now: float) -> None:

@@ -21,6 +21,8 @@ from control_plane.api.meta import Object
 from control_plane.controllers.context import Options
 
 REGION, ZONE = "topology.kubernetes.io/region", "topology.kubernetes.io/zone"
+_OLD_REGION, _OLD_ZONE = "failure-domain.beta.kubernetes.io/region", "failure-domain.beta.kubernetes.io/zone"
+_EXCLUDED = "node.kubernetes.io/exclude-disruption"  # such a node says nothing about its zone
 MANY_NOT_READY = 2  # more are a partial disruption, if they are enough of the zone
 
 
@@ -32,7 +34,7 @@ class State(Enum):
 
 def zone_of(node: Object) -> str:
     labels = meta.labels(node)
-    return f"{labels.get(REGION, '')}:{labels.get(ZONE, '')}"
+    return f"{labels.get(_OLD_REGION, labels.get(REGION, ''))}:{labels.get(_OLD_ZONE, labels.get(ZONE, ''))}"
 
 
 def state_of(ready: int, not_ready: int, unhealthy_zone_threshold: float) -> State:
@@ -82,9 +84,10 @@ class Zones:
     def observe(self, node: Object) -> None:
         self._uncount(meta.name_of(node))
         zone, ready = zone_of(node), meta.condition_is_true(node, "Ready")
-        self._nodes[meta.name_of(node)] = zone, ready
-        self._size[zone] += 1
-        self._ready[zone] += ready
+        if _EXCLUDED not in meta.labels(node):
+            self._nodes[meta.name_of(node)] = zone, ready
+            self._size[zone] += 1
+            self._ready[zone] += ready
         if ready:
             self._granted.discard(meta.name_of(node))
         if self.all_disrupted:

@@ -1,9 +1,10 @@
 """taint-eviction: deletes pods from nodes with NoExecute taints that they do not tolerate, or no longer do.
 
 How long a taint is tolerated counts from when it was added, so that a restart of the loop gives nobody more
-time; where the taint does not say, from when this loop saw it first. A taint that goes, or a toleration that comes,
-calls the eviction off, since the pod is looked at again when it is due. Then the node is read from the API itself:
-what was missed while this process or its watch was frozen costs no pod its place.
+time; where the taint does not say, from when this loop saw it first; for a pod that came to the node later, from
+then. Of a pod's tolerations, the first that matches decides. A taint that goes, or a toleration that comes, calls
+the eviction off, since the pod is looked at again when it is due. Then the node is read from the API itself: what
+was missed while this process or its watch was frozen costs no pod its place.
 """
 
 from __future__ import annotations
@@ -40,9 +41,12 @@ def evict_at(
     taints: Iterable[Object],
     now: float,
     seen: Mapping[Identity, float] | None = None,
+    *,
+    arrived: float = 0.0,
+    first_decides: bool = False,
 ) -> float | None:
     """When who tolerates so much must go: now at the earliest, None for never. `seen`: since when each taint is
-    known, for those that do not say when they were added."""
+    known, for those that do not say when they were added. No toleration counts from before `arrived`."""
     deadline, tolerated = math.inf, list(zip(tolerations, placement.tolerations(tolerations), strict=True))
     for taint in (each for each in taints if each.get("effect") == NO_EXECUTE):
         (wanted,) = placement.taints([taint])
@@ -50,7 +54,9 @@ def evict_at(
         if not matching:
             return now
         added = meta.parse_time(taint.get("timeAdded")) or (seen or {}).get(identity(taint), now)
-        deadline = min(deadline, added + _tolerated_s(matching))
+        deadline = min(
+            deadline, max(added, arrived) + _tolerated_s(matching[:1] if first_decides else matching)
+        )
     return None if deadline == math.inf else max(deadline, now)
 
 
@@ -73,7 +79,12 @@ class TaintEvictionController(Controller):
         self.pods = self.informer(PODS)
         pods.index_by_node(self.pods)
         self._seen: dict[str, dict[Identity, float]] = {}  # by node: bounded by the taints there are
-        self.pods.add_handler(on_add=self.enqueue, on_update=self._pod_changed)
+        self._due: set[str] = set()  # keys of the pods whose toleration is running out
+        self.pods.add_handler(
+            on_add=self.enqueue,
+            on_update=self._pod_changed,
+            on_delete=lambda pod: self._due.discard(meta.key_of(pod)),
+        )
         self.nodes.add_handler(
             on_add=self._node_seen,
             on_update=self._node_changed,
@@ -87,6 +98,7 @@ class TaintEvictionController(Controller):
             return None
         now = self.context.now()
         wait_s = self._wait_s(pod, node, now)
+        self._note(pod, is_due=wait_s is not None)
         if wait_s is None or wait_s > 0:
             return wait_s
         wait_s = self._wait_s(pod, await self.client.get(NODES, meta.name_of(node)), now)
@@ -97,10 +109,24 @@ class TaintEvictionController(Controller):
         await evict(self.client, pod, *reason, now)
         return None
 
+    def _note(self, pod: Object, is_due: bool) -> None:
+        key = meta.key_of(pod)
+        if is_due:
+            self._due.add(key)
+        elif key in self._due:
+            self._due.remove(key)
+            self.record(pod, NORMAL, "TaintManagerEviction", f"Cancelling deletion of Pod {key}")
+
     def _wait_s(self, pod: Object, node: Object, now: float) -> float | None:
         """Until it is due; None for never."""
         tolerations = meta.nested(pod, "spec", "tolerations", default=())
-        at = evict_at(tolerations, standing(node), now, self._seen.get(meta.name_of(node)))
+        taints = [each for each in standing(node) if each.get("effect") == NO_EXECUTE]
+        if not taints:
+            return None
+        scheduled = (meta.condition(pod, "PodScheduled") or {}).get("lastTransitionTime")
+        arrived = meta.parse_time(scheduled or meta.metadata(pod).get("creationTimestamp")) or 0.0
+        seen = self._seen.get(meta.name_of(node))
+        at = evict_at(tolerations, taints, now, seen, arrived=arrived, first_decides=True)
         return None if at is None else at - now
 
     def _pod_changed(self, old: Object, new: Object) -> None:

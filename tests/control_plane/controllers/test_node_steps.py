@@ -52,8 +52,8 @@ async def test_a_node_becomes_unknown_exactly_after_the_grace_period() -> None:
         found = loop.one(NODES, "n1")
         assert [(each["reason"], each["lastHeartbeatTime"]) for each in found["status"]["conditions"]] == [
             ("NodeStatusUnknown", at(-3))
-        ] + [("NodeStatusNeverUpdated", at(40))] * 3
-        assert [each.get("timeAdded") for each in found["spec"]["taints"]] == [None, at(40)]
+        ] + [("NodeStatusNeverUpdated", found["metadata"]["creationTimestamp"])] * 3
+        assert [each.get("timeAdded") for each in found["spec"]["taints"]] == [at(40)] * 2
         assert (await step_at(loop, 41), loop.log) == (1, [])
 
 
@@ -110,7 +110,7 @@ async def test_pods_of_a_node_that_says_it_is_not_ready(
         loop.add(PODS, pod("a", ready=True))
         if refusal:
             loop.refuse("PATCH", "pods", refusal)
-        assert (await loop.step("n1"), loop.event_reasons) == (answer, reasons)
+        assert (await loop.step("n1"), loop.event_reasons) == (answer, ["RegisteredNode", *reasons])
         assert meta.condition_is_true(loop.one(PODS, "a"), "Ready") == (not reasons)
 
 
@@ -141,7 +141,7 @@ def tolerant(*seconds: int | None, **more: object) -> Obj:
         (tolerant(None), None, False),
         (tolerant(11), 1, False),
         (tolerant(10), None, True),
-        (tolerant(50, None, 30), 20, False),
+        (tolerant(50, None, 30), 40, False),
         (tolerant(-1), None, True),
         (tolerant(deleting=True), None, False),
         (tolerant(node="n2"), None, False),

@@ -1,0 +1,85 @@
+"""What node-lifecycle leaves alone, adds and reports, and how long a toleration lasts."""
+
+from __future__ import annotations
+
+from control_plane.api import meta
+from control_plane.client.gvr import NODES, PODS
+from control_plane.controllers import node_lifecycle, node_zones
+from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE, NodeLifecycleController
+from control_plane.controllers.taint_eviction import TaintEvictionController
+from tests.control_plane.controllers.objects import NOW, node
+from tests.control_plane.controllers.stepping import Stepper, at, changed, object_named
+from tests.control_plane.controllers.test_node_steps import TAINT, step_at, tolerant
+
+
+def test_a_users_taint_with_one_of_our_keys_and_another_effect_stays() -> None:
+    theirs = [{"key": node_lifecycle.UNSCHEDULABLE, "effect": "NoExecute"}]
+    assert node_lifecycle.wanted_taints(node("n1", taints=theirs), NOW) == theirs
+
+
+def test_tolerations_do_not_start_over_when_an_unready_node_falls_silent() -> None:
+    before = [{"key": NOT_READY, "effect": "NoExecute", "timeAdded": at(-200)}]
+    after = node_lifecycle.wanted_taints(node("n1", ready="Unknown", taints=before), NOW)
+    assert after[-1] == {**before[0], "key": UNREACHABLE}
+
+
+def test_conditions_keep_their_order_when_a_node_falls_silent() -> None:
+    types = ["MemoryPressure", "DiskPressure", "PIDPressure", "Ready"]
+    quiet = {"status": {"conditions": [{"type": each, "status": "False"} for each in types]}}
+    assert [each["type"] for each in node_lifecycle.silenced(quiet, NOW)] == types
+
+
+def test_the_older_labels_name_a_zone_too() -> None:
+    assert node_zones.zone_of(node("n1", labels={"failure-domain.beta.kubernetes.io/zone": "a"})) == ":a"
+
+
+async def test_a_node_is_registered_labelled_and_removed() -> None:
+    async with Stepper(NodeLifecycleController) as loop:
+        loop.add(NODES, node("n1", labels={"kubernetes.io/os": "linux", "beta.kubernetes.io/arch": "arm"}))
+        await loop.step("n1")
+        assert loop.events == [
+            ("Normal", "RegisteredNode", "Node n1 event: Registered Node n1 in Controller")
+        ]
+        assert meta.labels(loop.one(NODES, "n1"))["beta.kubernetes.io/os"] == "linux"
+        await loop.step("n1")
+        assert (loop.events, loop.writes) == ([], [])
+        loop.drop(NODES, "n1")
+        await loop.woken()
+        assert loop.event_reasons == ["RemovingNode"]
+
+
+async def test_a_node_that_has_never_reported_gets_a_minute() -> None:
+    async with Stepper(NodeLifecycleController) as loop:
+        loop.add(NODES, object_named("n1", spec={}))
+        for elapsed_s, is_unknown in ((0, False), (59, False), (60, True)):
+            await step_at(loop, elapsed_s)
+            assert (meta.condition(loop.one(NODES, "n1"), "Ready") is not None) == is_unknown
+        assert "NodeNotReady" not in loop.event_reasons
+
+
+async def test_excluded_nodes_do_not_stop_evictions() -> None:
+    async with Stepper(NodeLifecycleController) as loop:
+        excluded = {"node.kubernetes.io/exclude-disruption": ""}
+        loop.add(NODES, node("n1", ready="False"), node("well"))
+        loop.add(NODES, *(node(name, ready="False", labels=excluded) for name in "abc"))
+        await loop.step("n1")
+        assert node_lifecycle.evicting(loop.one(NODES, "n1"))
+
+
+async def test_a_pod_that_comes_to_a_tainted_node_has_its_whole_toleration() -> None:
+    async with Stepper(TaintEvictionController) as loop:
+        loop.add(NODES, node("n1", taints=[{**TAINT, "timeAdded": at(-900)}]))
+        scheduled = {"type": "PodScheduled", "status": "True", "lastTransitionTime": at(-1)}
+        loop.add(PODS, changed(tolerant(30), status={"conditions": [scheduled]}))
+        assert await loop.step() == 29
+        loop.edit(NODES, "n1", spec={"taints": []})
+        await loop.step()
+        assert loop.events == [("Normal", "TaintManagerEviction", "Cancelling deletion of Pod default/web")]
+        assert (await loop.step(), loop.events) == (None, [])
+
+
+async def test_the_first_toleration_that_matches_decides() -> None:
+    async with Stepper(TaintEvictionController) as loop:
+        loop.add(NODES, node("n1", taints=[TAINT]))
+        loop.add(PODS, tolerant(None, 0))
+        assert (await loop.step(), loop.writes) == (None, [])
