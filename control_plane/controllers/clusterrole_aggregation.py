@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable
 
 from control_plane.api import meta, selectors
@@ -13,16 +14,15 @@ from control_plane.controllers.controller import Controller, named
 
 
 def aggregate(role: Object, roles: Iterable[Object]) -> list[Object] | None:
-    """The rules, each once, roles in the order of their names; None for a role that does not aggregate."""
+    """The rules, each once, by selector and then by role name; None for a role that does not aggregate."""
     wanted = meta.nested(role, "aggregationRule", "clusterRoleSelectors")
     if not wanted:
         return None
     parsed = [selectors.from_label_selector(each) for each in wanted]
     rules: list[Object] = []
-    for other in sorted(roles, key=meta.name_of):
-        if other is role or meta.name_of(other) == meta.name_of(role):
-            continue
-        if any(each.matches(meta.labels(other)) for each in parsed):
+    others = sorted((each for each in roles if meta.name_of(each) != meta.name_of(role)), key=meta.name_of)
+    for selector, other in itertools.product(parsed, others):
+        if selector.matches(meta.labels(other)):
             rules += [rule for rule in other.get("rules") or () if rule not in rules]
     return rules
 

@@ -11,6 +11,7 @@ from control_plane.controllers.controller import Controller
 from control_plane.controllers.serviceaccount import wants_account
 
 CONFIG_MAP = "kube-root-ca.crt"
+_DESCRIBED = "kubernetes.io/description"
 DESCRIPTION = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the "
     "internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of "
@@ -44,8 +45,10 @@ class RootCAPublisher(Controller):
         published = self.config_maps.get(key, CONFIG_MAP)
         if published is None:
             await self._create(key, data)
-        elif published.get("data") != data:
-            await self.client.update(CONFIGMAPS, {**published, "data": data})
+        elif published.get("data") != data or not meta.annotations(published).get(_DESCRIBED):
+            annotations = {**meta.annotations(published), _DESCRIBED: DESCRIPTION}
+            metadata = {**published["metadata"], "annotations": annotations}
+            await self.client.update(CONFIGMAPS, {**published, "metadata": metadata, "data": data})
 
     async def _create(self, namespace: str, data: dict[str, str]) -> None:
         config_map = {
@@ -54,7 +57,7 @@ class RootCAPublisher(Controller):
             "metadata": {
                 "name": CONFIG_MAP,
                 "namespace": namespace,
-                "annotations": {"kubernetes.io/description": DESCRIPTION},
+                "annotations": {_DESCRIBED: DESCRIPTION},
             },
             "data": data,
         }

@@ -51,12 +51,19 @@ class ServiceAccountTokenController(Controller):
         self.accounts = self.informer(SERVICE_ACCOUNTS)
         self.secrets = context.informers.informer(SECRETS, field_selector=f"type={TOKEN_TYPE}")
         self.informers.append(self.secrets)
+        self._deleted: dict[str, Object] = {}  # by key, until their accounts no longer list them
         if self.key is not None:
             self.reconcile_each(self.secrets)
+            self.secrets.add_handler(
+                on_delete=lambda secret: self._deleted.update({meta.key_of(secret): secret})
+            )
             self.accounts.add_handler(on_add=self._account_seen, on_delete=self._account_seen)
 
     async def reconcile(self, key: str) -> float | None:
         secret = named(self.secrets, key)
+        if secret is None and key in self._deleted:
+            await self._unlist(self._deleted[key])
+        self._deleted.pop(key, None)
         if secret is None or meta.is_deleting(secret) or self.key is None:
             return None
         account = await self._account_of(secret)
@@ -67,6 +74,16 @@ class ServiceAccountTokenController(Controller):
         if wanted != secret:
             await self.client.update(SECRETS, wanted)
         return None
+
+    async def _unlist(self, secret: Object) -> None:
+        """Take a deleted Secret out of the `secrets` of its account."""
+        account = self.accounts.get(meta.namespace_of(secret), meta.annotations(secret).get(NAME, ""))
+        if account is None or not belongs_to(secret, account):
+            return
+        listed = account.get("secrets") or []
+        if (left := [each for each in listed if each.get("name") != meta.name_of(secret)]) != listed:
+            with missing_is_fine():
+                await self.client.update(SERVICE_ACCOUNTS, {**account, "secrets": left})
 
     async def _account_of(self, secret: Object) -> Object | None:
         """Before a Secret is deleted the API is asked: the informer may lag."""

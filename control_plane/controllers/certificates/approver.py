@@ -14,6 +14,7 @@ from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
 
 SELF = "Auto approving self kubelet client certificate after SubjectAccessReview."
+_ASK_AGAIN_S = 15.0  # a role may be bound later; the cleaner ends this after a day
 NEW = "Auto approving kubelet client certificate after SubjectAccessReview."
 
 
@@ -47,14 +48,15 @@ class CertificateApprover(Controller):
         request = named(self.requests, key)
         if request is None or meta.is_deleting(request) or requests.is_decided(request):
             return None
-        for subresource, message in permissions(request):
+        needed = permissions(request)
+        for subresource, message in needed:
             if await self._may(request, subresource):
                 approved = requests.with_condition(
                     request, "Approved", "AutoApproved", message, self.context.now()
                 )
                 await self.client.update(CERTIFICATE_SIGNING_REQUESTS, approved, "approval")
                 return None
-        return None
+        return _ASK_AGAIN_S if needed else None
 
     async def _may(self, request: Object, subresource: str) -> bool:
         spec = request["spec"]

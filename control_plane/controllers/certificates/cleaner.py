@@ -1,5 +1,5 @@
-"""csrcleaner: requests are deleted an hour after their end, a day after they were made when nobody decided, and
-when their certificate has run out."""
+"""csrcleaner: requests are deleted an hour after their end, a day after they were made or approved if
+nothing has followed, and when their certificate has run out."""
 
 from __future__ import annotations
 
@@ -35,8 +35,9 @@ def due_in_s(request: Object, now: float) -> float:
         at = meta.parse_time(each.get("lastUpdateTime") or each.get("lastTransitionTime"))
         dates.append((at if at is not None else now) + ENDED_S)
     if not ended:
-        created = meta.parse_time(meta.metadata(request).get("creationTimestamp"))
-        dates.append((created if created is not None else now) + PENDING_S)
+        approved = conditions.get("Approved", {}).get("lastUpdateTime")
+        since = meta.parse_time(approved or meta.metadata(request).get("creationTimestamp"))
+        dates.append((since if since is not None else now) + PENDING_S)
     return max(min(dates) - now, 0.0)
 
 

@@ -74,8 +74,10 @@ def refusal(signer: str, subject: Subject, usages: Sequence[str]) -> str:
     wanted = set(usages)
     match signer:
         case "kubernetes.io/kube-apiserver-client":
-            if "client auth" not in wanted or not wanted <= _CLIENT_USAGES:
-                return f"usages did not match {sorted(_CLIENT_USAGES)}"
+            if wrong := [each for each in usages if each not in _CLIENT_USAGES]:
+                return f"invalid usage for client certificate: {wrong[0]}"
+            if "client auth" not in wanted:
+                return "missing required usage for client certificate: client auth"
         case "kubernetes.io/kube-apiserver-client-kubelet":
             return _kubelet_client_refusal(subject, wanted)
         case "kubernetes.io/kubelet-serving":

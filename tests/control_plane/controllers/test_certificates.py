@@ -69,7 +69,7 @@ NODE = ("system:node:n1", ("system:nodes",))
     ("signer", "content", "usages", "why"),
     [
         pytest.param(requests.CLIENT, ("jane", ("devs",)), CLIENT_USAGES, "", id="client"),
-        pytest.param(requests.CLIENT, ("jane",), SERVER_USAGES, "usages did not match", id="client serves"),
+        pytest.param(requests.CLIENT, ("jane",), SERVER_USAGES, "invalid usage", id="client serves"),
         pytest.param(requests.KUBELET_CLIENT, NODE, CLIENT_USAGES, "", id="kubelet client"),
         pytest.param(requests.KUBELET_CLIENT, NODE, CLIENT_USAGES[::2], "", id="without encipherment"),
         pytest.param(
