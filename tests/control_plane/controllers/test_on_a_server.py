@@ -225,3 +225,63 @@ def test_a_class_of_volume_attributes_stays_while_a_claim_names_it(api) -> None:
         api.wait(1)
         statuses.append(api.request("GET", f"{classes}/fast").status)
     assert statuses == [200, 404]
+
+
+def test_a_custom_workload_has_a_quota_a_budget_and_an_autoscaler(api) -> None:
+    scale = {
+        "specReplicasPath": ".spec.replicas",
+        "statusReplicasPath": ".status.replicas",
+        "labelSelectorPath": ".status.selector",
+    }
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {
+        "name": "v1",
+        "served": True,
+        "storage": True,
+        "schema": schema,
+        "subresources": {"scale": scale},
+    }
+    names = {"plural": "rollouts", "kind": "Rollout"}
+    spec = {"group": "example.com", "scope": "Namespaced", "names": names, "versions": [version]}
+    api.create(
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+        samples.named("rollouts.example.com") | {"spec": spec},
+    )
+    api.create(
+        f"{DEFAULT}/resourcequotas",
+        samples.named("q") | {"spec": {"hard": {"count/rollouts.example.com": "1"}}},
+    )
+    api.wait(5)
+
+    rollouts, labels = "/apis/example.com/v1/namespaces/default/rollouts", {"app": "rolled"}
+    target = {"apiVersion": "example.com/v1", "kind": "Rollout"}
+    rollout = samples.named("r") | target | {"spec": {"replicas": 3}, "status": {"selector": "app=rolled"}}
+    api.create(rollouts, rollout)
+    api.request("DELETE", f"{rollouts}/r")
+    api.wait(0.1)
+    owner = target | {
+        "name": "r",
+        "uid": api.create(rollouts, rollout)["metadata"]["uid"],
+        "controller": True,
+    }
+
+    pod = samples.named("rolled", labels=labels, ownerReferences=[owner])
+    api.create(f"{DEFAULT}/pods", pod | {"spec": {"containers": [{"name": "c", "image": "i"}]}})
+    budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
+    api.create(
+        budgets, samples.named("r") | {"spec": {"maxUnavailable": 1, "selector": {"matchLabels": labels}}}
+    )
+    autoscalers = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers"
+    api.create(
+        autoscalers,
+        samples.named("r") | {"spec": {"scaleTargetRef": target | {"name": "r"}, "maxReplicas": 5}},
+    )
+    api.wait(1)
+    assert api.get(f"{budgets}/r")["status"]["expectedPods"] == 3
+    autoscaler = api.get(f"{autoscalers}/r")
+    assert condition(autoscaler, "ScalingActive") == ("False", "FailedGetResourceMetric")
+    assert autoscaler["status"]["currentMetrics"] == [{"type": ""}]
+
+    api.request("DELETE", f"{rollouts}/r")
+    api.until(lambda: api.request("GET", f"{DEFAULT}/pods/rolled").status == 404)
+    api.request("DELETE", f"{DEFAULT}/resourcequotas/q")
