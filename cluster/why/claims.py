@@ -155,7 +155,7 @@ def _pending(world: World, claim: Obj, about: str) -> Cause:
 def _of_class(world: World, claim: Obj, storage_class: Obj, about: str) -> Cause:
     class_name, provisioner = meta.name_of(storage_class), storage_class.get("provisioner", "")
     late = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
-    failed = world.last_message(claim, "ProvisioningFailed")
+    failed = "" if provisioner == NO_PROVISIONER else world.last_message(claim, "ProvisioningFailed")
     if late and not failed and SELECTED_NODE not in meta.annotations(claim):
         if not users(world, claim):
             return Cause(

@@ -97,7 +97,8 @@ class ResourceQuotaController(Controller):
                 tally.changed.add(meta.name_of(obj))
 
     def _changed(self, kind: Kind, old: Object, new: Object) -> None:
-        if self._tallies and kind in self._built_in and _charged_parts(old) != _charged_parts(new):
+        has_quota = kind in self._built_in and self._tallies and self.quotas.list(meta.namespace_of(new))
+        if has_quota and _charged_parts(old) != _charged_parts(new):
             self._released(kind, old, new)
 
     def _released(self, kind: Kind, old: Object, new: Object | None = None) -> None:

@@ -339,24 +339,24 @@ class GarbageCollector(Controller):
         }
         await self._tolerant(self.client.patch(gvr, identity.name, {"metadata": metadata}, namespace))
 
-    async def _delete(self, identity: Identity, judged: Object, propagation: str) -> None:
-        """Delete an object, unless its owners have changed since it was judged."""
+    async def _delete(self, identity: Identity, checked: Object, propagation: str) -> None:
+        """Delete an object, unless its owners have changed since it was checked."""
         gvr, namespace = self._gvr(identity)
         delete = partial(
             self.client.delete, gvr, identity.name, namespace, uid=identity.uid, propagation=propagation
         )
         try:
-            await self._tolerant(delete(resource_version=meta.resource_version_of(judged)))
+            await self._tolerant(delete(resource_version=meta.resource_version_of(checked)))
         except StatusError as error:
-            if not is_conflict(error) or not await self._has_changed_otherwise(identity, judged):
+            if not is_conflict(error) or not await self._has_changed_otherwise(identity, checked):
                 raise
             await self._tolerant(delete())
 
-    async def _has_changed_otherwise(self, identity: Identity, judged: Object) -> bool:
+    async def _has_changed_otherwise(self, identity: Identity, checked: Object) -> bool:
         """Tell whether an object has a newer version with the same owners."""
-        live = await self._live(identity) or judged
-        is_newer = meta.resource_version_of(live) != meta.resource_version_of(judged)
-        return is_newer and meta.owner_references(live) == meta.owner_references(judged)
+        live = await self._live(identity) or checked
+        is_newer = meta.resource_version_of(live) != meta.resource_version_of(checked)
+        return is_newer and meta.owner_references(live) == meta.owner_references(checked)
 
     async def _tolerant(self, call: Coroutine[None, None, Object]) -> None:
         """What is gone already needs nothing; a conflict means another state, which is checked again."""

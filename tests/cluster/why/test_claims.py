@@ -65,7 +65,8 @@ CLAIMS = [
     ),
     pytest.param(
         {
-            "persistentvolumeclaims": [claim(spec={"storageClassName": "hand"})],
+            "persistentvolumeclaims": [(manual := claim(spec={"storageClassName": "hand"}))],
+            "events": [event(manual, "ProvisioningFailed", "no volume plugin matched")],
             "storageclasses": [BY_HAND],
             "persistentvolumes": [
                 volume("small", "1Gi", storageClassName="hand"),

@@ -53,7 +53,7 @@ def claim(name: str = "c", volume_name: str = "v") -> Obj:
 def pod(name: str, on: str, phase: str = "Running", claim_name: str = "c", **more: Any) -> Obj:
     source = {"name": "data", "persistentVolumeClaim": {"claimName": claim_name}}
     made = any_pod(name, node=on, phase=phase, spec={"volumes": [source]}, **more)
-    made["status"]["containerStatuses"] = [{"state": {"running": {}}}] * (phase == "Running")
+    made["status"]["containerStatuses"] = [{"state": {"running": {}}}] if phase == "Running" else []
     return {"apiVersion": "v1", "kind": "Pod", **made}
 
 

@@ -30,7 +30,7 @@ async def test_garbage_that_changes_before_its_deletion_goes_unless_it_was_adopt
 
         loop.handle = handle
         await loop.step("uid-p")
-        assert loop.names(PODS) == ["p"] * is_adopted
+        assert loop.names(PODS) == (["p"] if is_adopted else [])
 
 
 async def test_an_owner_is_not_taken_for_gone_because_its_version_is() -> None:

@@ -116,7 +116,7 @@ async def test_a_pod_that_outlives_its_disruption_loses_the_mark(
     async with Stepper(DisruptionController) as loop:
         mark = {"type": "DisruptionTarget", "status": "True", "reason": reason, "lastTransitionTime": at(-20)}
         loop.add(PODS, changed(pod("web", **more), status={"conditions": [mark]}))
-        assert await loop.woken() == ["pod:default/web"] * is_stale
+        assert await loop.woken() == (["pod:default/web"] if is_stale else [])
         assert (await loop.step("pod:default/web"), loop.writes) == (100 if is_stale else None, [])
         loop.elapsed_s = 100
         await loop.step("pod:default/web")

@@ -61,7 +61,7 @@ async def test_a_deletion_frees_quota_at_once_and_keeps_what_has_just_been_charg
 async def test_an_update_frees_quota_at_once(gvr: GVR, name: str, before: Obj, patch: Obj) -> None:
     async with Stepper(ResourceQuotaController) as loop:
         loop.add(gvr, object_named("a", "default", spec=before))
-        loop.add(RESOURCE_QUOTAS, quota({name: "3"}, scopes=["NotTerminating"] * (gvr == PODS)))
+        loop.add(RESOURCE_QUOTAS, quota({name: "3"}, scopes=["NotTerminating"] if gvr == PODS else []))
         await loop.step()
         await loop.woken()
         assert used(loop) == {name: "1"}
