@@ -103,6 +103,11 @@ class ColdValues:
         self.may_take_older = False
         """Set when values go to a file again after some stayed in memory; cleared by whoever moves those."""
 
+    @property
+    def has_file(self) -> bool:
+        """Tell whether values go to a file at present."""
+        return self._block is not None
+
     def is_wasteful(self, store_bytes: int) -> bool:
         """Tell whether the files in use take too much of the disk for a store of this size."""
         return (len(self._files) - _SPARE_FILES) * scratch.FILE_BYTES > store_bytes * _MOST_FILES_SHARE
