@@ -15,7 +15,7 @@ from typing import Any, Literal, Self
 import orjson
 
 from certs.kubeconfig import KubeConfig
-from control_plane.api.errors import StatusError, is_not_found
+from control_plane.api.errors import StatusError, conflict, is_not_found
 from control_plane.client import causes
 from control_plane.client import watch as watching
 from control_plane.client.backoff import Random
@@ -214,12 +214,21 @@ class Client:
         *,
         force: bool = False,
     ) -> Obj:
-        """`force` takes fields over from other managers (server-side apply only)."""
+        """Patch an object. `force` takes fields over from other managers (server-side apply only).
+
+        A UID in the patch is a precondition: another object of that name is a conflict, as in an update.
+        """
         params = self._manager(field_manager)
         if patch_type == "apply":
             params["force"] = "true" if force else ""
         path = gvr.path(namespace, name, subresource)
-        return await self._json("PATCH", path, params, patch, _PATCH_CONTENT[patch_type])
+        try:
+            return await self._json("PATCH", path, params, patch, _PATCH_CONTENT[patch_type])
+        except StatusError as error:
+            if not _names_another_uid(error):
+                raise
+            why = "Precondition failed: the UID in precondition is not that of the object"
+            raise conflict(gvr.group, gvr.resource, name, why) from error
 
     async def delete(
         self,
@@ -328,6 +337,12 @@ def _list_result(body: Obj) -> ListResult:
 def _namespace(obj: Obj) -> str:
     namespace: str = (obj.get("metadata") or {}).get("namespace", "")
     return namespace
+
+
+def _names_another_uid(error: StatusError) -> bool:
+    """Tell whether a patch was refused because it would change the UID."""
+    found = (error.details or {}).get("causes") or ()
+    return error.code == 422 and any(each.get("field") == "metadata.uid" for each in found)
 
 
 def _delete_options(

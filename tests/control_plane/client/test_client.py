@@ -69,6 +69,17 @@ async def test_stale_update_is_a_conflict() -> None:
     assert errors.is_conflict(refused.value)
 
 
+@pytest.mark.parametrize(("field", "code"), [("metadata.uid", 409), ("metadata.name", 422)])
+async def test_a_patch_that_names_another_uid_is_a_conflict(field: str, code: int) -> None:
+    api = FakeApi()
+    api.create(CONFIGMAPS, configmap("a"))
+    refusal = errors.invalid("", "ConfigMap", "a", [errors.invalid_value(field, "b", "field is immutable")])
+    api.fail_next(lambda method, _: method == "PATCH", lambda: refusal)
+    with pytest.raises(StatusError) as refused:
+        await api.client().patch(CONFIGMAPS, "a", {"metadata": {"uid": "b"}}, "default")
+    assert refused.value.code == code
+
+
 async def test_delete_precondition() -> None:
     api = FakeApi()
     api.create(CONFIGMAPS, configmap("a"))
