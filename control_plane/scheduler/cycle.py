@@ -33,8 +33,10 @@ NARROWED = "narrowed by"  # in the state: names of those that named nodes
 class PluginError(Exception):
     """A plugin answered with an error: the pod is tried again later."""
 
-    def __init__(self, status: Status) -> None:
-        super().__init__(f"running plugin {status.plugin!r}: {status.message}")
+    def __init__(self, status: Status, point: str = "Filter") -> None:
+        name = f'"{status.plugin}"'
+        what = f"{name} filter plugin" if point == "Filter" else f"{point} plugin {name}"
+        super().__init__(f"running {what}: {status.message}")
         self.status = status
 
 
@@ -144,7 +146,7 @@ class Scheduling:
                 self._rule_out(diagnosis, answer.message, [plugin.name])
                 raise FitError(all_nodes, diagnosis)
             else:
-                raise PluginError(answer.by(plugin.name))
+                raise PluginError(answer.by(plugin.name), "PreFilter")
         state[SKIPPED], state[NARROWED] = skipped, narrowed_by
         return wanted
 
@@ -306,7 +308,7 @@ class Scheduling:
             if status is not None and status.code is Code.SKIP:
                 continue
             if status is not None:
-                raise PluginError(status.by(plugin.name))
+                raise PluginError(status.by(plugin.name), "PreScore")
             raw = plugin.score_all(state, pod, nodes)
             totals = _added(totals, plugin.normalize(state, pod, nodes, raw), weight)
         return totals

@@ -2,6 +2,7 @@
 
 pod without a node, for one of our schedulers     → queue
 pod on a node                                     → cache (confirms what was assumed)
+pod that was assumed or nominated, and is no more → as if it had left its node
 pod finished (leaves the watch's selection)       → as if deleted
 node, namespace                                   → cache; events for those who wait
 """
@@ -74,13 +75,17 @@ class Handlers:
     def pod_deleted(self, obj: Obj) -> None:
         """`obj` may be older than its binding, when the watch missed some of its life."""
         uid = meta.uid_of(obj)
+        held_a_place = _node_of(obj) or self._nominator.node_of(uid) or self._cache.pod(uid) is not None
         self._nominator.forget(uid)
         self._cache.remove_pod(uid)
-        if _node_of(obj):
-            self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), obj, None)
-        elif self._ours(obj):
+        if not _node_of(obj) and self._ours(obj):
             self._queue.delete(uid)
             self._on_gone(uid)
+        if held_a_place:
+            self._place_freed(obj)
+
+    def _place_freed(self, obj: Obj) -> None:
+        self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), obj, None)
 
     def _bound(self, obj: Obj) -> None:
         uid = meta.uid_of(obj)
@@ -93,11 +98,16 @@ class Handlers:
     def _pending_updated(self, old: Obj, new: Obj) -> None:
         """A promise that the status does not tell of yet stands; one that was taken back there does not."""
         uid = meta.uid_of(new)
-        if self._cache.is_assumed(uid):
-            return  # its binding is under way
-        if _promised(old) != _promised(new):
+        if self._cache.is_assumed(uid):  # its binding is under way
+            if meta.is_deleting(new):
+                self._on_gone(uid)
+            return
+        is_over = _promised(old) != _promised(new) or meta.is_deleting(new)
+        if is_over:
             self._nominator.forget(uid)
         self._wait(pod_info(new), update=True)
+        if is_over and _promised(old):
+            self._place_freed(old)
 
     def _wait(self, pod: PodInfo, update: bool = False) -> None:
         if pod.terminating:

@@ -8,7 +8,7 @@ before the others; who cannot be put back is a victim.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import inf
 
@@ -143,8 +143,9 @@ def _by_budget(pods: Sequence[PodInfo], budgets: Budgets) -> tuple[list[PodInfo]
 
 
 def _covers(budget: Obj, pod: PodInfo) -> bool:
-    selector: Mapping[str, object] | None = (budget.get("spec") or {}).get("selector")
-    if selector is None or not pod.labels:
+    """Tell whether a budget counts for a victim. As in kube-scheduler, one with an empty selector does not."""
+    selector = selector_of((budget.get("spec") or {}).get("selector"))
+    if selector.empty or not pod.labels:
         return False
     disrupted = (budget.get("status") or {}).get("disruptedPods") or {}
-    return pod.name not in disrupted and selector_of(selector).matches(pod.labels)
+    return pod.name not in disrupted and selector.matches(pod.labels)

@@ -2,7 +2,8 @@
 
     active           to be tried, in the order of the queue sort plugin
     backoff          tried and failed; becomes active when its time comes (1 s, doubling with each attempt, to
-                     10 s), or before, when something may have helped it and nothing else is to be tried
+                     10 s), or before, when something may have helped it and nothing else is to be tried; then
+                     those whose backoff ends in the same second come in the order of the queue sort plugin
     unschedulable    nothing fits; waits for an event that one of the plugins that rejected it cares for
     gated            not allowed in by a PreEnqueue plugin
 
@@ -30,7 +31,7 @@ from typing import Any
 
 from control_plane.client.clock import Clock
 from control_plane.client.types import Obj
-from control_plane.scheduler.framework.events import EVERYTHING, ClusterEvent, Interest
+from control_plane.scheduler.framework.events import EVERYTHING, ClusterEvent, Interest, Kind
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.framework.status import Status
 
@@ -57,6 +58,7 @@ class QueuedPod:
     pending_on: frozenset[str] = frozenset()
     where: str = ""
     ticket: int = 0  # of its entry in a heap; older entries are void
+    errors: int = 0  # attempts in a row that ended with one: then only these count for its backoff
 
 
 @dataclass(slots=True)
@@ -109,6 +111,7 @@ class SchedulingQueue:
         self._parked: dict[str, QueuedPod] = {}  # unschedulable or gated
         self._active = _Heap()
         self._backoff = _Heap()
+        self._helped = _Heap()  # those in backoff that may leave it early
         self._counts = dict.fromkeys((ACTIVE, BACKOFF, UNSCHEDULABLE, GATED), 0)
         self._tickets = itertools.count(1)
         self._in_flight: dict[str, int] = {}  # uid: sequence of events when it was taken
@@ -162,7 +165,6 @@ class SchedulingQueue:
         """The next pod, now in flight, until `done`, `requeue` or `park`."""
         self.flush()
         if self._active.peek(ACTIVE) is None and (early := self._early()) is not None:
-            self._backoff.pop()
             self._enter(early)
         queued = self._active.peek(ACTIVE)
         if queued is None:
@@ -200,6 +202,7 @@ class SchedulingQueue:
         uid = queued.pod.uid
         since = self._in_flight.pop(uid, None)
         queued.failed_at_s = self._clock.monotonic()
+        queued.errors = 0
         queued.rejected_by, queued.pending_on = frozenset(rejected_by), frozenset(pending_on)
         self._pods[uid] = queued
         if since is not None and self._helped_since(queued, since):
@@ -212,10 +215,18 @@ class SchedulingQueue:
         """Something went wrong: again after its backoff."""
         self._in_flight.pop(queued.pod.uid, None)
         queued.failed_at_s = self._clock.monotonic()
+        queued.errors += 1
         queued.rejected_by = queued.pending_on = frozenset()
         self._pods[queued.pod.uid] = queued
         self._move(queued, BACKOFF)
         self._trim()
+
+    def back_off(self, uid: str) -> None:
+        """Try a waiting pod again after its backoff, since what it waits for has failed."""
+        queued = self._pods.get(uid)
+        if queued is not None and queued.where == UNSCHEDULABLE:
+            queued.rejected_by = queued.pending_on = frozenset()
+            self._move(queued, BACKOFF)
 
     # ---- events
 
@@ -226,7 +237,10 @@ class SchedulingQueue:
         if not self._parked:
             return
         interested: dict[tuple[str, frozenset[str]], bool] = {}
+        own = (old or {}).get("metadata", {}).get("uid") if event.kind is Kind.ASSIGNED_POD else None
         for queued in list(self._parked.values()):
+            if queued.pod.uid == own:
+                continue  # the place that it gave up does not help it
             group = (queued.pod.scheduler_name, queued.rejected_by)
             if group not in interested:
                 interested[group] = any(True for _ in self._hints(queued, event))
@@ -239,6 +253,7 @@ class SchedulingQueue:
         while (queued := self._backoff.peek(BACKOFF)) is not None and self._backoff_end_s(queued) <= now_s:
             self._backoff.pop()
             self._move(queued, ACTIVE)
+            self._helped.peek(BACKOFF)  # drops the entries that are void
 
     def flush_unschedulable(self) -> None:
         """To be called now and then: nobody waits for ever because a hint was wrong."""
@@ -258,8 +273,7 @@ class SchedulingQueue:
 
     def _early(self) -> QueuedPod | None:
         """The next in backoff, unless it is there because something went wrong."""
-        queued = self._backoff.peek(BACKOFF)
-        return queued if queued is not None and queued.rejected_by else None
+        return self._helped.peek(BACKOFF)
 
     def _enter(self, queued: QueuedPod) -> None:
         status = self._pre_enqueue(queued.pod)
@@ -285,12 +299,16 @@ class SchedulingQueue:
         queued.where = where
         self._counts[where] += 1
         if where == ACTIVE:
-            queued.queued_at_s = self._clock.monotonic() if queued.attempts else queued.first_seen_s
+            queued.queued_at_s = queued.failed_at_s if queued.attempts else queued.first_seen_s
             key = self._sort_key(queued.pod, queued.queued_at_s)
             self._active.push(key, queued, next(self._tickets))
             self._ready.set()
         elif where == BACKOFF:
-            self._backoff.push(self._backoff_end_s(queued), queued, next(self._tickets))
+            end_s = self._backoff_end_s(queued)
+            self._backoff.push(end_s, queued, next(self._tickets))
+            if queued.rejected_by:
+                order = (int(end_s), self._sort_key(queued.pod, queued.failed_at_s))
+                self._helped.push(order, queued, queued.ticket)
             self._ready.set()  # the waiter sets its timer again
         else:
             self._parked[queued.pod.uid] = queued
@@ -304,7 +322,8 @@ class SchedulingQueue:
     def _backoff_end_s(self, queued: QueuedPod) -> float:
         if queued.attempts == 0:
             return queued.failed_at_s
-        return queued.failed_at_s + min(self._max_s, self._initial_s * 2.0 ** min(queued.attempts - 1, 64))
+        doublings = min((queued.errors or queued.attempts) - 1, 64)
+        return queued.failed_at_s + min(self._max_s, self._initial_s * 2.0**doublings)
 
     def _next_backoff_s(self) -> float | None:
         queued = self._backoff.peek(BACKOFF)

@@ -7,7 +7,7 @@ already what it should is not written.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
 
 from control_plane.api import meta
@@ -65,9 +65,24 @@ class Reporter:
         message = "The pod's deadline has passed, and it has no node yet"
         self._events.event(pod.pod, WARNING, "DeadlineMissed", message, action="Scheduling")
 
-    def preempted(self, preemptor: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
+    def preempted(
+        self,
+        preemptor: PodInfo,
+        node_name: str,
+        victims: Sequence[PodInfo],
+        on_failure: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Mark and delete the victims. `on_failure` is called for each that stays."""
         for victim in victims:
-            self._spawn(f"preempt {victim.uid}", self._preempt(preemptor, node_name, victim))
+            self._spawn(f"preempt {victim.uid}", self._preempt(preemptor, node_name, victim), on_failure)
+
+    def called_back(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
+        """Tell a victim that it lost its place before it was bound."""
+        text = f"Preempted by pod {preemptor.uid} on node {node_name} (in kube-scheduler memory)."
+        self._events.event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
+
+    def withdraw_nomination(self, pod: PodInfo) -> None:
+        self._spawn(f"condition {pod.uid}", self._patch_status(pod, {"status": {"nominatedNodeName": None}}))
 
     async def close(self) -> None:
         tasks = list(self._tasks.values())
@@ -77,13 +92,15 @@ class Reporter:
 
     async def _preempt(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
         message = f"{preemptor.scheduler_name}: preempting to accommodate a higher priority pod"
-        condition = {
+        condition: Obj = {
             "type": "DisruptionTarget",
             "status": "True",
             "reason": PREEMPTED,
             "message": message,
             "lastTransitionTime": meta.rfc3339(self._client.clock.wall()),
         }
+        if generation := victim.pod["metadata"].get("generation"):
+            condition["observedGeneration"] = generation
         await self._patch_status(victim, {"status": {"conditions": [condition]}})
         await self._client.delete(PODS, victim.name, victim.namespace, uid=victim.uid)
         log.info("preempted", pod=victim.key, by=preemptor.key, node=node_name)
@@ -94,9 +111,11 @@ class Reporter:
         patch = {"metadata": {"uid": pod.uid}, **patch}
         await self._client.patch(PODS, pod.name, patch, pod.namespace, "strategic", "status")
 
-    def _spawn(self, about: str, work: Coroutine[Any, Any, Any]) -> None:
+    def _spawn(
+        self, about: str, work: Coroutine[Any, Any, Any], on_failure: Callable[[], None] = lambda: None
+    ) -> None:
         before = self._tasks.get(about)
-        task = asyncio.get_running_loop().create_task(self._guarded(before, work), name=about)
+        task = asyncio.get_running_loop().create_task(self._guarded(before, work, on_failure), name=about)
         self._tasks[about] = task
         task.add_done_callback(lambda done: self._ended(about, done))
 
@@ -104,7 +123,12 @@ class Reporter:
         if self._tasks.get(about) is task:
             del self._tasks[about]
 
-    async def _guarded(self, before: asyncio.Task[None] | None, work: Coroutine[Any, Any, Any]) -> None:
+    async def _guarded(
+        self,
+        before: asyncio.Task[None] | None,
+        work: Coroutine[Any, Any, Any],
+        on_failure: Callable[[], None],
+    ) -> None:
         try:
             if before is not None:
                 await asyncio.wait([before])
@@ -113,6 +137,7 @@ class Reporter:
         except (StatusError, ConnectionFailed) as error:
             if not is_not_found(error):
                 log.warning("status not written", error=str(error))
+                on_failure()
         finally:
             work.close()
 

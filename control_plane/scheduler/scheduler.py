@@ -17,7 +17,7 @@ from control_plane.client.attention import Attention, always
 from control_plane.client.backoff import Random
 from control_plane.client.causes import CAUSE
 from control_plane.client.client import Client
-from control_plane.client.events import EventRecorder
+from control_plane.client.events import NORMAL, EventRecorder
 from control_plane.client.fence import FencedTransport
 from control_plane.client.gvr import NAMESPACES, NODES, POD_DISRUPTION_BUDGETS, PODS
 from control_plane.client.informer import InformerFactory, Transform, drop_managed_fields
@@ -40,6 +40,7 @@ from control_plane.scheduler.framework.status import Status, error
 from control_plane.scheduler.handlers import Handlers
 from control_plane.scheduler.metrics import Metrics
 from control_plane.scheduler.nominator import Nominator
+from control_plane.scheduler.preparations import Preparations
 from control_plane.scheduler.queue import ACTIVE, BACKOFF, GATED, UNSCHEDULABLE, QueuedPod, SchedulingQueue
 from control_plane.scheduler.reporting import Reporter
 from control_plane.scheduler.setbacks import Setbacks
@@ -109,6 +110,7 @@ class Scheduler:
             max_backoff_s,
         )
         self.waiting = Waiting(self.clock)
+        self._preparations = Preparations()
         self._algorithm = Scheduling(self.cache, self.nominator, self._draw)
         self._events = EventRecorder(client, first.scheduler_name, busy=self._is_busy)
         self._reporter = Reporter(client, self._events)
@@ -129,7 +131,7 @@ class Scheduler:
             self.queue,
             self.nominator,
             self.profiles,
-            self.waiting.abandon,
+            self._abandon,
             self._deadlines.watch,
         )
         handlers.attach(self._pods, self._nodes, self._namespaces)
@@ -155,7 +157,20 @@ class Scheduler:
     def preempt(self, pod: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
         self.metrics.preemptions.inc()
         self.metrics.victims.observe(len(victims))
-        self._reporter.preempted(pod, node_name, victims)
+        for other in self.nominator.on(node_name):
+            if other.priority < pod.priority:
+                self._reporter.withdraw_nomination(other)
+        bound = []
+        for victim in (each for each in victims if not each.terminating):
+            if self._preparations.interrupt(victim.uid, "preempted by DefaultPreemption"):
+                self.waiting.reject(victim.uid, "", "preempted")
+                self._reporter.called_back(pod, node_name, victim)
+            else:
+                bound.append(victim)
+        self._reporter.preempted(pod, node_name, bound, lambda: self.queue.back_off(pod.uid))
+
+    def record(self, pod: PodInfo, reason: str, message: str) -> None:
+        self._events.event(pod.pod, NORMAL, reason, message, action="Scheduling")
 
     def group(self, namespace: str, name: str) -> Sequence[Obj]:
         return self._pods.by_index("group", f"{namespace}/{name}")
@@ -231,6 +246,10 @@ class Scheduler:
             self._deadlines.tick(self.clock.wall())
             self._measure()
 
+    def _abandon(self, uid: str) -> None:
+        self.waiting.abandon(uid)
+        self._preparations.interrupt(uid, "pod does not exist any more")
+
     def _pending(self, uid: str) -> PodInfo | None:
         queued = self.queue.get(uid)
         return queued.pod if queued is not None else None
@@ -294,6 +313,10 @@ class Scheduler:
         self.nominator.forget(pod.uid)  # it counts as a pod of its node from now on, not as a promise as well
         if not self._reserved(profile, queued, assumed, placement):
             return None
+        if self.waiting.holds(pod.uid) or profile.has_pre_bind_work(
+            placement.state, assumed, placement.node_name
+        ):
+            self._preparations.begin(pod.uid)
         task = asyncio.get_running_loop().create_task(
             self._bind(profile, queued, assumed, placement, started_s), name=f"bind {pod.key}"
         )
@@ -318,7 +341,7 @@ class Scheduler:
         node_name, state = placement.node_name, placement.state
         CAUSE.set(str(pod.pod["metadata"].get("resourceVersion", "")))
         try:
-            if self.waiting.holds(pod.uid) or profile.has_pre_bind_work(state, pod, node_name):
+            if is_slow := pod.uid in self._preparations:
                 await self._reporter.announce(queued.pod, node_name)
             status = await self._unslotted(self.waiting.wait(pod.uid), self.waiting.holds(pod.uid))
             if status is not None and status.rejected:
@@ -326,8 +349,9 @@ class Scheduler:
                 self._failures.rejected(profile, queued, node_name, status)
                 return
             before = profile.run_pre_bind(state, pod, node_name)
-            spec = pod.pod["spec"]
-            status = await self._unslotted(before, bool(spec.get("volumes") or spec.get("resourceClaims")))
+            status = await self._unslotted(
+                self._preparations.run(pod.uid, before) if is_slow else before, is_slow
+            )
             status = status or await self._bound(profile, state, pod, node_name)
         except asyncio.CancelledError:
             self._failures.undo(profile, pod, placement)
@@ -338,6 +362,8 @@ class Scheduler:
             else:
                 log.exception("binding failed", pod=pod.key)
             status = error(repr(failure))
+        finally:
+            self._preparations.end(pod.uid)
         if status is not None:
             self._failures.binding_failed(profile, queued, pod, placement, status)
             return

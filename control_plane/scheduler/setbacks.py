@@ -25,7 +25,7 @@ from control_plane.scheduler.framework.profile import Profile
 from control_plane.scheduler.framework.status import Status
 from control_plane.scheduler.metrics import Metrics
 from control_plane.scheduler.nominator import Nominator
-from control_plane.scheduler.plugins.default_preemption import REVIEWED
+from control_plane.scheduler.plugins.default_preemption import NEVER, REVIEWED, WAITING
 from control_plane.scheduler.queue import QueuedPod, SchedulingQueue
 from control_plane.scheduler.reporting import Reporter
 from store.component import logs
@@ -75,7 +75,7 @@ class Setbacks:
     def rejected(self, profile: Profile, queued: QueuedPod, node_name: str, status: Status) -> None:
         """By Reserve or Permit."""
         if not status.rejected:
-            self.broken(profile, queued, PluginError(status))
+            self.broken(profile, queued, PluginError(status, "Reserve or Permit"))
             return
         diagnosis = Diagnosis()
         diagnosis.add(node_name, status)
@@ -83,7 +83,8 @@ class Setbacks:
 
     def broken(self, profile: Profile, queued: QueuedPod, failure: Exception) -> None:
         log.error("scheduling failed", pod=queued.pod.key, error=repr(failure))
-        self._again(profile, queued, str(failure))
+        self.nominator.forget(queued.pod.uid)
+        self._again(profile, queued, str(failure), "")
 
     def binding_failed(
         self, profile: Profile, queued: QueuedPod, pod: PodInfo, placement: Placement, status: Status
@@ -91,7 +92,7 @@ class Setbacks:
         log.info("not bound", pod=pod.key, node=placement.node_name, why=status.message)
         self.undo(profile, pod, placement)
         self.nominator.forget(pod.uid)
-        self._again(profile, queued, f"binding rejected: {status.message}", "")
+        self._again(profile, queued, status.message, "")
 
     # ---- inside
 
@@ -106,8 +107,8 @@ class Setbacks:
         if result is not None:
             self.nominator.nominate(pod, result.nominated_node)
             return result.nominated_node, status
-        waiting = status is not None and "terminating pod on the nominated node" in status.message
-        return (None if waiting else ""), status
+        ineligible = status is not None and any(why in status.message for why in (NEVER, WAITING))
+        return (None if ineligible else ""), status
 
     def _unschedulable(
         self, profile: Profile, queued: QueuedPod, message: str, diagnosis: Diagnosis, nominated: str | None
@@ -115,8 +116,11 @@ class Setbacks:
         if nominated == "":
             self.nominator.forget(queued.pod.uid)
         self.metrics.attempted(names.UNSCHEDULABLE, profile.scheduler_name)
+        tried = queued.pod
         if not self._gave_up(queued):
+            latest, queued.pod = queued.pod, tried
             self.queue.park(queued, diagnosis.plugins, diagnosis.pending_plugins)
+            self.queue.update(latest)  # a change since it was taken may help
             self.reporter.failed(queued.pod, "Unschedulable", message, nominated)
 
     def _again(self, profile: Profile, queued: QueuedPod, message: str, nominated: str | None = None) -> None:

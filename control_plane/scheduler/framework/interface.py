@@ -129,6 +129,9 @@ class Handle(Protocol):
     def preempt(self, pod: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
         """Have them deleted; returns at once."""
 
+    def record(self, pod: PodInfo, reason: str, message: str) -> None:
+        """Record a normal event about the pod."""
+
     def group(self, namespace: str, name: str) -> Sequence[Obj]:
         """The unfinished pods that say they are of this group."""
 

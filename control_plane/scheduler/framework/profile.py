@@ -154,14 +154,14 @@ class Profile:
     async def run_pre_bind(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
         for plugin in self.pre_binds:
             if (status := await plugin.pre_bind(state, pod, node_name)) is not None:
-                return status.by(plugin.name)
+                return _failed_at("PreBind", plugin, status)
         return None
 
     async def run_bind(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
         for plugin in self.binds:
             status = await plugin.bind(state, pod, node_name)
             if status is None or status.code is not Code.SKIP:
-                return status.by(plugin.name) if status else None
+                return _failed_at("Bind", plugin, status) if status else None
         return error("no bind plugin took the pod")
 
     def run_post_bind(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
@@ -188,6 +188,13 @@ class Profile:
 
 
 _PROBE: dict[str, Any] = {"metadata": {"name": "probe", "namespace": "default", "uid": ""}, "spec": {}}
+
+
+def _failed_at(point: str, plugin: Plugin, status: Status) -> Status:
+    """Say in the message of an error where it arose."""
+    if status.code is Code.ERROR:
+        status = error(f'running {point} plugin "{plugin.name}": {status.message}')
+    return status.by(plugin.name)
 
 
 def _checked(plugins: Mapping[str, Sequence[Plugin]], point: str) -> Sequence[Plugin]:

@@ -4,7 +4,8 @@ For each node Filter runs the allocator for the claims that have no devices yet,
 promises the chosen node's devices to them; PreBind writes allocation and reservation into the claims' status, and
 waits for devices that have to be made ready (DynamicResourcesArgs: bindingTimeout). A claim that is allocated
 already ties the pod to the nodes that can use its devices. When those do not take the pod and nobody else uses the
-claim, PostFilter gives the devices back, so that others may be chosen.
+claim, PostFilter gives the devices back, so that others may be chosen. Score prefers the nodes that have the
+earlier alternatives of a request (`firstAvailable`).
 
 Devices stay promised as long as it is not certain that they were not written: an answer may be lost.
 
@@ -28,6 +29,7 @@ from control_plane.client.types import Obj
 from control_plane.scheduler.dynamic_resources import extended, readiness
 from control_plane.scheduler.dynamic_resources.allocator import allocate
 from control_plane.scheduler.dynamic_resources.claims import (
+    MAX_RESERVED,
     allocation_of,
     claims_of,
     is_reserved_for,
@@ -48,6 +50,8 @@ from control_plane.scheduler.framework.interface import (
     PreEnqueuePlugin,
     PreFilterPlugin,
     ReservePlugin,
+    ScorePlugin,
+    default_normalize,
 )
 from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
@@ -58,6 +62,7 @@ DEFAULT_TIMEOUT = "10m"
 LOOK_AGAIN_S = 0.5  # at devices that are being made ready
 ELSEWHERE = "resourceclaim not available on the node"
 NOTHING_TO_GIVE_BACK = "no new claims to deallocate"  # said of every pod that finds no node
+_MAX_ALTERNATIVES = 8  # of one request, as the API allows
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +92,16 @@ class _State:
 
 
 class DynamicResources(
-    PreEnqueuePlugin, PreFilterPlugin, FilterPlugin, PostFilterPlugin, ReservePlugin, PreBindPlugin
+    PreEnqueuePlugin,
+    PreFilterPlugin,
+    FilterPlugin,
+    PostFilterPlugin,
+    ScorePlugin,
+    ReservePlugin,
+    PreBindPlugin,
 ):
     name = "DynamicResources"
+    normalizes = True
 
     def __init__(self, handle: Handle, args: Mapping[str, Any]) -> None:
         super().__init__(handle, args)
@@ -114,6 +126,11 @@ class DynamicResources(
                 return SKIP
             if backed and self._is_left_over(pod):
                 return unschedulable("a claim for its extended resources is being replaced")
+            if any(
+                len(reserved_for(each)) >= MAX_RESERVED and not is_reserved_for(each, pod.uid)
+                for each in claims
+            ):
+                return unresolvable("resourceclaim in use")
             new = [claim for claim in claims if allocation_of(claim) is None]
             for claim in new:
                 if self.handle.devices.is_pending(meta.uid_of(claim)):
@@ -131,7 +148,7 @@ class DynamicResources(
         mine: _State = state[self.name]
         for terms in mine.where:
             if not any(term.matches(node.labels, node.name) for term in terms):
-                return unschedulable(ELSEWHERE)
+                return unresolvable(ELSEWHERE)
         claims, more = mine.new, self._needed_here(pod, node)
         if more is not None:
             mine.extended[node.name] = more
@@ -144,11 +161,11 @@ class DynamicResources(
                 node, claims, devices.device_class, devices.inventory(), devices.usage, _new_share
             )
         except NodeError as failure:
-            return unschedulable(str(failure))
+            return unresolvable(str(failure))
         except RequestError as failure:
             return error(str(failure))
         if found is None:
-            return unschedulable("cannot allocate all claims")
+            return unresolvable("cannot allocate all claims")
         mine.found[node.name] = found
         return None
 
@@ -156,14 +173,30 @@ class DynamicResources(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]
     ) -> tuple[PostFilterResult | None, Status]:
         mine: _State | None = state.get(self.name)
-        elsewhere = any(each.plugin == self.name and ELSEWHERE in each.reasons for each in statuses.values())
-        for claim in mine.claims if mine is not None and elsewhere else ():
+        refused = (name for name, each in statuses.items() if ELSEWHERE in each.reasons)
+        nodes = [node for name in refused if (node := self.handle.nodes.get(name))] if mine else []
+        for claim in mine.claims if mine is not None else ():
             users = reserved_for(claim)
-            held = (allocation_of(claim) or {}).get("nodeSelector") is not None
-            if held and (not users or (len(users) == 1 and is_reserved_for(claim, pod.uid))):
+            is_free = not users or (len(users) == 1 and is_reserved_for(claim, pod.uid))
+            if is_free and _keeps_from_any(claim, nodes):
                 self.handle.devices.later(self._writer.release(claim, pod.uid, deallocate=True))
                 return None, unschedulable("deallocation of ResourceClaim completed")
         return None, unschedulable(NOTHING_TO_GIVE_BACK if mine is None else "still not schedulable")
+
+    def pre_score(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Status | None:
+        return None if self.name in state else SKIP
+
+    def score(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> int:
+        mine: _State = state[self.name]
+        if node.name not in mine.found:
+            return 0
+        earlier = [(claim, found) for claim in mine.claims if (found := allocation_of(claim))]
+        return sum(_preference(*each) for each in (*earlier, *mine.allocations(node.name)))
+
+    def normalize(
+        self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo], scores: list[int]
+    ) -> list[int]:
+        return default_normalize(scores)
 
     def reserve(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
         mine: _State | None = state.get(self.name)
@@ -210,7 +243,11 @@ class DynamicResources(
                 self.handle.devices.settle(uid, written)
             if (more := mine.extended.get(node_name)) is not None:
                 await self._make(mine, more, allocations[meta.uid_of(more.claim)], pod)
-            await self._until_ready(mine, [*mine.claims, *([more.claim] if more is not None else ())])
+            claims = [*mine.claims, *([more.claim] if more is not None else ())]
+            if any(map(_has_conditions, (*allocations.values(), *map(allocation_of, mine.claims)))):
+                text = f"waiting for binding conditions for device on node {node_name}"
+                self.handle.record(pod, "BindingConditionsPending", text)
+            await self._until_ready(mine, claims)
         except (StatusError, ConnectionFailed, ClaimError) as failure:
             return error(str(failure))
         return None
@@ -222,7 +259,11 @@ class DynamicResources(
             Interest(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), _had_claims),
             Interest(ClusterEvent(Kind.RESOURCE_SLICE, changed)),
             Interest(ClusterEvent(Kind.DEVICE_CLASS, changed)),
-            Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_LABEL)),
+            Interest(
+                ClusterEvent(
+                    Kind.NODE, Action.ADD | Action.UPDATE_NODE_LABEL | Action.UPDATE_NODE_ALLOCATABLE
+                )
+            ),
         )
 
     # ---- claims
@@ -291,6 +332,34 @@ class DynamicResources(
                 if self.handle.devices.device_class(each.class_name) is None:
                     return unresolvable(f"request {each.name}: device class {each.class_name} does not exist")
         return None
+
+
+def _results(allocation: Obj | None) -> Sequence[Obj]:
+    return list(meta.nested(allocation or {}, "devices", "results", default=()))
+
+
+def _has_conditions(allocation: Obj | None) -> bool:
+    return any(each.get("bindingConditions") for each in _results(allocation))
+
+
+def _preference(claim: Obj, allocation: Obj) -> int:
+    """Count more for each request, the earlier the alternative is that it got."""
+    chosen = {each.get("request") for each in _results(allocation)}
+    return sum(
+        _MAX_ALTERNATIVES - index
+        for request in meta.nested(claim, "spec", "devices", "requests", default=())
+        for index, alternative in enumerate(request.get("firstAvailable") or ())
+        if f"{request['name']}/{alternative['name']}" in chosen
+    )
+
+
+def _keeps_from_any(claim: Obj, nodes: Sequence[NodeInfo]) -> bool:
+    """Tell whether the claim has devices that one of the nodes cannot use."""
+    selector = (allocation_of(claim) or {}).get("nodeSelector")
+    if selector is None:
+        return False
+    terms = node_terms(selector)
+    return any(not any(term.matches(node.labels, node.name) for term in terms) for node in nodes)
 
 
 def _new_share() -> str:

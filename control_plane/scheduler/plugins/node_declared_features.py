@@ -13,7 +13,7 @@ from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
 from control_plane.scheduler.framework.status import SKIP, Status, unresolvable
 
-UNSATISFIED = "node declared features check failed - unsatisfied requirements: "
+UNSATISFIED = "node(s) didn't match Pod's required features"
 
 
 def _restarts_all(spec: Obj) -> bool:
@@ -45,8 +45,7 @@ class NodeDeclaredFeatures(PreFilterPlugin, FilterPlugin):
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
         declared = ((node.node or {}).get("status") or {}).get("declaredFeatures") or ()
-        missing = [name for name in state[self.name] if name not in declared]
-        return unresolvable(UNSATISFIED + ", ".join(missing)) if missing else None
+        return None if all(name in declared for name in state[self.name]) else unresolvable(UNSATISFIED)
 
     def interests(self) -> Sequence[Interest]:
         changed = Action.ADD | Action.UPDATE_NODE_FEATURES

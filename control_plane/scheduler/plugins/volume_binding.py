@@ -4,7 +4,7 @@ VolumeBindingArgs: bindTimeoutSeconds (600). For a claim whose class waits for i
 either gives it a volume that exists (by the volume's claimRef) or names the node on the claim
 (`volume.kubernetes.io/selected-node`), upon which the provisioner of its class makes one; then it waits until
 the volume binder has bound them all. A provisioner that cannot takes the annotation away: then the pod is
-rescheduled.
+rescheduled, as it is when its node or a volume goes, or a volume turns out to be elsewhere.
 """
 
 from __future__ import annotations
@@ -73,14 +73,23 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         return None
 
     def reserve(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
-        """Volumes are promised to this pod's claims, so that the next cycle does not choose them."""
-        for claim, volume in self._plan(state, node_name).static:
+        """Volumes are promised to this pod's claims, and the other claims to the node: later cycles see that."""
+        plan = self._plan(state, node_name)
+        for claim, volume in plan.static:
             self.handle.storage.assume(binding.assumed(volume, claim))
+        for claim in _without_node(plan):
+            annotations = {**meta.annotations(claim), binding.SELECTED_NODE: node_name}
+            self.handle.storage.assume_claim(
+                {**claim, "metadata": {**claim["metadata"], "annotations": annotations}}
+            )
         return None
 
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
-        for _, volume in self._plan(state, node_name).static:
+        plan = self._plan(state, node_name)
+        for _, volume in plan.static:
             self.handle.storage.forget(meta.name_of(volume))
+        for claim in _without_node(plan):
+            self.handle.storage.forget_claim(claim)
 
     def has_work(self, state: CycleState, pod: PodInfo, node_name: str) -> bool:
         plan = self._plan(state, node_name)
@@ -132,7 +141,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
             "metadata": {
                 "uid": meta.uid_of(volume),
                 "resourceVersion": meta.resource_version_of(volume),
-                "annotations": {binding.BOUND_BY_CONTROLLER: "yes"},
+                "annotations": meta.annotations(wanted),
             },
             "spec": {"claimRef": wanted["spec"]["claimRef"]},
         }
@@ -153,28 +162,56 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         )
 
     async def _until_bound(self, plan: Plan, node_name: str) -> Status | None:
-        storage, clock = self.handle.storage, self.handle.clock
+        clock = self.handle.clock
         deadline_s = clock.monotonic() + self._timeout_s
-        seen: set[str] = set()
-        while True:
-            waiting = []
-            for claim in [*(claim for claim, _ in plan.static), *plan.provision]:
-                name = meta.name_of(claim)
-                current = storage.claim(meta.namespace_of(claim), name)
-                if current is None or meta.uid_of(current) != meta.uid_of(claim):
-                    return error(f'persistentvolumeclaim "{name}" was deleted while it was being bound')
-                selected = meta.annotations(current).get(binding.SELECTED_NODE)
-                if selected == node_name:
-                    seen.add(name)
-                if not binding.is_bound(current):
-                    if name in seen and selected != node_name:
-                        return error(f'provisioning failed for PVC "{name}"')
-                    waiting.append(name)
-            if not waiting:
+        while not (problem := self._problem(plan, node_name)):
+            if all(map(self._is_ready, _claims(plan))):
                 return None
             if clock.monotonic() >= deadline_s:
-                return error(f"binding volumes: timed out waiting for {', '.join(waiting)}")
-            await storage.changed(LOOK_AGAIN_S)
+                return error("binding volumes: context deadline exceeded")
+            await self.handle.storage.changed(LOOK_AGAIN_S)
+        return error(f"binding volumes: {problem}")
+
+    def _is_ready(self, claim: Obj) -> bool:
+        storage = self.handle.storage
+        current = storage.claim(meta.namespace_of(claim), meta.name_of(claim)) or claim
+        return binding.is_bound(current) and storage.volume(current["spec"]["volumeName"]) is not None
+
+    def _problem(self, plan: Plan, node_name: str) -> str:
+        """Say why the plan cannot succeed any more, if that is so."""
+        node = self.handle.nodes.get(node_name)
+        if node is None:
+            return f'failed to get node "{node_name}": node "{node_name}" not found'
+        for name in (meta.name_of(volume) for _, volume in plan.static):
+            volume = self.handle.storage.volume(name)
+            if volume is None:
+                return f'failed to check binding: persistentvolume "{name}" not found'
+            if not meta.nested(volume, "spec", "claimRef", "uid"):
+                return f'ClaimRef got reset for pv "{name}"'
+        problems = (self._claim_problem(claim, node, claim in plan.provision) for claim in _claims(plan))
+        return next(filter(None, problems), "")
+
+    def _claim_problem(self, claim: Obj, node: NodeInfo, is_provisioned: bool) -> str:
+        storage, name = self.handle.storage, meta.name_of(claim)
+        current = storage.claim(meta.namespace_of(claim), name)
+        if current is None or meta.uid_of(current) != meta.uid_of(claim):
+            return f'persistentvolumeclaim "{name}" was deleted while it was being bound'
+        is_selected = meta.annotations(current).get(binding.SELECTED_NODE) == node.name
+        if is_provisioned and not is_selected and not binding.is_bound(current):
+            return f'provisioning failed for PVC "{name}"'
+        volume = storage.volume(current["spec"].get("volumeName") or "")
+        if volume is not None and not binding.reachable(volume, node.labels, node.name):
+            mismatch = f'node affinity doesn\'t match node "{node.name}": no matching NodeSelectorTerms'
+            return f'pv "{meta.name_of(volume)}" {mismatch}'
+        return ""
+
+
+def _claims(plan: Plan) -> list[Obj]:
+    return [*(claim for claim, _ in plan.static), *plan.provision]
+
+
+def _without_node(plan: Plan) -> list[Obj]:
+    return [claim for claim in plan.provision if not meta.annotations(claim).get(binding.SELECTED_NODE)]
 
 
 def _own_claim(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:

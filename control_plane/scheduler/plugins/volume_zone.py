@@ -25,10 +25,12 @@ class VolumeZone(PreFilterPlugin, FilterPlugin):
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | None:
         """What is left for the filter: labels, each with the values that do."""
         wanted: list[tuple[str, frozenset[str]]] = []
-        for name, _ in binding.claim_names(pod.pod):
+        for name, is_ephemeral in binding.claim_names(pod.pod):
             claim = self.handle.storage.claim(pod.namespace, name)
             volume_name = claim["spec"].get("volumeName") if claim is not None else None
             volume = self.handle.storage.volume(volume_name) if volume_name else None
+            if volume is None and volume_name and not is_ephemeral:
+                return unresolvable(f'persistentvolume "{volume_name}" not found')
             if volume is None:
                 continue  # left to VolumeBinding
             for key, value in meta.labels(volume).items():

@@ -27,7 +27,7 @@ BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 LATE = "WaitForFirstConsumer"
 
-AFFINITY_CONFLICT = "node(s) had volume node affinity conflict"
+AFFINITY_CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
 NOT_BINDABLE = "node(s) didn't find available persistent volumes to bind"
 NO_SPACE = "node(s) did not have enough free storage"
 VOLUME_MISSING = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
@@ -160,17 +160,19 @@ def requested_nanos(claim: Obj) -> int:
 
 
 def matching_volume(volumes: Sequence[Obj], claim: Obj, node: NodeInfo, taken: set[str]) -> Obj | None:
-    """One reserved for the claim, else the smallest that fits."""
+    """Return the claim's reserved volume if the node reaches it; if it has none, the smallest that fits."""
     best: tuple[int, str] | None = None
     found: Obj | None = None
     for volume in volumes:
         name = meta.name_of(volume)
-        if name in taken or not _suits(volume, claim) or not reachable(volume, node.labels, node.name):
+        if name in taken or not _suits(volume, claim):
             continue
         reference = volume["spec"].get("claimRef")
         if reference is not None:
             if _is_for(reference, claim):
-                return volume
+                return volume if reachable(volume, node.labels, node.name) else None
+            continue
+        if not _is_offered(volume, claim) or not reachable(volume, node.labels, node.name):
             continue
         size = parse_or_zero((volume["spec"].get("capacity") or {}).get("storage")).nanos
         if best is None or (size, name) < best:
@@ -180,16 +182,19 @@ def matching_volume(volumes: Sequence[Obj], claim: Obj, node: NodeInfo, taken: s
 
 def _suits(volume: Obj, claim: Obj) -> bool:
     spec, wanted = volume["spec"], claim["spec"]
-    if meta.is_deleting(volume) or (spec.get("storageClassName") or "") != class_of(claim):
-        return False
-    free = (volume.get("status") or {}).get("phase", "Available") == "Available"
-    if not free and spec.get("claimRef") is None:
+    if meta.is_deleting(volume) or class_of(volume) != class_of(claim):
         return False
     if (spec.get("volumeMode") or "Filesystem") != (wanted.get("volumeMode") or "Filesystem"):
         return False
     if (spec.get("volumeAttributesClassName") or "") != (wanted.get("volumeAttributesClassName") or ""):
         return False
-    if parse_or_zero((spec.get("capacity") or {}).get("storage")).nanos < requested_nanos(claim):
+    return parse_or_zero((spec.get("capacity") or {}).get("storage")).nanos >= requested_nanos(claim)
+
+
+def _is_offered(volume: Obj, claim: Obj) -> bool:
+    """Check what is asked only of a volume that is not reserved."""
+    spec, wanted = volume["spec"], claim["spec"]
+    if (volume.get("status") or {}).get("phase", "Available") != "Available":
         return False
     if not set(wanted.get("accessModes") or ()) <= set(spec.get("accessModes") or ()):
         return False
@@ -227,7 +232,7 @@ def _in_topology(term: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
 
 def _has_room(capacity: Obj, claim: Obj, node: NodeInfo) -> bool:
     topology = capacity.get("nodeTopology")
-    if topology is not None and not selectors.from_label_selector(topology).matches(node.labels):
+    if topology is None or not selectors.from_label_selector(topology).matches(node.labels):
         return False
     largest = capacity.get("maximumVolumeSize") or capacity.get("capacity")
     return largest is not None and parse_or_zero(largest).nanos >= requested_nanos(claim)
@@ -244,7 +249,9 @@ def assumed(volume: Obj, claim: Obj) -> Obj:
         "uid": metadata.get("uid"),
         "resourceVersion": metadata.get("resourceVersion"),
     }
-    annotations = {**meta.annotations(volume), BOUND_BY_CONTROLLER: "yes"}
+    annotations = dict(meta.annotations(volume))
+    if volume["spec"].get("claimRef") is None:  # what a user has reserved, the volume binder must not undo
+        annotations[BOUND_BY_CONTROLLER] = "yes"
     return {
         **volume,
         "metadata": {**volume["metadata"], "annotations": annotations},

@@ -1,7 +1,7 @@
 """What the scheduler knows of storage: claims, volumes, classes, what each node may attach.
 
-`InformedStorage` reads informers, and lays over them the volumes that a cycle has promised to claims
-(assumed), until the watch shows a newer form of them or the promise is taken back.
+`InformedStorage` reads informers, and lays over them the volumes that a cycle has promised to claims and the
+claims that it has given a node (assumed), until the watch shows a newer form of them or the promise is taken back.
 """
 
 from __future__ import annotations
@@ -37,6 +37,8 @@ KINDS: dict[GVR, Kind] = {
     CSI_STORAGE_CAPACITIES: Kind.CSI_STORAGE_CAPACITY,
     VOLUME_ATTACHMENTS: Kind.VOLUME_ATTACHMENT,
 }
+_CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+
 Happened = Callable[[ClusterEvent, Obj | None, Obj | None], None]
 
 
@@ -63,6 +65,10 @@ class Storage(Protocol):
 
     def forget(self, name: str) -> None: ...
 
+    def assume_claim(self, claim: Obj) -> None: ...
+
+    def forget_claim(self, claim: Obj) -> None: ...
+
     async def changed(self, timeout_s: float) -> None:
         """Until something of it changes, at most so long."""
 
@@ -72,6 +78,7 @@ class InformedStorage:
         self._clock = clock
         self._informers: dict[GVR, Informer] = {which: informers.informer(which) for which in KINDS}
         self._assumed: dict[str, Obj] = {}
+        self._assumed_claims: dict[str, Obj] = {}  # by UID, until the claim changes or goes
         self._waiters: set[asyncio.Future[None]] = set()
         self._informers[PERSISTENT_VOLUMES].add_index("class", lambda volume: [class_of(volume)])
         self._informers[VOLUME_ATTACHMENTS].add_index("node", lambda each: [each["spec"]["nodeName"]])
@@ -90,10 +97,13 @@ class InformedStorage:
         self._wake()
 
     def _updated(self, happened: Happened, kind: Kind, old: Obj, new: Obj) -> None:
+        if meta.resource_version_of(old) != meta.resource_version_of(new):
+            self.forget_claim(old)
         happened(ClusterEvent(kind, Action.UPDATE_OTHER), old, new)
         self._wake()
 
     def _deleted(self, happened: Happened, kind: Kind, old: Obj) -> None:
+        self.forget_claim(old)
         happened(ClusterEvent(kind, Action.DELETE), old, None)
         self._wake()
 
@@ -102,7 +112,8 @@ class InformedStorage:
             _end(waiter)
 
     def claim(self, namespace: str, name: str) -> Obj | None:
-        return self._informers[PERSISTENT_VOLUME_CLAIMS].get(namespace, name)
+        found = self._informers[PERSISTENT_VOLUME_CLAIMS].get(namespace, name)
+        return found and self._assumed_claims.get(meta.uid_of(found), found)
 
     def volume(self, name: str) -> Obj | None:
         return self._latest(self._informers[PERSISTENT_VOLUMES].get("", name))
@@ -133,6 +144,12 @@ class InformedStorage:
     def forget(self, name: str) -> None:
         self._assumed.pop(name, None)
 
+    def assume_claim(self, claim: Obj) -> None:
+        self._assumed_claims[meta.uid_of(claim)] = claim
+
+    def forget_claim(self, claim: Obj) -> None:
+        self._assumed_claims.pop(meta.uid_of(claim), None)
+
     async def changed(self, timeout_s: float) -> None:
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters.add(waiter)
@@ -158,8 +175,8 @@ class InformedStorage:
 
 
 def class_of(obj: Obj) -> str:
-    """Return the storage class of a claim or a volume."""
-    name: str = obj["spec"].get("storageClassName") or ""
+    """Return the storage class of a claim or a volume. The older annotation comes before the field."""
+    name: str = meta.annotations(obj).get(_CLASS_ANNOTATION, obj["spec"].get("storageClassName") or "")
     return name
 
 

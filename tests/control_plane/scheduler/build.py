@@ -21,6 +21,7 @@ from control_plane.scheduler.framework.pod_info import PodInfo, pod_info
 from control_plane.scheduler.framework.profile import Profile
 from control_plane.scheduler.nominator import Nominator
 from control_plane.scheduler.plugins.registry import PLUGINS
+from control_plane.scheduler.volumes.storage import class_of
 from tests.control_plane.virtual_clock import VirtualClock
 from tests.tables import reparse
 
@@ -153,7 +154,7 @@ class FakeStorage:
 
     def volumes(self, class_name: str) -> Sequence[Obj]:
         latest = [self.assumed.get(name) or each for name, each in self._volumes.items()]
-        return [each for each in latest if (each["spec"].get("storageClassName") or "") == class_name]
+        return [each for each in latest if class_of(each) == class_name]
 
     def storage_class(self, name: str) -> Obj | None:
         return self._others.get(("StorageClass", name))
@@ -180,6 +181,12 @@ class FakeStorage:
 
     def forget(self, name: str) -> None:
         self.assumed.pop(name, None)
+
+    def assume_claim(self, claim: Obj) -> None:
+        raise AssertionError("nothing is bound here")
+
+    def forget_claim(self, claim: Obj) -> None:
+        raise AssertionError("nothing is bound here")
 
     async def changed(self, timeout_s: float) -> None:
         raise AssertionError("nothing changes here")
@@ -233,6 +240,9 @@ class World:
 
     def preempt(self, pod: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
         self.preempted.append((node_name, [victim.name for victim in victims]))
+
+    def record(self, pod: PodInfo, reason: str, message: str) -> None:
+        raise AssertionError("nobody waits here")
 
     def group(self, namespace: str, name: str) -> Sequence[Obj]:
         return ()

@@ -39,6 +39,7 @@ def test_defaults_are_kube_schedulers() -> None:
         "ImageLocality": 1,
         "DataLocality": 2,
         "Interference": 2,
+        "DynamicResources": 2,
     }
     assert names(made.filters) == [
         "NodeUnschedulable",

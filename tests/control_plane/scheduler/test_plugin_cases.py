@@ -195,7 +195,7 @@ def restarts_all() -> Obj:
 def test_declared_features(obj: Obj, declared: list[str], missing: str) -> None:
     machine = node("n")
     machine["status"]["declaredFeatures"] = declared
-    expected = UNSATISFIED + missing if missing else ""
+    expected = UNSATISFIED if missing else ""
     assert World([machine]).feasible("NodeDeclaredFeatures", obj).get("n", "") == expected
 
 

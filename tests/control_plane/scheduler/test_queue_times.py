@@ -150,14 +150,14 @@ def test_a_gated_pod_has_no_backoff_and_keeps_its_place() -> None:
     assert rig.order() == ["gated", "later"]
 
 
-def test_a_pod_that_was_tried_goes_behind_those_that_came_since() -> None:
+def test_a_pod_that_was_tried_stays_ahead_of_those_that_came_since() -> None:
     rig = Rig()
     rig.parked("tried")
     rig.now_s += 1
     rig.add("later")
     rig.now_s += 1
     rig.queue.activate(["unknown", "later", "tried"])
-    assert rig.order() == ["later", "tried"]
+    assert rig.order() == ["tried", "later"]
 
 
 @pytest.mark.parametrize(

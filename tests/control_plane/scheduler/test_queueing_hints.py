@@ -49,7 +49,7 @@ FOLLOWED: dict[str, dict[str, str]] = {
         "AssignedPod": "DELETE",
         "ResourceSlice": CHANGES,
         "DeviceClass": CHANGES,
-        "Node": LABELS,
+        "Node": f"{LABELS} UPDATE_NODE_ALLOCATABLE",
     },
     "InterPodAffinity": {"AssignedPod": PODS, "Node": LABELS, "Namespace": "UPDATE_OTHER"},
     "NodeAffinity": {"Node": LABELS},

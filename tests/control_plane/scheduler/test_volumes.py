@@ -100,7 +100,11 @@ def world(
     return World(nodes, pods, storage=FakeStorage(claims, volumes, [*CLASSES, *others]))
 
 
-CONFLICT = "node(s) had volume node affinity conflict"
+CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
+IN_USE = (
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode "
+    "already in-use by another pod"
+)
 NONE = "node(s) didn't find available persistent volumes to bind"
 SPACE = "node(s) did not have enough free storage"
 GONE = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
@@ -201,7 +205,7 @@ def test_volume_binding(made: World, obj: Obj, expected: list[str]) -> None:
         pytest.param(
             "VolumeRestrictions",
             world(claim("a", modes=["ReadWriteOncePod"]), pods=(using("a", name="other", on="n1"),)), using("a"),
-            ["node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod access mode"] * 2,
+            [IN_USE] * 2,
             id="claim for one pod",
         ),
         pytest.param(

@@ -23,6 +23,7 @@ def test_the_weights_of_the_default_profile() -> None:
         "InterPodAffinity": 2,
         "NodeResourcesBalancedAllocation": 1,
         "ImageLocality": 1,
+        "DynamicResources": 2,
     }
 
 
