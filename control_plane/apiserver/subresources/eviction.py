@@ -2,7 +2,8 @@
 
 The budget's status is the ledger: an eviction takes one of `disruptionsAllowed` and notes the pod in
 `disruptedPods`, by compare-and-swap, before the pod is deleted. What the disruption controller has not observed
-yet cannot be spent.
+yet cannot be spent. A pod that goes without that, because it is pending or not ready, goes only in the version that
+was checked.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from control_plane.apiserver.storage.objects import Stored
 EVICTION_GVK = ("policy", "v1", "Eviction")
 MAX_DISRUPTED_PODS = 2000
 RETRY_AFTER_S = 10
+_MAX_CHECKS = 20  # of a pod that keeps changing
 
 Object = dict[str, Any]
 
@@ -40,20 +42,44 @@ async def create(ctx: Context) -> Response:
     request = write.admission_request(ctx, Operation.CREATE, eviction, None, options.dry_run)
     await ctx.core.admission.mutate(request)
     await ctx.core.admission.validate(request)
+    for _ in range(_MAX_CHECKS):
+        if await _evict(ctx, options):
+            return respond.plain_object(ctx, errors.success() | {"code": 201}, 201)
+    raise errors.conflict("", "pods", name, "the pod keeps changing; please try again")
+
+
+async def _evict(ctx: Context, options: DeleteOptions) -> bool:
+    """Check the pod against its budget and delete it. Return False if it has to be checked again."""
     stored, _ = await write.current_object(ctx, live=True)
     if stored is None:
         raise not_found(ctx)
-    pod = stored.object
-    if not options.uid:
-        options = replace(options, uid=pod["metadata"]["uid"])
-    if not _ignores_budget(pod):
-        budget = await _budget(ctx, pod)
-        if budget is not None and not _unready_may_go(pod, budget):
-            await _spend(ctx, pod, budget, options.dry_run)
-    if not options.dry_run:
-        options = await _mark(ctx, options)
-    await delete_object(replace(ctx, info=ctx.info.but(subresource="")), options)
-    return respond.plain_object(ctx, errors.success() | {"code": 201}, 201)
+    options = replace(options, uid=options.uid or meta.uid_of(stored.object))
+    may_turn_ready = await _pass_budget(ctx, stored.object, options.dry_run)
+    is_guarded = may_turn_ready and not options.resource_version and options.uid == meta.uid_of(stored.object)
+    if is_guarded:
+        options = replace(options, resource_version=str(stored.revision))
+    try:
+        if not options.dry_run:
+            options = await _mark(ctx, options)
+        await delete_object(replace(ctx, info=ctx.info.but(subresource="")), options)
+    except errors.StatusError as error:
+        if is_guarded and errors.is_conflict(error):
+            return False
+        raise
+    return True
+
+
+async def _pass_budget(ctx: Context, pod: Object, dry_run: bool) -> bool:
+    """Spend of the pod's budget if that is needed. Tell whether it passes only because it is not ready yet."""
+    if _ignores_budget(pod):
+        return meta.nested(pod, "status", "phase") == "Pending" and not meta.is_deleting(pod)
+    budget = await _budget(ctx, pod)
+    if budget is None:
+        return False
+    if _unready_may_go(pod, budget):
+        return True
+    await _spend(ctx, pod, budget, dry_run)
+    return False
 
 
 async def _mark(ctx: Context, options: DeleteOptions) -> DeleteOptions:
