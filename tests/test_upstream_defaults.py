@@ -159,6 +159,7 @@ CLIENT_GO = """
 CONTROLLER_MANAGER = """
     --secure-port                          10257  .main:DEFAULT_PORT
     that of the cloud's                    10258  control_plane.cloud.flags:DEFAULT_PORT
+    --node-monitor-grace-period              50s  .context:Options.node_monitor_grace_period_s
     --node-eviction-rate                     0.1  .context:Options.node_eviction_rate
     --secondary-node-eviction-rate          0.01  .context:Options.secondary_node_eviction_rate
     --large-cluster-size-threshold            50  .context:Options.large_cluster_size_threshold

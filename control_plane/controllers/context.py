@@ -30,7 +30,7 @@ class Options:
     cluster_cidr: str = ""
     service_cidr: str = ""
     node_monitor_period_s: float = 1.0
-    node_monitor_grace_period_s: float = 40.0
+    node_monitor_grace_period_s: float = 50.0
     node_eviction_rate: float = 0.1  # nodes a second, in each zone
     secondary_node_eviction_rate: float = 0.01
     large_cluster_size_threshold: int = 50

@@ -1,7 +1,7 @@
 """endpointslicemirroring: Endpoints that somebody writes by hand, for a service without selector, as slices.
 
-The addresses that have the same ports are mirrored by slices of at most 100 endpoints, whose names follow from what
-they hold, so that none is made twice. The slices belong to the Endpoints object.
+The addresses that have the same ports are mirrored by one slice for each family, whose name follows from what
+it holds, so that none is made twice. The slices belong to the Endpoints object.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, SERVICES
 from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.deployment.revision import template_hash
-from control_plane.controllers.endpoint_packing import MAX_ENDPOINTS
 from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, SERVICE_LABEL
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"
@@ -68,9 +67,12 @@ def slices(endpoints: Object) -> Iterator[Object]:
     for subset in _merged(endpoints):
         ports = [_port(each) for each in subset.get("ports") or ()]
         for family, members in _by_family(subset).items():
-            for start in range(0, len(members), MAX_ENDPOINTS):
-                group = {"family": family, "ports": ports, "start": start}
-                yield _slice(endpoints, family, ports, members[start : start + MAX_ENDPOINTS], group)
+            group = {
+                "family": family,
+                "ports": ports,
+                "start": 0,
+            }  # as earlier releases named their first slice
+            yield _slice(endpoints, family, ports, members, group)
 
 
 def _merged(endpoints: Object) -> list[Object]:

@@ -136,7 +136,7 @@ def parser() -> Parser:
     parser.add_argument(
         "--node-monitor-grace-period",
         type=parse_duration,
-        default="40s",
+        default="50s",
         metavar="DURATION",
         help="time without a heartbeat after which a node counts as failed",
     )

@@ -1,7 +1,7 @@
 """nodeipam: gives every node without one a range of pod addresses out of the cluster's.
 
 Only with `--allocate-node-cidrs`: Balsa's own node agents bring their range along. What is taken is what nodes
-have; a range is free again when its node has gone.
+have; a range is free again when its node has gone. No node gets addresses of the services' range.
 """
 
 from __future__ import annotations
@@ -12,9 +12,10 @@ from collections import Counter
 from collections.abc import Iterator
 
 from control_plane.api import meta
+from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client.gvr import NODES
-from control_plane.controllers.context import WARNING, Context
+from control_plane.controllers.context import NORMAL, Context
 from control_plane.controllers.controller import Controller, named
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -94,22 +95,35 @@ class NodeIpamController(Controller):
             Ranges(each, self._mask_size(each)) for each in self.clusters if options.allocate_node_cidrs
         ]
         self._held: dict[str, list[Network]] = {}  # by node, also before the informer shows it
+        self._waiting: dict[str, None] = {}  # the nodes for which no range was left, in that order
+        for ranges in self._ranges:
+            for services in filter(None, options.service_cidr.split(",")):
+                ranges.take(ipaddress.ip_network(services.strip(), strict=False))
         if self._ranges:
             self.nodes.add_handler(self._seen, lambda _, new: self._seen(new), self._gone)
 
     async def reconcile(self, key: str) -> float | None:
         node = named(self.nodes, key)
+        self._waiting.pop(key, None)
         if node is None or ranges_of(node) or meta.is_deleting(node):
             return None
         chosen = self._held.get(key) or [free for each in self._ranges if (free := each.first_free())]
         if len(chosen) < len(self._ranges):
-            self.record(node, WARNING, "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")
+            self._report(node, "CIDRNotAvailable")
+            self._waiting[key] = None
             return RETRY_S
         self._hold(key, chosen)
         names = [str(each) for each in chosen]
         patch = {"metadata": {"uid": meta.uid_of(node)}, "spec": {"podCIDR": names[0], "podCIDRs": names}}
-        await self.client.patch(NODES, key, patch)
+        try:
+            await self.client.patch(NODES, key, patch)
+        except StatusError:
+            self._report(node, "CIDRAssignmentFailed")
+            raise
         return None
+
+    def _report(self, node: Object, state: str) -> None:
+        self.record(node, NORMAL, state, f"Node {meta.name_of(node)} status is now: {state}")
 
     def _seen(self, node: Object) -> None:
         if found := ranges_of(node):
@@ -118,6 +132,10 @@ class NodeIpamController(Controller):
 
     def _gone(self, node: Object) -> None:
         self._hold(meta.name_of(node), [])
+        self._waiting.pop(meta.name_of(node), None)
+        if (first := next(iter(self._waiting), None)) is not None:
+            del self._waiting[first]
+            self.queue.add(first)
 
     def _hold(self, node: str, networks: list[Network]) -> None:
         before = self._held.pop(node, [])

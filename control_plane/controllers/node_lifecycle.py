@@ -10,6 +10,7 @@ taint, which moves pods away, comes as fast as the node's zone allows (`node_zon
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
@@ -40,7 +41,7 @@ WATCHED_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 OURS = frozenset(taint for taints in CONDITION_TAINTS.values() for taint in taints.values()) | {UNSCHEDULABLE}
 _MANAGED = {(key, "NoSchedule") for key in OURS} | {(NOT_READY, "NoExecute"), (UNREACHABLE, "NoExecute")}
 _LABELS_WITH_BETA = ("kubernetes.io/os", "kubernetes.io/arch")
-_STARTUP_GRACE_FACTOR = 1.5  # for a node that has never reported: a minute, by default
+_STARTUP_GRACE_FACTOR = 1.2  # for a node that has never reported: a minute, by default
 ASKING_TIMEOUT_S, LONGEST_ASKING_S = 5.0, 30.0
 SILENT = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
 NEVER_SPOKE = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
@@ -149,6 +150,7 @@ class NodeLifecycleController(Controller):
         self.heartbeats: dict[str, Heartbeat] = {}
         self._registered: set[str] = set()
         self.zones = Zones(context.options)
+        self._outage_ended_s = -math.inf  # when a node was ready again after none was
         self._asking_timeout = AdaptiveTimeout(ASKING_TIMEOUT_S, LONGEST_ASKING_S)
         self.nodes.add_handler(self._node_seen, lambda _, new: self._node_seen(new), self._node_gone)
         self.leases.add_handler(self._heard, lambda _, new: self._heard(new))
@@ -167,7 +169,9 @@ class NodeLifecycleController(Controller):
                 node, NORMAL, "RegisteredNode", f"Node {key} event: Registered Node {key} in Controller"
             )
         factor = 1.0 if meta.condition(node, "Ready") else _STARTUP_GRACE_FACTOR
-        left_s = heartbeat.since + options.node_monitor_grace_period_s * factor - awake_s
+        is_unknown = (meta.condition(node, "Ready") or {}).get("status") == "Unknown"
+        since = heartbeat.since if is_unknown else max(heartbeat.since, self._outage_ended_s)
+        left_s = since + options.node_monitor_grace_period_s * factor - awake_s
         is_silent = left_s <= 0 and await self._is_silent(node, heartbeat)
         if is_silent:
             node = await self._silence(node, now) or node
@@ -236,7 +240,10 @@ class NodeLifecycleController(Controller):
             )
 
     def _node_seen(self, node: Object) -> None:
+        was_outage = self.zones.all_disrupted
         self.zones.observe(node)
+        if was_outage and not self.zones.all_disrupted:
+            self._outage_ended_s = self.context.attention.awake_s()
         self.enqueue(node)
 
     def _heard(self, lease: Object) -> None:

@@ -16,6 +16,8 @@ from control_plane.controllers.controller import Controller, named
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 MANAGER = "service-cidr-controller"
 RETRY_S = 5.0
+_DELETION_GRACE_S = 10.0  # an API server that has not seen the deletion yet may still hand out an address
+_MANAGED_BY, _ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
 STILL_USED = (
     "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
 )
@@ -64,6 +66,7 @@ class ServiceCIDRController(Controller):
         self.cidrs = self.informer(SERVICE_CIDRS)
         self.addresses = self.informer(IP_ADDRESSES)
         self.reconcile_each(self.cidrs)
+        self.cidrs.add_handler(on_add=lambda _: self._look_at_deleted())
         self.addresses.add_handler(on_delete=lambda _: self._look_at_deleted())
 
     async def reconcile(self, key: str) -> float | None:
@@ -80,9 +83,15 @@ class ServiceCIDRController(Controller):
         if FINALIZER not in meta.finalizers(cidr):
             return None
         others = [each for each in self.cidrs.list() if meta.uid_of(each) != meta.uid_of(cidr)]
-        if blocking(cidr, others, (meta.name_of(each) for each in self.addresses.list())):
+        of_services = (
+            each for each in self.addresses.list() if meta.labels(each).get(_MANAGED_BY) == _ALLOCATOR
+        )
+        if blocking(cidr, others, map(meta.name_of, of_services)):
             await self._write_status(cidr, with_condition(cidr, "False", "Terminating", STILL_USED, now))
             return RETRY_S
+        deleted = meta.parse_time(cidr["metadata"]["deletionTimestamp"]) or 0.0
+        if (left_s := deleted + _DELETION_GRACE_S - now) > 0:
+            return left_s
         await self._write_finalizers(cidr, [each for each in meta.finalizers(cidr) if each != FINALIZER])
         return None
 

@@ -62,8 +62,8 @@ STATED = {
         "a quarter of the space": (0.25, "cluster.bench.budget:ROOM_SHARE"),
     },
     "guides/chaos.md": {
-        "silent for 40 seconds": (
-            40,
+        "silent for 50 seconds": (
+            50,
             "control_plane.controllers.context:Options.node_monitor_grace_period_s",
         ),
         "20 times a second": (0.05, "cluster.chaos.store_check:PAUSE_S"),

@@ -85,12 +85,12 @@ async def test_endpoints_of_another_manager_are_left_alone(manager: str) -> None
     ("ready", "unready", "counts"),
     [
         (100, 0, [(100, 100)]),
-        (99, 2, [(100, 99), (1, 0)]),
-        (999, 2, [(100, 100)] * 9 + [(100, 99)]),
+        (99, 2, [(101, 99)]),
+        (999, 2, [(1000, 999)]),
         (0, 0, []),
     ],
 )
-def test_a_subset_is_mirrored_by_at_most_ten_slices(ready: int, unready: int, counts: list) -> None:
+def test_a_subset_is_mirrored_by_one_slice(ready: int, unready: int, counts: list) -> None:
     made = list(mirroring.slices(by_hand(ready, unready)))
     assert [
         (len(each["endpoints"]), sum(one["conditions"]["ready"] for one in each["endpoints"]))

@@ -228,7 +228,11 @@ async def test_a_service_range_stays_while_only_it_covers_an_address() -> None:
             object_named("r", spec={"cidrs": ["10.0.0.0/24"]}),
             object_named("s", spec={"cidrs": ["10.0.0.0/25"]}),
         )
-        loop.add(IP_ADDRESSES, *(object_named(each) for each in ("10.0.0.1", "10.0.0.200", "10.0.1.1")))
+        ours = {"labels": {"ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"}}
+        loop.add(
+            IP_ADDRESSES,
+            *(object_named(each, metadata=ours) for each in ("10.0.0.1", "10.0.0.200", "10.0.1.1")),
+        )
         assert (await loop.step("r"), loop.writes) == (
             None,
             ["PUT servicecidrs r", "PATCH servicecidrs r status"],
@@ -241,6 +245,7 @@ async def test_a_service_range_stays_while_only_it_covers_an_address() -> None:
         ] == [("False", "Terminating")]
         await loop.woken()
         loop.drop(IP_ADDRESSES, "10.0.0.200")
+        loop.elapsed_s = 10
         assert (await loop.woken(), await loop.step("r")) == (["r"], None)
         assert meta.finalizers(loop.one(SERVICE_CIDRS, "r")) == ["a", "z"]
         assert (await loop.step("r"), loop.writes) == (None, [])

@@ -76,13 +76,13 @@ def test_what_is_mirrored(obj: Obj, service: Obj | None, expected: bool) -> None
 def test_mirroring_is_idempotent_and_follows_changes() -> None:
     obj = endpoints(subset(150, unready=1), subset(1, port=81))
     first = mirroring.plan(obj, [])
-    assert [len(each["endpoints"]) for each in first.create] == [100, 51, 1]
-    assert first.create[1]["endpoints"][-1] == {"addresses": ["10.9.0.1"], "conditions": {"ready": False}}
+    assert [len(each["endpoints"]) for each in first.create] == [151, 1]
+    assert first.create[0]["endpoints"][-1] == {"addresses": ["10.9.0.1"], "conditions": {"ready": False}}
     again = mirroring.plan(obj, first.create)
     assert again == mirroring.Plan()
     fewer = mirroring.plan(endpoints(subset(99, unready=1)), first.create)
-    assert ([len(each["endpoints"]) for each in fewer.update], len(fewer.delete)) == ([100], 2)
-    assert len(mirroring.plan(None, first.create).delete) == 3
+    assert ([len(each["endpoints"]) for each in fewer.update], len(fewer.delete)) == ([100], 1)
+    assert len(mirroring.plan(None, first.create).delete) == 2
 
 
 def cidr(name: str, *ranges: str, deleting: bool = False) -> Obj:

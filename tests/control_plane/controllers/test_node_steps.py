@@ -45,19 +45,19 @@ async def test_a_node_becomes_unknown_exactly_after_the_grace_period() -> None:
         loop.add(NODES, node("n1", beat=at(-3)), node("n2"))
         loop.add(LEASES, lease(0))
         loop.add(PODS, pod("a", ready=True), pod("b"), pod("c", ready=True, node="n2"))
-        assert [await step_at(loop, each) for each in (0, 15, 39.5)] == [40, 25, 1]
+        assert [await step_at(loop, each) for each in (0, 15, 49.5)] == [50, 35, 1]
         assert readiness(loop) == "True"
-        assert await step_at(loop, 40) == 1
+        assert await step_at(loop, 50) == 1
         assert loop.writes == ["PUT nodes n1 status", "PUT nodes n1", "PATCH pods a status"]
         found = loop.one(NODES, "n1")
         assert [(each["reason"], each["lastHeartbeatTime"]) for each in found["status"]["conditions"]] == [
             ("NodeStatusUnknown", at(-3))
         ] + [("NodeStatusNeverUpdated", found["metadata"]["creationTimestamp"])] * 3
-        assert [each.get("timeAdded") for each in found["spec"]["taints"]] == [at(40)] * 2
-        assert (await step_at(loop, 41), loop.log) == (1, [])
+        assert [each.get("timeAdded") for each in found["spec"]["taints"]] == [at(50)] * 2
+        assert (await step_at(loop, 51), loop.log) == (1, [])
 
 
-@pytest.mark.parametrize(("namespace", "wait_s"), [(LEASE_NAMESPACE, 35), ("default", 25), ("zoo", 25)])
+@pytest.mark.parametrize(("namespace", "wait_s"), [(LEASE_NAMESPACE, 45), ("default", 35), ("zoo", 35)])
 async def test_only_the_lease_of_the_node_is_a_heartbeat(namespace: str, wait_s: int) -> None:
     async with Stepper(NodeLifecycleController) as loop:
         loop.add(NODES, node("n1"))
@@ -74,9 +74,9 @@ async def test_a_renewal_that_the_watch_missed_counts_once() -> None:
         await step_at(loop, 0)
         loop.hold(LEASES)
         loop.update(LEASES, lease(30))
-        await step_at(loop, 40)
-        assert (await step_at(loop, 50), readiness(loop)) == (30, "True")
-        assert (await step_at(loop, 80), readiness(loop)) == (1, "Unknown")
+        await step_at(loop, 50)
+        assert (await step_at(loop, 60), readiness(loop)) == (40, "True")
+        assert (await step_at(loop, 100), readiness(loop)) == (1, "Unknown")
 
 
 async def test_agents_get_half_a_grace_period_once_the_api_answers_again() -> None:

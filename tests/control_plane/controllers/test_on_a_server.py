@@ -95,11 +95,12 @@ def test_a_range_of_services_goes_with_its_last_address(api) -> None:
     made = samples.named("more", finalizers=["example.com/a", "z.example.com/z"])
     api.create(f"{NETWORKING}/servicecidrs", made | {"spec": {"cidrs": ["10.200.0.0/24"]}})
     parent = {"parentRef": {"resource": "services", "name": "s"}}
-    api.create(f"{NETWORKING}/ipaddresses", samples.named("10.200.0.5") | {"spec": parent})
+    ours = {"ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"}
+    api.create(f"{NETWORKING}/ipaddresses", samples.named("10.200.0.5", labels=ours) | {"spec": parent})
     api.wait(1)
     assert condition(api.get(path), "Ready") == ("True", "")
     api.request("DELETE", path)
-    api.wait(6)
+    api.wait(11)
     assert condition(api.get(path), "Ready") == ("False", "Terminating")
     assert len(api.get(path)["metadata"]["finalizers"]) == 3
     api.request("DELETE", address)
