@@ -36,6 +36,7 @@ class DeviceTaintEvictionController(Controller):
         self.rules = self.informer(DEVICE_TAINT_RULES, optional=True)
         self._evicted: Counter[str] = Counter()  # pods, by the uid of a rule that there is
         self._leaving: set[str] = set()  # uids of pods: what the informer shows may be older
+        self._due: set[str] = set()  # uids of pods whose eviction lies ahead
         self.pods.add_index("resource claim", lambda pod: list(resource_claims.used(pod)))
         self.claims.add_index(
             "device", lambda claim: ["/".join(plan.device_of(each)) for each in plan.results(claim)]
@@ -44,8 +45,10 @@ class DeviceTaintEvictionController(Controller):
             "pool", lambda each: [f"{each['spec']['driver']}/{each['spec']['pool']['name']}"]
         )
         self.rules.add_handler(self._rule_changed, self._rule_updated, self._rule_gone)
-        self.claims.add_handler(on_add=self._claim_changed, on_update=lambda _, new: self._claim_changed(new))
-        self.slices.add_handler(on_add=self._slice_changed, on_update=lambda _, new: self._slice_changed(new))
+        self.claims.add_handler(
+            self._claim_changed, lambda _, new: self._claim_changed(new), self._claim_changed
+        )
+        self.slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
         self.pods.add_handler(self._pod_seen, lambda _, new: self._pod_seen(new), self._pod_gone)
 
     async def reconcile(self, key: str) -> float | None:
@@ -57,7 +60,11 @@ class DeviceTaintEvictionController(Controller):
         now = self.context.now()
         due = self._eviction(pod, self.rules.list(), now)
         if due is None:
+            if meta.uid_of(pod) in self._due:
+                self._due.discard(meta.uid_of(pod))
+                self.record(pod, NORMAL, "DeviceTaintManagerEviction", "Cancelling deletion")
             return None
+        self._due.add(meta.uid_of(pod))
         for rule in self._named(due.rules):
             self.queue.add_after(meta.name_of(rule), STATUS_PERIOD_S)
         if due.at > now:
@@ -155,16 +162,21 @@ class DeviceTaintEvictionController(Controller):
 
     def _rule_changed(self, rule: Object) -> None:
         self.enqueue(rule)
+        self._wake_selected(rule)
+
+    def _wake_selected(self, rule: Object) -> None:
         for claim in self.claims.list():
             if any(selects(rule, plan.device_of(each)) for each in plan.results(claim)):
                 self._claim_changed(claim)
 
     def _rule_updated(self, old: Object, new: Object) -> None:
         if old["spec"] != new["spec"]:
+            self._wake_selected(old)
             self._rule_changed(new)
 
     def _rule_gone(self, rule: Object) -> None:
         del self._evicted[meta.uid_of(rule)]
+        self._wake_selected(rule)
 
     def _pod_seen(self, pod: Object) -> None:
         if any(resource_claims.used(pod)):
@@ -172,10 +184,15 @@ class DeviceTaintEvictionController(Controller):
 
     def _pod_gone(self, pod: Object) -> None:
         self._leaving.discard(meta.uid_of(pod))
+        self._due.discard(meta.uid_of(pod))
 
     def _claim_changed(self, claim: Object) -> None:
         for pod in self.pods.by_index("resource claim", meta.key_of(claim)):
             self.enqueue(pod)
+
+    def _slice_updated(self, old: Object, new: Object) -> None:
+        self._slice_changed(old)
+        self._slice_changed(new)
 
     def _slice_changed(self, slice_: Object) -> None:
         for device, found in plan.devices(slice_):

@@ -70,11 +70,17 @@ def eviction(claims: Sequence[Object], taints_of: Taints, now: float) -> Evictio
         for claim in claims
         for result in results(claim)
         for source in taints_of(device_of(result))
-        if (at := evict_at(result.get("tolerations") or (), [source.taint], now)) is not None
+        if (at := _evict_at(result.get("tolerations") or (), source.taint, now)) is not None
     ]
     if not found:
         return None
     return Eviction(min(at for at, _ in found), frozenset(rule for _, rule in found if rule))
+
+
+def _evict_at(tolerations: Sequence[Object], taint: Object, now: float) -> float | None:
+    """Return when a taint evicts. A toleration without a limit outweighs those with one."""
+    unlimited = [each for each in tolerations if each.get("tolerationSeconds") is None]
+    return None if evict_at(unlimited, [taint], now) is None else evict_at(tolerations, [taint], now)
 
 
 def rule_taints(rules: Iterable[Object], device: DeviceId) -> list[Source]:

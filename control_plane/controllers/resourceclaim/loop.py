@@ -58,8 +58,9 @@ class ResourceClaimController(Controller):
         for entry in plan.entries(pod):
             if "resourceClaimTemplateName" in entry and known.get(entry["name"]) != "":
                 name = await self._ensure(pod, entry, known.get(entry["name"]))
-                if name is not None:
-                    made[entry["name"]] = name
+                if name is None:
+                    return
+                made[entry["name"]] = name
         if made != known:
             await self._write_names(pod, made)
         if meta.nested(pod, "spec", "nodeName"):
@@ -68,7 +69,9 @@ class ResourceClaimController(Controller):
 
     async def _ensure(self, pod: Object, entry: Object, known: str | None) -> str | None:
         """The name of the entry's claim; None when somebody else has a claim of that name."""
-        found = self.claims.get(meta.namespace_of(pod), known or plan.claim_name(pod, entry))
+        found = self._own(pod, entry, known) or self.claims.get(
+            meta.namespace_of(pod), plan.claim_name(pod, entry)
+        )
         if found is None:
             found = await self._create(pod, entry)
         if not meta.is_controlled_by(found, pod):
@@ -79,10 +82,21 @@ class ResourceClaimController(Controller):
             return None
         return meta.name_of(found)
 
+    def _own(self, pod: Object, entry: Object, known: str | None) -> Object | None:
+        """Find the claim that was made for the entry, whatever its maker has named it."""
+        own = [
+            each
+            for each in self.claims.by_index(BY_POD, meta.uid_of(pod))
+            if meta.is_controlled_by(each, pod)
+        ]
+        named = (each for each in own if meta.name_of(each) == known)
+        annotated = (each for each in own if meta.annotations(each).get(plan.ENTRY) == entry["name"])
+        return next(named, None) or next(annotated, None)
+
     async def _create(self, pod: Object, entry: Object) -> Object:
         namespace, template_name = meta.namespace_of(pod), entry["resourceClaimTemplateName"]
+        template = self.templates.get(namespace, template_name)
         try:
-            template = self.templates.get(namespace, template_name)
             if template is None:
                 template = await self.client.get(RESOURCE_CLAIM_TEMPLATES, template_name, namespace)
             wanted = plan.claim_for(pod, entry, template)
@@ -93,7 +107,10 @@ class ResourceClaimController(Controller):
                     raise
                 return await self.client.get(RESOURCE_CLAIMS, meta.name_of(wanted), namespace)
         except StatusError as error:
-            text = f"PodResourceClaim {entry['name']}: {error}"
+            step = (
+                f'resource claim template "{template_name}"' if template is None else "create ResourceClaim "
+            )
+            text = f"PodResourceClaim {entry['name']}: {step}: {error}"
             self.record(pod, WARNING, "FailedResourceClaimCreation", text)
             raise
 

@@ -44,6 +44,7 @@ def claim_for(pod: Object, entry: Object, template: Object) -> Object:
     spec = template.get("spec") or {}
     source = spec.get("metadata") or {}
     owner = meta.controller_reference({"apiVersion": "v1", "kind": "Pod", **pod})
+    owner.pop("blockOwnerDeletion", None)
     return {
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaim",

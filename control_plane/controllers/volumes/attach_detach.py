@@ -68,12 +68,12 @@ class AttachDetachController(Controller):
         if key.startswith(NODE):
             await self._report(key.removeprefix(NODE))
             return None
-        found = self.attachments.by_index(BY_VOLUME, key)
+        found = list(filter(attachments.is_ours, self.attachments.by_index(BY_VOLUME, key)))
         volume = self.volumes.get("", key)
         if volume is None:
             self.unwanted_since.pop(key, None)
             self.told.pop(key, None)
-            for each in filter(attachments.is_ours, found):
+            for each in found:
                 await self._detach(each)
             return None
         if "csi" not in volume["spec"]:
@@ -102,7 +102,7 @@ class AttachDetachController(Controller):
         if claim is None or claim["spec"].get("volumeName") != meta.name_of(volume):
             return []
         bound = reference.get("uid") in (None, "", meta.uid_of(claim))
-        return list(self.pods.by_index(BY_CLAIM, key)) if bound else []
+        return [pod for pod in self.pods.by_index(BY_CLAIM, key) if _may_use(pod, claim)] if bound else []
 
     def _unwanted(self, key: str, users: list[Object], found: list[Object], now: float) -> dict[str, float]:
         wanted = {pod["spec"]["nodeName"] for pod in users if attachments.wants(pod)}
@@ -225,6 +225,13 @@ class AttachDetachController(Controller):
 
 def _on_any_change(informer: Informer, seen: Callable[[Object], None]) -> None:
     informer.add_handler(seen, lambda _, new: seen(new), seen)
+
+
+def _may_use(pod: Object, claim: Object) -> bool:
+    """Tell whether the pod names the claim, or owns it as that of an ephemeral volume."""
+    volumes = meta.nested(pod, "spec", "volumes", default=())
+    names = (meta.nested(each, "persistentVolumeClaim", "claimName") for each in volumes)
+    return meta.name_of(claim) in names or meta.is_controlled_by(claim, pod)
 
 
 def _volume_of(found: Object) -> str:
