@@ -9,6 +9,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from cluster.role import Role
+from control_plane.api import releases
 from control_plane.api.machines import Server
 
 
@@ -169,6 +170,20 @@ class ClusterSpec:
 
     def with_counts(self, counts: Mapping[str, int]) -> ClusterSpec:
         return replace(self, counts={**self.counts, **counts})
+
+    def flag_value(self, component: str, flag: str, otherwise: str) -> str:
+        """Return the value of the last stored flag of this name."""
+        given = (each.partition("=") for each in reversed(self.flags.get(component, [])))
+        return next((value for name, _, value in given if name == flag), otherwise)
+
+    def kubernetes_version(self) -> str:
+        """Return the release that the cluster passes for, such as `1.33`."""
+        return self.flag_value("apiserver", releases.FLAG, f"1.{releases.UNRECORDED}")
+
+    def version_flags(self) -> list[str]:
+        """Return the flag that holds a component at the cluster's release, unless that is the newest."""
+        release = self.kubernetes_version()
+        return [] if releases.MINORS.get(release) == releases.NEWEST else [f"{releases.FLAG}={release}"]
 
     def with_flags(self, component: str, flags: Iterable[str]) -> ClusterSpec:
         return self._with_only(component, [*self.flags.get(component, []), *flags])

@@ -22,7 +22,7 @@ from typing import Any
 from cluster.cluster_spec import Bounds, ClusterSpec
 from cluster.components import machine_agent, registry
 from cluster.components.component import Count
-from control_plane.api import feature_gates
+from control_plane.api import feature_gates, releases
 from node.agent.volumes import host_mounts
 from node.network import port_mappings
 from node.network.port_mappings import PortMapping
@@ -103,8 +103,7 @@ class ComponentFlag(Setting):
     flag: str = ""  # where the components call it otherwise
 
     def get(self, spec: ClusterSpec) -> str:
-        given = (each.partition("=") for each in reversed(spec.flags.get(self.components[0], [])))
-        return next((value for name, _, value in given if name == self._flag()), self.default)
+        return spec.flag_value(self.components[0], self._flag(), self.default)
 
     def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
         for component in self.components:
@@ -122,6 +121,23 @@ class FeatureGates(ComponentFlag):
     def parse(self, text: str) -> str:
         feature_gates.parse(text)
         return text
+
+
+@dataclass(frozen=True, kw_only=True)
+class KubernetesVersion(ComponentFlag):
+    """Even the default is stored, so that a later Balsa with a newer default does not raise a cluster."""
+
+    def parse(self, text: str) -> str:
+        if (release := f"1.{releases.minor_of(text)}") not in releases.MINORS:
+            oldest, *_, newest = releases.MINORS
+            raise ValueError(f"{text!r} is not among the versions that Balsa serves, {oldest} to {newest}")
+        return release
+
+    def get(self, spec: ClusterSpec) -> str:
+        return spec.kubernetes_version()
+
+    def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        return super().put(spec, value or self.default)
 
 
 @dataclass(frozen=True, kw_only=True)

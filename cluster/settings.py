@@ -31,6 +31,7 @@ from cluster.setting_kinds import (
     FeatureGates,
     Field,
     Group,
+    KubernetesVersion,
     Listen,
     Mounts,
     Parsed,
@@ -42,6 +43,7 @@ from cluster.setting_kinds import (
     reaches_out,
     stays_inside,
 )
+from control_plane.api import releases, version
 from control_plane.apiserver.storage import prefix
 from control_plane.cloud.local.instances import ZONES
 from node.images.interface import PullMode
@@ -236,6 +238,18 @@ STORE_ONLY = _StoreOnly(
     default=OFF,
     help="start the members of the store and nothing else, for use as an etcd",
 )
+KUBERNETES_VERSION = KubernetesVersion(
+    name="kubernetes-version",
+    is_saved=True,
+    is_shared=True,
+    reach=stays_inside,
+    components=("apiserver",),
+    flag=releases.FLAG,
+    metavar="1.N",
+    default=version.RELEASE,
+    help=f"release that /version, discovery and the nodes show, 1.{releases.OLDEST} or newer; a cluster keeps it "
+    "until you give another",
+)
 SETTINGS: list[Setting] = [
     STORE_ONLY,
     PORTS,
@@ -379,6 +393,7 @@ SETTINGS: list[Setting] = [
         default=",".join(ZONES),
         help="zones of the nodes, which get them in turn",
     ),
+    KUBERNETES_VERSION,
     FeatureGates(
         name="feature-gates",
         is_saved=True,
@@ -466,6 +481,11 @@ def apply(spec: ClusterSpec, chosen: Mapping[str, Any]) -> ClusterSpec:
     for component, flags in chosen.get("flags", {}).items():
         spec = spec.without_flags(component, flags).with_flags(component, flags)
     return spec
+
+
+def further_flags(spec: ClusterSpec) -> dict[str, list[str]]:
+    """Return the stored flags that stand for no setting, by component."""
+    return apply(spec, dict.fromkeys(by_key())).without_flags("apiserver", [releases.FLAG]).flags
 
 
 def conflict(spec: ClusterSpec) -> str:

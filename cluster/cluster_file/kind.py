@@ -13,7 +13,7 @@ from cluster.cluster_file.entries import Entry
 from cluster.cluster_spec import NodeShape
 from cluster.components.component import MAX_PROCESSES
 from cluster.home import checked_name
-from control_plane.api import names, protocols, resources
+from control_plane.api import names, protocols, releases, resources
 from node.network import port_mappings
 
 GROUPS = ("kind.x-k8s.io/", "kind.sigs.k8s.io/")
@@ -38,7 +38,6 @@ NO_KUBEADM, NO_CONTAINERD = (
     "see `registry`, and docs/images.md for mirrors",
 )
 WHY_NOT = {
-    "image": "nodes are processes, and have Balsa's version of Kubernetes",
     "apiServerAddress": "the API server listens on 127.0.0.1",
     "disableDefaultCNI": "the pod network is built in, with NetworkPolicies",
     "kubeProxyMode": "the service proxy is built in; see `proxy-mode`",
@@ -99,6 +98,8 @@ def _node(node: str, given: dict[str, Entry], found: Description) -> dict[str, s
         elif key == "kubeadmConfigPatches" and (patched := _patched_labels(entry)):
             labels |= patched
             found.warnings.append(entry.about("only node-labels is used, because Balsa has no kubeadm"))
+        elif key == "image":
+            _image(entry, found)
         elif key == "extraPortMappings":
             _ports(node, entry, found)
         elif key == "extraMounts":
@@ -106,6 +107,22 @@ def _node(node: str, given: dict[str, Entry], found: Description) -> dict[str, s
         else:
             _ignore(entry, found, WHY_NOT.get(key, ""))
     return labels
+
+
+def _image(entry: Entry, found: Description) -> None:
+    """Take the cluster's version of Kubernetes from the first image whose tag names one."""
+    tag = entry.text().partition("@")[0].rpartition("/")[2].partition(":")[2]
+    if (minor := releases.minor_of(tag)) is None:
+        _ignore(entry, found, "nodes are processes, and the tag names no version of Kubernetes")
+        return
+    nearest = f"1.{min(max(minor, releases.OLDEST), releases.NEWEST)}"
+    chosen = found.chosen.setdefault(settings.KUBERNETES_VERSION.key, nearest)
+    if chosen != nearest:
+        _ignore(entry, found, f"all nodes have one version of Kubernetes, here {chosen}")
+    elif chosen != f"1.{minor}":
+        found.warnings.append(
+            entry.about(f"Balsa does not serve Kubernetes 1.{minor}; using the nearest, {chosen}")
+        )
 
 
 def _patched_labels(patches: Entry) -> dict[str, str]:

@@ -54,7 +54,7 @@ def _own(top: Entry, directory: Path) -> Description:
             of_k3d = "; k3d's files are not read, only kind's" if entry.text().startswith("k3d.io/") else ""
             entry.fail(f"expected {HEAD[key]}, not {entry.text()!r}{of_k3d}")
         if key == "version":
-            entry.fail("unknown key; for an older API, write flags: {apiserver: [--emulated-version=1.33]}")
+            entry.fail("unknown key; for an older API, write kubernetes-version: 1.33")
     known = {each.name: each for each in settings.by_key().values()}
     given = top.fields([*HEAD, *OTHER_KEYS, *known])
     listed = given.pop("nodes") if "nodes" in given and not given["nodes"].is_scalar else None

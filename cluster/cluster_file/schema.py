@@ -58,6 +58,8 @@ def _of_setting(setting: Setting) -> Schema:
         return {"anyOf": [_PORT, {"enum": [ON, OFF, True, False]}]}
     if isinstance(setting, ApiPort):
         return _PORT
+    if setting is settings.KUBERNETES_VERSION:  # YAML takes 1.33 for a number
+        return {"type": ["string", "number"]}
     if setting.name == "mtu":
         return {"type": "integer", "minimum": settings.MTUS[0], "maximum": settings.MTUS[-1]}
     if choices := [str(each) for each in setting.choices]:

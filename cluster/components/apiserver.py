@@ -61,8 +61,14 @@ def _flags(place: Place) -> tuple[str, ...]:
         *([f"--local-node-names={machines.FIRST_MACHINE_NAMES}"] if spec.listen else []),
         f"--journal-directory={place.home.journal}",
         f"--journal-key-file={pki}/journal.key",
+        *_unrecorded_version(spec),
         *place.egress,
     )
+
+
+def _unrecorded_version(spec: ClusterSpec) -> list[str]:
+    """Return the flag that holds a cluster at its release, if its stored flags do not."""
+    return [each for each in spec.version_flags() if each not in spec.flags.get("apiserver", ())]
 
 
 def _store_flags(place: Place) -> list[str]:

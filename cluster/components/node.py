@@ -75,6 +75,7 @@ def cluster_flags(spec: ClusterSpec) -> tuple[str, ...]:
         f"--cluster-cidr={spec.cluster_cidrs()}",
         f"--service-cidr={spec.service_cidrs()}",
         *_load_balancers(spec),
+        *spec.version_flags(),
         *([f"--mtu={spec.mtu}"] if spec.listen else []),
     )
 

@@ -97,8 +97,7 @@ def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
     for number in range(1, after.counts["nodes"] + 1):
         if (old_shape := before.node_shape(number)) != (new_shape := after.node_shape(number)):
             yield f"labels and taints of node-{number}: {_shown(old_shape)} → {_shown(new_shape)}"
-    defaults = dict.fromkeys(settings.by_key())
-    old_flags, new_flags = (settings.apply(each, defaults).flags for each in (before, after))
+    old_flags, new_flags = map(settings.further_flags, (before, after))
     for component in sorted({*old_flags, *new_flags}):
         old, new = (" ".join(each.get(component, [])) or "none" for each in (old_flags, new_flags))
         if old != new:

@@ -24,7 +24,7 @@ from certs.kubeconfig import KubeConfig
 from cluster import client
 from cluster.errors import ClusterError
 from cluster.machines.invitation import CLUSTER_INFO, SIGNATURE
-from control_plane.api import version
+from control_plane.api import releases, version
 from control_plane.controllers.bootstrap_tokens import signature
 
 _CONNECT_TIMEOUT_S = 2.0
@@ -77,13 +77,14 @@ def authority(data: dict[str, str], token: str, pinned: str) -> bytes:
 
 
 def check_version(theirs: str, ours: str = version.GIT_VERSION) -> None:
-    """Pure. Raises ClusterError."""
+    """Raise ClusterError unless this machine can be a node of the cluster, whose release it may pass for."""
     minors = [re.match(r"v1\.(\d+)\..*\+balsa", each) for each in (theirs, ours)]
     if not (minors[0] and minors[1]):
         raise ClusterError(
             f"the cluster is Kubernetes {theirs}, and `balsa join` needs one that Balsa has started"
         )
-    if not 0 <= int(minors[0][1]) - int(minors[1][1]) <= MOST_RELEASES_BEHIND:
+    can_pass = int(minors[0][1]) in releases.MINORS.values()
+    if not (can_pass or 0 <= int(minors[0][1]) - int(minors[1][1]) <= MOST_RELEASES_BEHIND):
         raise ClusterError(
             f"the cluster has version {theirs} and this machine {ours}; a node may be up to "
             f"{MOST_RELEASES_BEHIND} releases older than its cluster, and never newer"

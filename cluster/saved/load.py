@@ -45,7 +45,7 @@ def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeReque
         raise ClusterError(
             "--from starts on Balsa's own store; move the cluster to an etcd afterwards, with --move-data"
         )
-    chosen = _settings(saved)
+    chosen = {settings.KUBERNETES_VERSION.key: ClusterSpec().kubernetes_version(), **_settings(saved)}
     _check_fit(chosen, wish.chosen)
     return dataclasses.replace(
         wish,

@@ -149,10 +149,11 @@ def _portable(state: State) -> dict[bytes, bytes]:
 
 
 def _settings(spec: ClusterSpec) -> dict[str, str]:
-    """Return the settings that differ from their defaults."""
-    return {
-        name: text for name, each in saved_settings().items() if (text := str(each.get(spec))) != each.default
-    }
+    """Return the settings that differ from what a file means by leaving them out."""
+    known = saved_settings()
+    implied = {name: each.default for name, each in known.items()}
+    implied[settings.KUBERNETES_VERSION.name] = ClusterSpec().kubernetes_version()
+    return {name: text for name, each in known.items() if (text := str(each.get(spec))) != implied[name]}
 
 
 def saved_settings() -> dict[str, Setting]:
@@ -188,7 +189,7 @@ def _left_out(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Itera
     saved = {name.name for image in images for name in image.names}
     if missing := sorted(_references(wanted) - saved):
         yield f"images that are not on this machine: {', '.join(missing)}"
-    own_flags = settings.apply(spec, dict.fromkeys(settings.by_key())).flags
+    own_flags = settings.further_flags(spec)
     if flags := [f"{name}={flag.partition('=')[0]}" for name, given in own_flags.items() for flag in given]:
         yield f"the flags of components: {', '.join(flags)}"
 

@@ -62,7 +62,8 @@ def create(**chosen: Any) -> ClusterSpec:
     `flags`, and address ranges."""
     known = {"flags", *settings.by_key()}
     ranges = {name: chosen.pop(name) for name in list(chosen) if name not in known}
-    return completed(settings.apply(ClusterSpec(token=secrets.token_hex(8), **ranges), chosen))
+    newest = settings.KUBERNETES_VERSION.put(ClusterSpec(token=secrets.token_hex(8), **ranges), None)
+    return completed(settings.apply(newest, chosen))
 
 
 def write(home: Home, spec: ClusterSpec) -> None:

@@ -1,17 +1,25 @@
-"""Older releases of Kubernetes that a server can pass for, with `--emulated-version`.
+"""Older releases of Kubernetes that a server can pass for, with `--emulated-version`; `balsa up` calls it
+`--kubernetes-version`.
 
 Clients learn the release from `/version`, and its kinds from discovery, so these two follow it. The paths of newer
 kinds stay, since the cluster's own loops use them; so do newer fields."""
 
 from __future__ import annotations
 
+import argparse
+import re
 from collections.abc import Mapping
 
 from control_plane.api import version
 from control_plane.api.registry import Registry, Resource
 
 NEWEST = version.MINOR
-MINORS = {f"1.{minor}": minor for minor in range(30, NEWEST + 1)}
+OLDEST = 30
+MINORS = {f"1.{minor}": minor for minor in range(OLDEST, NEWEST + 1)}
+UNRECORDED = 36  # of clusters from before they recorded their release; it does not rise with NEWEST
+FLAG = "--emulated-version"
+
+_VERSION = re.compile(r"v?1\.([0-9]{1,4})(\.[0-9]+([-+].*)?)?")
 
 _STABLE_SINCE: Mapping[str, int] = {
     "ipaddresses": 33,
@@ -24,6 +32,22 @@ _STABLE_SINCE: Mapping[str, int] = {
     "mutatingadmissionpolicies": 36,
     "mutatingadmissionpolicybindings": 36,
 }
+
+
+def minor_of(text: str) -> int | None:
+    """Return 33 for `1.33` or `v1.33.1`, and None for what is no version of Kubernetes."""
+    return int(found[1]) if (found := _VERSION.fullmatch(text)) else None
+
+
+def git_version(release: str) -> str:
+    """Spell a release such as `1.33` as `/version` and the nodes report it."""
+    return version.GIT_VERSION.replace(version.RELEASE, release)
+
+
+def add_node_flag(parser: argparse.ArgumentParser) -> None:
+    """Add the flag by which nodes report an older release."""
+    text = "release of Kubernetes to report as the kubelet's version"
+    parser.add_argument(FLAG, choices=MINORS, default=version.RELEASE, help=text)
 
 
 def known_to(minor: int, registry: Registry) -> Registry:

@@ -8,7 +8,7 @@ from functools import cache
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from control_plane.api import feature_gates
+from control_plane.api import feature_gates, releases
 from node.agent import ended_logs, image_flags
 from node.agent.eviction.thresholds import DEFAULT_HARD
 from node.agent.volumes import host_mounts
@@ -116,6 +116,7 @@ def parser() -> Parser:
     _resource_flags(flags)
     _network_flags(flags)
     feature_gates.add_flag(flags)
+    releases.add_node_flag(flags)
     return flags
 
 

@@ -18,6 +18,7 @@ from cryptography import x509
 from certs import tls
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
+from control_plane.api import releases
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
 from control_plane.client import failover
 from control_plane.client.client import Client
@@ -130,6 +131,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         labels=dict(_pairs(args.node_labels)),
         taints=_taints(args.register_with_taints),
         provider_id=args.provider_id,
+        version=releases.git_version(args.emulated_version),
         runtime_version=f"{runtime.name}://{runtime.version}",
         handlers=getattr(runtime, "handlers", ()),
         lease_duration_s=args.node_lease_duration_seconds,

@@ -74,6 +74,7 @@ class Settings:
     second_pod_cidr: str = ""
     has_own_network: bool = False  # then the usual ports are free at its addresses
     external_ips: Sequence[str] = ("127.0.0.1",)  # of the machine
+    version: str = VERSION
 
     @property
     def announced_port(self) -> int:
@@ -164,7 +165,7 @@ def status(settings: Settings, machine: Machine, health: Health, now_s: float, o
             "kernelVersion": machine.kernel,
             "osImage": machine.os_image,
             "containerRuntimeVersion": settings.runtime_version,
-            "kubeletVersion": VERSION,
+            "kubeletVersion": settings.version,
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": machine.architecture,

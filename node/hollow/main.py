@@ -12,11 +12,11 @@ import asyncio
 
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
+from control_plane.api import releases
 from control_plane.api.quantity import parse as parse_quantity
 from control_plane.client.client import Client
 from control_plane.client.informer import InformerFactory
 from control_plane.client.renewal import keep_renewed
-from node.agent.node_object import VERSION
 from node.hollow.behaviour import Defaults
 from node.hollow.nodes import RENEWERS, WORKERS, HollowNodes, Shape
 from node.hollow.pods import HollowPods
@@ -69,6 +69,7 @@ def parser() -> Parser:
         default="0s",
         help="time between the deletion of a pod and its end",
     )
+    releases.add_node_flag(flags)
     add_serving_flags(flags, DEFAULT_PORT)
     return flags
 
@@ -87,7 +88,8 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     # Heartbeats must not wait behind the writes of pods.
     async with client, client.apart(RENEWERS + WORKERS) as heartbeats:
         informers = InformerFactory(client)
-        nodes = HollowNodes(heartbeats, informers, names(args.name_prefix, args.count), shape, VERSION)
+        version = releases.git_version(args.emulated_version)
+        nodes = HollowNodes(heartbeats, informers, names(args.name_prefix, args.count), shape, version)
         defaults = Defaults(args.start_delay, args.run_duration, args.stop_delay)
         pods = HollowPods(client, informers, nodes.address_of, nodes.is_silent, defaults, nodes.is_ready)
         health = health_server(args, ready={"nodes": nodes.missing})

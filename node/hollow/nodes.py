@@ -174,6 +174,7 @@ class HollowNodes:
             port=self._shape.port,
             max_pods=self._shape.max_pods,
             labels={LABEL: "true", **zone},
+            version=self._version,
             runtime_version=f"hollow://{self._version}",
             lease_duration_s=self._shape.lease_duration_s,
         )

@@ -22,6 +22,7 @@ CHANGED = {
     "pull": "always",
     "egress": "off",
     "proxy_mode": "userspace",
+    "kubernetes_version": "1.33",
 }
 
 
@@ -92,6 +93,7 @@ DECLARED = {
     "proxy-mode": ("userspace", "shared"),
     "ingress-nginx": ("on", "saved shared"),
     "zones": ("a,b", "saved"),
+    "kubernetes-version": ("1.33", "saved shared"),
     "feature-gates": ("ContainerStopSignals=true", "saved shared"),
     "listen": ("192.0.2.1", "reaches"),
     "tls-san": ("api.test", "shared"),

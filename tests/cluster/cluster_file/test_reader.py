@@ -226,7 +226,7 @@ nodes:
     ]
     assert found.name == "app"
     assert found.chosen == {
-        "ingress_nginx": "on",
+        "ingress_nginx": "on", "kubernetes_version": "1.30",
         "nodes": 2, "node_shapes": shapes, "cluster_cidr": "10.10.0.0/16",
         "feature_gates": "ContainerStopSignals=true", "ports": "node-1=30080:30080,node-1=80:80",
     }  # fmt: skip
@@ -234,7 +234,6 @@ nodes:
         "line 4: featureGates.Unheard",
         "line 6: networking.podSubnet",
         "line 7: networking.disableDefaultCNI",
-        "line 11: nodes[0].image",
         "line 12: nodes[0].kubeadmConfigPatches",
     ]
 
@@ -286,7 +285,7 @@ def test_each_of_many_ports_is_parsed_a_few_times(read, monkeypatch):
 
 @pytest.mark.parametrize(
     ("text", "hint"),
-    [("apiVersion: k3d.io/v1alpha5", "k3d's files are not read"), ("version: 1.33", "--emulated-version")],
+    [("apiVersion: k3d.io/v1alpha5", "k3d's files are not read"), ("version: 1.33", "kubernetes-version")],
 )
 def test_what_other_tools_take_gets_a_hint(read, text, hint):
     with pytest.raises(BadFile, match=hint):

@@ -14,7 +14,7 @@ import pytest
 from certs import ca
 from cluster.errors import ClusterError
 from cluster.machines import discovery
-from control_plane.api import version
+from control_plane.api import releases, version
 from tests.cluster.machines.test_joining import cluster_info
 from tests.tables import outcome
 
@@ -100,9 +100,9 @@ def test_a_wrong_clock_is_named(monkeypatch) -> None:
         discovery.discover("127.0.0.1:1", TOKEN, PINNED)
 
 
-def test_a_node_may_be_up_to_three_releases_older() -> None:
+def test_a_node_may_be_up_to_three_releases_older_or_pass_for_an_older_one() -> None:
     def fits(minor: int) -> bool:
         return outcome(ClusterError, discovery.check_version, f"v1.{minor}.0+balsa", "v1.39.0+balsa") is None
 
-    assert list(filter(fits, range(100))) == [39, 40, 41, 42]
+    assert list(filter(fits, range(100))) == [*releases.MINORS.values(), 39, 40, 41, 42]
     assert "is Kubernetes" in outcome(ClusterError, discovery.check_version, "v1.39.0+balsa", "v1.39.0")

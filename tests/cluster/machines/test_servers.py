@@ -37,6 +37,7 @@ from cluster.snapshots import plan as restoring
 from cluster.state import pki, ports, roster, shared_settings, spec_file
 from cluster.state.roster import Roster
 from cluster.state.store_record import Record
+from control_plane.api import version
 from control_plane.api.machines import Server
 from control_plane.apiserver.storage import codec
 from control_plane.journal import notes
@@ -69,7 +70,7 @@ def test_shared_settings_travel_with_their_files_and_the_rest_stays(first, tmp_p
     [copy] = home.pki.glob("*.shared")
     assert (copy.read_text(), copy.stat().st_mode & 0o777) == ("the key of encryption at rest", 0o600)
     assert adopted.flags == {
-        "apiserver": [f"--encryption-provider-config={copy}"],
+        "apiserver": [f"--emulated-version={version.RELEASE}", f"--encryption-provider-config={copy}"],
         "node": ["--max-pods=9", "--pull=off"],
     }
     assert (adopted.tls_san, adopted.listen, adopted.counts["schedulers"]) == ("api.test", spec.listen, 2)

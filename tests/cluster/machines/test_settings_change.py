@@ -153,7 +153,7 @@ class Machines:
         (home := Home(directory / server.name)).create()
         (home.pki / "sa.key").write_text("the same on all")
         home.log_of(PROCESS).write_text("Permission denied\n")
-        spec = replace(spec_file.create(listen=f"{server.address}:6443"), token="t")
+        spec = replace(spec_file.create(listen=f"{server.address}:6443"), token="t", flags={})
         roster.write(home, Roster(servers=SERVERS))
         spec_file.write(home, replace(spec, machine=Identity(server.name, server.number, server.uid)))
         return Machine(home, Trials(home))

@@ -14,7 +14,7 @@ import msgpack
 import pytest
 import zstandard
 
-from cluster import cli
+from cluster import cli, settings
 from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
@@ -67,6 +67,14 @@ def test_format_1_opens_whole(home, tmp_path):
         assert f'"{home.root / VOLUME}"'.encode() in index.current(b"/registry/persistentvolumes/pvc-1").value
     (files,) = Store(tmp_path / "images", home.images).find(IMAGE).layers
     assert Path(files, "menu").read_text() == "tea\n"
+
+
+@pytest.mark.parametrize("release", ["1.33", "1.36"])
+def test_a_copy_keeps_its_version_under_a_later_default(home, tmp_path, monkeypatch, release):
+    monkeypatch.setitem(vars(settings.KUBERNETES_VERSION), "default", "1.99")
+    named = {} if release == "1.36" else {"kubernetes-version": release}
+    path = forged(tmp_path, lambda index, _: index["settings"].update(named))
+    assert fill(path, home).kubernetes_version() == release
 
 
 def test_a_file_whose_settings_reach_out_says_so(home, tmp_path):

@@ -1,0 +1,111 @@
+"""The release of Kubernetes that a cluster passes for: how it is chosen, and that it stays."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from cluster import cli, settings
+from cluster.cluster_file import reader
+from cluster.cluster_file.description import Description
+from cluster.cluster_file.entries import BadFile
+from cluster.cluster_spec import ClusterSpec
+from cluster.components import plan
+from cluster.home import Home
+from cluster.lifecycle import changes
+from cluster.lifecycle.changes import ChangeRequest
+from cluster.state import spec_file
+from control_plane.api import releases, version
+from node.agent import flags as node_flags
+from node.agent.node_object import Disk, Health, Machine, Settings, status
+
+KEY = settings.KUBERNETES_VERSION.key
+SHOWING = ("apiserver", "node", "hollow-node")
+
+
+def shown(spec: ClusterSpec) -> dict[str, list[str]]:
+    """Return the releases that the command lines name, by component."""
+    return {
+        process.component: named
+        for process in plan.preview(spec, Home(Path("/state")))
+        if (named := [each.partition("=")[2] for each in process.argv if each.startswith(releases.FLAG)])
+    }
+
+
+def read(directory: Path, text: str) -> Description:
+    (file := directory / "cluster.yaml").write_text(text)
+    return reader.read(file)
+
+
+@pytest.mark.parametrize("chosen", [{KEY: "1.33"}, {"flags": {"apiserver": ["--emulated-version=1.33"]}}])
+def test_the_setting_and_the_flag_reach_api_servers_and_nodes(chosen: dict) -> None:
+    spec = spec_file.create(hollow_nodes=1, **chosen)
+    assert shown(spec) == {each: ["1.33"] for each in SHOWING}
+    assert settings.further_flags(spec) == {}
+
+
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_a_later_balsa_does_not_raise_a_cluster(monkeypatch, is_recorded: bool) -> None:
+    spec = spec_file.create(hollow_nodes=1)
+    assert spec.flags == {"apiserver": [f"--emulated-version={version.RELEASE}"]}
+    if not is_recorded:
+        spec = spec.without_flags("apiserver", [releases.FLAG])
+    monkeypatch.setattr(releases, "NEWEST", releases.NEWEST + 1)
+    kept = version.RELEASE if is_recorded else "1.36"
+    assert shown(changes.apply(spec, ChangeRequest({"nodes": 1}))) == {each: [kept] for each in SHOWING}
+
+
+def test_a_node_reports_the_release_of_its_flag() -> None:
+    processes = plan.preview(spec_file.create(kubernetes_version="1.33"), Home(Path("/state")))
+    args = node_flags.parser().parse(next(each.argv for each in processes if each.component == "node"))
+    of_node = Settings("node-1", "192.0.2.1", version=releases.git_version(args.emulated_version))
+    machine = Machine(1, 1, 1, Disk(1, 1), 1, 1, *[""] * 6)
+    assert status(of_node, machine, Health(), 0, None)["nodeInfo"]["kubeletVersion"] == "v1.33.0+balsa"
+
+
+def test_a_reset_raises_a_cluster_to_the_newest_and_records_it() -> None:
+    before = spec_file.create(kubernetes_version="1.33")
+    after = changes.apply(before, ChangeRequest({}, reset=(KEY,)))
+    assert shown(after) == {"apiserver": [version.RELEASE]}
+    assert list(changes.differences(before, after)) == [f"kubernetes-version: 1.33 → {version.RELEASE}"]
+
+
+@pytest.mark.parametrize("text", ["1.29", f"1.{version.MINOR + 1}", "1.3", "2.33", "33", "latest", ""])
+def test_another_version_is_refused_and_nothing_is_made(tmp_path, monkeypatch, capsys, text: str) -> None:
+    monkeypatch.setenv("BALSA_HOME", str(tmp_path / "home"))
+    with pytest.raises(SystemExit):
+        cli.main(["up", f"--kubernetes-version={text}"])
+    assert f"that Balsa serves, 1.30 to {version.RELEASE}" in capsys.readouterr().err
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("text", ["1.30", '"1.30"', "v1.30", "v1.30.4", "1.30.0-rc.1"])
+def test_a_cluster_file_names_the_version(tmp_path: Path, text: str) -> None:
+    assert read(tmp_path, f"kubernetes-version: {text}").chosen == {KEY: "1.30"}
+
+
+def test_a_cluster_file_with_another_version_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(BadFile, match=r"line 1.*1\.30 to"):
+        read(tmp_path, "kubernetes-version: 1.29")
+
+
+@pytest.mark.parametrize(
+    ("images", "release", "warning"),
+    [
+        (["kindest/node:v1.33.1@sha256:0a1b"] * 2, "1.33", ""),
+        (["localhost:5000/node:v1.31.0"], "1.31", ""),
+        (["kindest/node:v1.27.3"], "1.30", "does not serve Kubernetes 1.27; using the nearest, 1.30"),
+        (["kindest/node:v1.99.0"], version.RELEASE, "does not serve Kubernetes 1.99"),
+        (["kindest/node:v1.34.0", "kindest/node:v1.33.1"], "1.34", "nodes[1].image: ignored"),
+        (["kindest/node:latest"], None, "names no version"),
+        (["kindest/node@sha256:0a1b"], None, "names no version"),
+    ],
+)
+def test_the_tag_of_kinds_image_names_the_version(
+    tmp_path: Path, images: list[str], release: str | None, warning: str
+) -> None:
+    nodes = "".join(f"- image: {each}\n" for each in images)
+    found = read(tmp_path, f"kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\nnodes:\n{nodes}")
+    assert found.chosen.get(KEY) == release
+    assert [warning in each for each in found.warnings] == ([True] if warning else [])
