@@ -1,0 +1,1 @@
+"""Balsa's protobuf codec beside Kubernetes' own Go types."""

@@ -1,0 +1,91 @@
+"""Kubernetes' own Go types check Balsa's protobuf codec, in both directions, for every field of every kind."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from control_plane.api import protobuf, sources
+from tests.peers.codec.filled import VARIANTS, ZEROS, Filler
+
+pytestmark = [
+    pytest.mark.skipif(shutil.which("go") is None, reason="go is not installed"),
+    pytest.mark.timeout(1200),
+]
+HERE = Path(__file__).parent
+DEFINITIONS = sources.definitions()
+# The Go modules are of 1.37, which has dropped these alpha APIs.
+UNKNOWN_VERSIONS = ("scheduling.k8s.io/v1alpha2",)
+UNKNOWN_FIELDS = frozenset(
+    {
+        "BasicDevice.nodeAllocatableResourceMappings",
+        "Device.nodeAllocatableResourceMappings",
+        "NodeAllocatableResourceClaimStatus.resources",
+    }
+)
+NOT_SERVED = ("internal.apiserver.k8s.io/v1alpha1", "storage.k8s.io/v1beta1")  # Balsa has no codec for them
+NO_OBJECTS = ("WatchEvent",)  # a frame of a stream, which has no envelope
+
+
+class Forms(NamedTuple):
+    """An object as Go writes it."""
+
+    json: Any
+    protobuf: bytes
+
+
+Reader = Callable[[bytes], Forms]
+
+
+def kinds() -> Iterator[Any]:
+    for name, definition in DEFINITIONS.items():
+        for each in definition.get("x-kubernetes-group-version-kind", ())[:1]:
+            api_version = f"{each['group']}/{each['version']}".lstrip("/")
+            if api_version not in (*UNKNOWN_VERSIONS, *NOT_SERVED) and each["kind"] not in NO_OBJECTS:
+                head = {"apiVersion": api_version, "kind": each["kind"]}
+                yield pytest.param(name, head, id=f"{api_version}/{each['kind']}")
+
+
+@pytest.fixture(scope="module")
+def go() -> Iterator[Reader]:
+    program = HERE.parents[2] / "build" / "peers" / "codec"
+    subprocess.run(["go", "build", "-o", program, "."], cwd=HERE / "go", check=True)
+    with subprocess.Popen([program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+
+        def read(body: bytes) -> Forms:
+            process.stdin.write(b'"%s"\n' % b64encode(body))
+            process.stdin.flush()
+            answer = json.loads(process.stdout.readline())
+            assert "error" not in answer, answer["error"]
+            return Forms(answer["json"], b64decode(answer["protobuf"]))
+
+        yield read
+
+
+def leaves(value: Any, path: str = "") -> dict[str, Any]:
+    """Return the scalars by their paths. Balsa leaves out what Go writes as null."""
+    if not isinstance(value, dict | list):
+        return {} if value is None else {path: value}
+    pairs = value.items() if isinstance(value, dict) else enumerate(value)
+    return {where: leaf for key, each in pairs for where, leaf in leaves(each, f"{path}.{key}").items()}
+
+
+@pytest.mark.parametrize(("definition", "head"), list(kinds()))
+def test_both_codecs_read_what_the_other_writes(go: Reader, definition: str, head: dict[str, str]) -> None:
+    for variant in VARIANTS:
+        obj = head | Filler(DEFINITIONS, variant, UNKNOWN_FIELDS).struct(definition)
+        theirs = go(text := json.dumps(obj).encode())
+        expected = leaves(theirs.json)
+        if variant != ZEROS:
+            assert {path for path, leaf in leaves(obj).items() if leaf} <= expected.keys(), "Go lacks a field"
+        from_text = protobuf.encode_json(head["apiVersion"], head["kind"], text)
+        for ours in (protobuf.encode(obj), protobuf.enveloped(head["apiVersion"], head["kind"], from_text)):
+            assert leaves(go(ours).json) == expected, "Go reads another object than Balsa has written"
+        assert leaves(protobuf.decode(theirs.protobuf)[2]) == expected, "Balsa reads another object"
