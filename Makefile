@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage test-integration test-e2e test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-membership chaos interruptions shortages gallery fuzz mutants pictures format bench clean
+.PHONY: sim sim-membership chaos interruptions shortages gallery fuzz mutants pictures kubernetes-api format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -126,6 +126,9 @@ mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARG
 
 pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and pngquant
 	@$(BIN)/python -m tests.cluster.dashboard.pictures
+
+kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a later Kubernetes adds (ARGS=1.37.2)
+	@$(BIN)/python -m tests.kubernetes_api $(ARGS)
 
 format: .venv/.dev ## format the code
 	@$(BIN)/ruff format .

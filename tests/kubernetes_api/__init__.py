@@ -1,0 +1,1 @@
+"""Derive the protobuf table from Go modules, and list what a release adds. See docs/kubernetes-upgrade.md."""
