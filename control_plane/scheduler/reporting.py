@@ -7,7 +7,8 @@ already what it should is not written.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from http import HTTPStatus
 from typing import Any
 
 from control_plane.api import meta
@@ -22,14 +23,18 @@ from control_plane.scheduler.preemption import PREEMPTED
 from store.component import logs
 
 MAX_WRITES_AT_ONCE = 32
+_RETRY_DELAYS_S = (0.01, 0.05, 0.25)  # between the tries at writing a status, while the API server fails
 
 log = logs.get("scheduler")
 
 
 class Reporter:
-    def __init__(self, client: Client, events: EventRecorder) -> None:
+    def __init__(
+        self, client: Client, events: EventRecorder, by_profile: Mapping[str, EventRecorder] | None = None
+    ) -> None:
         self._client = client
         self._events = events
+        self._by_profile = by_profile or {}
         self._slots = asyncio.Semaphore(MAX_WRITES_AT_ONCE)
         self._tasks: dict[str, asyncio.Task[None]] = {}  # by what they are about: the last word counts
         self._announced: set[str] = set()  # uids of pods whose binding is under way: at most as many as those
@@ -48,22 +53,22 @@ class Reporter:
     def scheduled(self, pod: PodInfo, node_name: str) -> None:
         self._announced.discard(pod.uid)
         message = f"Successfully assigned {pod.namespace}/{pod.name} to {node_name}"
-        self._events.event(pod.pod, NORMAL, "Scheduled", message, action="Binding")
+        self._recorder(pod).event(pod.pod, NORMAL, "Scheduled", message, action="Binding")
 
     def failed(self, pod: PodInfo, reason: str, message: str, nominated: str | None) -> None:
         """`nominated`: the node that preemption chose; "" takes an earlier choice back; None leaves it."""
-        self._events.event(pod.pod, WARNING, "FailedScheduling", message, action="Scheduling")
+        self._recorder(pod).event(pod.pod, WARNING, "FailedScheduling", message, action="Scheduling")
         status = pod_status_patch(pod.pod, reason, message, nominated, self._client.clock.wall())
         if pod.uid in self._announced:
             self._announced.discard(pod.uid)
             if nominated == "":  # the watch may not have told of the announcement yet
                 status["nominatedNodeName"] = None
         if status:
-            self._spawn(f"condition {pod.uid}", self._patch_status(pod, {"status": status}))
+            self._spawn(f"condition {pod.uid}", self._write_status(pod, status))
 
     def missed_deadline(self, pod: PodInfo) -> None:
         message = "The pod's deadline has passed, and it has no node yet"
-        self._events.event(pod.pod, WARNING, "DeadlineMissed", message, action="Scheduling")
+        self._recorder(pod).event(pod.pod, WARNING, "DeadlineMissed", message, action="Scheduling")
 
     def preempted(
         self,
@@ -79,10 +84,10 @@ class Reporter:
     def called_back(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
         """Tell a victim that it lost its place before it was bound."""
         text = f"Preempted by pod {preemptor.uid} on node {node_name} (in kube-scheduler memory)."
-        self._events.event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
+        self._recorder(preemptor).event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
 
     def withdraw_nomination(self, pod: PodInfo) -> None:
-        self._spawn(f"condition {pod.uid}", self._patch_status(pod, {"status": {"nominatedNodeName": None}}))
+        self._spawn(f"condition {pod.uid}", self._write_status(pod, {"nominatedNodeName": None}))
 
     async def close(self) -> None:
         tasks = list(self._tasks.values())
@@ -101,11 +106,24 @@ class Reporter:
         }
         if generation := victim.pod["metadata"].get("generation"):
             condition["observedGeneration"] = generation
-        await self._patch_status(victim, {"status": {"conditions": [condition]}})
+        await self._write_status(victim, {"conditions": [condition]})
         await self._client.delete(PODS, victim.name, victim.namespace, uid=victim.uid)
         log.info("preempted", pod=victim.key, by=preemptor.key, node=node_name)
         text = f"Preempted by pod {preemptor.uid} on node {node_name}"
-        self._events.event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
+        self._recorder(preemptor).event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
+
+    def _recorder(self, pod: PodInfo) -> EventRecorder:
+        return self._by_profile.get(pod.scheduler_name, self._events)
+
+    async def _write_status(self, pod: PodInfo, status: Obj) -> None:
+        for delay_s in _RETRY_DELAYS_S:
+            try:
+                return await self._patch_status(pod, {"status": status})
+            except (StatusError, ConnectionFailed) as error:
+                if isinstance(error, StatusError) and error.code < HTTPStatus.INTERNAL_SERVER_ERROR:
+                    raise
+            await self._client.clock.sleep(delay_s)
+        return await self._patch_status(pod, {"status": status})
 
     async def _patch_status(self, pod: PodInfo, patch: Obj) -> None:
         patch = {"metadata": {"uid": pod.uid}, **patch}

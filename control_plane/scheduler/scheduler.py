@@ -112,8 +112,8 @@ class Scheduler:
         self.waiting = Waiting(self.clock)
         self._preparations = Preparations()
         self._algorithm = Scheduling(self.cache, self.nominator, self._draw)
-        self._events = EventRecorder(client, first.scheduler_name, busy=self._is_busy)
-        self._reporter = Reporter(client, self._events)
+        self._events = {name: EventRecorder(client, name, busy=self._is_busy) for name in self.profiles}
+        self._reporter = Reporter(client, self._events[first.scheduler_name], self._events)
         self._failures = Setbacks(
             self._algorithm,
             self.cache,
@@ -170,7 +170,7 @@ class Scheduler:
         self._reporter.preempted(pod, node_name, bound, lambda: self.queue.back_off(pod.uid))
 
     def record(self, pod: PodInfo, reason: str, message: str) -> None:
-        self._events.event(pod.pod, NORMAL, reason, message, action="Scheduling")
+        self._events[pod.scheduler_name].event(pod.pod, NORMAL, reason, message, action="Scheduling")
 
     def group(self, namespace: str, name: str) -> Sequence[Obj]:
         return self._pods.by_index("group", f"{namespace}/{name}")
@@ -210,7 +210,8 @@ class Scheduler:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         await self._devices.close()
-        await self._events.close()
+        for events in self._events.values():
+            await events.close()
         await self._reporter.close()
         await self._extenders.close()
 

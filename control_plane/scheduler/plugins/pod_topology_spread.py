@@ -106,6 +106,10 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         listed = args.get("defaultConstraints") or ()
         if self._system_defaults and listed:
             raise ValueError("defaultConstraints need defaultingType List")
+        for index, each in enumerate(listed):
+            if not _is_complete(each):
+                needs = f"a positive maxSkew, a topologyKey, and whenUnsatisfiable {HARD} or {SOFT}"
+                raise ValueError(f"defaultConstraints[{index}] needs {needs}")
         self._defaults: Sequence[Obj] = SYSTEM_DEFAULTS if self._system_defaults else listed
 
     # ---- filter
@@ -328,6 +332,11 @@ def _constraint(each: Obj, pod: PodInfo, selector: LabelSelector | None = None) 
         honors_affinity=(each.get("nodeAffinityPolicy") or HONOR) == HONOR,
         honors_taints=each.get("nodeTaintsPolicy") == HONOR,
     )
+
+
+def _is_complete(constraint: Obj) -> bool:
+    has_action = constraint.get("whenUnsatisfiable") in (HARD, SOFT)
+    return has_action and bool(constraint.get("topologyKey")) and (constraint.get("maxSkew") or 0) > 0
 
 
 def _has_all(node: NodeInfo, constraints: Sequence[Constraint]) -> bool:
