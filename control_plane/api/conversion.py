@@ -1,7 +1,7 @@
 """Between the versions of one resource that are served at once: autoscaling v1 and v2, events in two groups.
 
 `convert` returns a new object in the version asked for; everything else it leaves alone. The storage
-version is the richer one, so that nothing is lost: what autoscaling/v1 cannot express travels in
+version is the richer one: what autoscaling/v1 cannot express travels in
 annotations, as upstream does.
 """
 
@@ -10,13 +10,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import orjson
+from control_plane.api import autoscaler_annotations, meta
+from control_plane.api.autoscaler_annotations import BEHAVIOR, CONDITIONS, CURRENT_METRICS, METRICS, PREFIX
 
 Object = dict[str, Any]
 
-_ANNOTATION = "autoscaling.alpha.kubernetes.io/"
-_STASHED_SPEC = ("metrics", "behavior")
-_STASHED_STATUS = {"conditions": "conditions", "currentMetrics": "current-metrics"}
+_DEFAULT_CPU_UTILIZATION = 80
 _EVENT_FIELDS = {  # core -> events.k8s.io
     "involvedObject": "regarding",
     "message": "note",
@@ -50,64 +49,46 @@ def _event_to_core(obj: Object) -> Object:
 
 def _autoscaler_to_v2(obj: Object) -> Object:
     spec, status = dict(obj.get("spec") or {}), dict(obj.get("status") or {})
-    metrics: list[Object] = []
+    stash = _unstash(obj)
+    metrics = stash.get(METRICS) or []
     target = spec.pop("targetCPUUtilizationPercentage", None)
-    if target is not None:
-        metrics.append(_cpu_metric(target))
-    current = status.pop("currentCPUUtilizationPercentage", None)
+    if target is not None or (METRICS in stash and not metrics):
+        metrics.append(_cpu_metric(_DEFAULT_CPU_UTILIZATION if target is None else target))
     if status.get("currentReplicas") == 0:
         del status["currentReplicas"]
-    stash = _unstash(obj)
-    metrics += stash.pop("metrics", [])
-    if metrics:
-        spec["metrics"] = metrics
-    if "behavior" in stash:
-        spec["behavior"] = stash["behavior"]
-    for field, name in _STASHED_STATUS.items():
-        if name in stash:
-            status[field] = stash[name]
-    if current is not None:
+    if (current := status.pop("currentCPUUtilizationPercentage", None)) is not None:
         shown = {"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": current}}}
-        status["currentMetrics"] = [shown, *status.get("currentMetrics", [])]
+        status["currentMetrics"] = [shown]
+    spec |= _given({"metrics": metrics, "behavior": stash.get(BEHAVIOR)})
+    status |= _given({"currentMetrics": stash.get(CURRENT_METRICS), "conditions": stash.get(CONDITIONS)})
     return obj | {"metadata": _without_stash(obj), "spec": spec, "status": status}
 
 
 def _autoscaler_to_v1(obj: Object) -> Object:
     spec, status = dict(obj.get("spec") or {}), dict(obj.get("status") or {})
-    metadata = _without_stash(obj)
-    stash: Object = {}
-    others = []
-    for metric in spec.pop("metrics", None) or ():
-        utilization = _cpu_utilization(metric)
-        if utilization is not None and "targetCPUUtilizationPercentage" not in spec:
-            spec["targetCPUUtilizationPercentage"] = utilization
-        else:
-            others.append(metric)
-    if others:
-        stash["metrics"] = others
-    if "behavior" in spec:
-        stash["behavior"] = spec.pop("behavior")
-    rest = []
-    for metric in status.pop("currentMetrics", None) or ():
-        current = ((metric.get("resource") or {}).get("current") or {}).get("averageUtilization")
-        if (
-            metric.get("type") == "Resource"
-            and metric["resource"].get("name") == "cpu"
-            and current is not None
-        ):
-            status["currentCPUUtilizationPercentage"] = current
-        else:
-            rest.append(metric)
-    if rest:
-        stash["current-metrics"] = rest
+    metrics, current = spec.pop("metrics", None) or [], status.pop("currentMetrics", None) or []
+    if targets := [found for each in metrics if (found := _cpu_utilization(each, "target")) is not None]:
+        spec["targetCPUUtilizationPercentage"] = targets[0]
+    if readings := [found for each in current if (found := _cpu_utilization(each, "current")) is not None]:
+        status["currentCPUUtilizationPercentage"] = readings[-1]
     if status:
         status.setdefault("currentReplicas", 0)
-    if "conditions" in status:
-        stash["conditions"] = status.pop("conditions")
-    if stash:
-        kept = {f"{_ANNOTATION}{name}": orjson.dumps(value).decode() for name, value in stash.items()}
+    stash = {
+        METRICS: [each for each in metrics if _cpu_utilization(each, "target") is None],
+        BEHAVIOR: spec.pop("behavior", None),
+        CURRENT_METRICS: current,
+        CONDITIONS: status.pop("conditions", None),
+    }
+    metadata = _without_stash(obj)
+    if kept := {
+        PREFIX + name: autoscaler_annotations.write(name, each) for name, each in _given(stash).items()
+    }:
         metadata["annotations"] = {**metadata.get("annotations", {}), **kept}
     return obj | {"metadata": metadata, "spec": spec, "status": status}
+
+
+def _given(fields: Object) -> Object:
+    return {key: value for key, value in fields.items() if value}
 
 
 def _cpu_metric(utilization: int) -> Object:
@@ -115,33 +96,26 @@ def _cpu_metric(utilization: int) -> Object:
     return {"type": "Resource", "resource": {"name": "cpu", "target": target}}
 
 
-def _cpu_utilization(metric: Object) -> int | None:
+def _cpu_utilization(metric: Object, part: str) -> int | None:
     resource = metric.get("resource") or {}
     if metric.get("type") != "Resource" or resource.get("name") != "cpu":
         return None
-    found: int | None = (resource.get("target") or {}).get("averageUtilization")
+    found: int | None = (resource.get(part) or {}).get("averageUtilization")
     return found
 
 
 def _unstash(obj: Object) -> Object:
-    annotations = (obj.get("metadata") or {}).get("annotations") or {}
-    stash: Object = {}
-    for name in (*_STASHED_SPEC, *_STASHED_STATUS.values()):
-        text = annotations.get(f"{_ANNOTATION}{name}")
-        if text:
-            try:
-                stash[name] = orjson.loads(text)
-            except orjson.JSONDecodeError:
-                continue  # a user's own annotation: it stays where it is in v1 and is dropped in v2
-    return stash
+    """Read the annotations that stand for fields, by their short names. One that cannot be read is None."""
+    texts = meta.annotations(obj)
+    names = (key.removeprefix(PREFIX) for key in autoscaler_annotations.KEYS if key in texts)
+    return {name: autoscaler_annotations.read(name, texts[PREFIX + name]) for name in names}
 
 
 def _without_stash(obj: Object) -> Object:
     metadata = dict(obj.get("metadata") or {})
     annotations = metadata.get("annotations")
     if annotations:
-        stashed = {f"{_ANNOTATION}{name}" for name in (*_STASHED_SPEC, *_STASHED_STATUS.values())}
-        kept = {key: value for key, value in annotations.items() if key not in stashed}
+        kept = {key: value for key, value in annotations.items() if key not in autoscaler_annotations.KEYS}
         if kept:
             metadata["annotations"] = kept
         else:

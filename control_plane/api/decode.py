@@ -33,6 +33,15 @@ class DecodeError(ApiError):
     """A value of the wrong type, in the words of Go's JSON decoder."""
 
 
+class WrongType(DecodeError):
+    """A value that does not fit its node."""
+
+    def __init__(self, message: str, node: Node, value: Any) -> None:
+        super().__init__(message)
+        self.node = node
+        self.value = value
+
+
 @dataclass(slots=True)
 class Decoded:
     object: Object
@@ -72,7 +81,7 @@ class _Walk:
 
     def struct(self, node: Node, value: Any) -> Object:
         if type(value) is not dict:
-            self.fail(node, json_type(value))
+            self.fail(node, json_type(value), value)
         fields = node.fields
         path = self.path
         self.structs.append(node.go_struct)
@@ -112,31 +121,31 @@ class _Walk:
 
     def string(self, node: Node, item: Any) -> str:
         if type(item) is not str:
-            self.fail(node, json_type(item))
+            self.fail(node, json_type(item), item)
         return item
 
     def integer(self, node: Node, item: Any) -> int:
         if type(item) is not int:
-            self.fail(node, f"number {item}" if type(item) is float else json_type(item))
+            self.fail(node, f"number {item}" if type(item) is float else json_type(item), item)
         if not -(1 << (node.bits - 1)) <= item < 1 << (node.bits - 1):
-            self.fail(node, f"number {item}")
+            self.fail(node, f"number {item}", item)
         return item
 
     def boolean(self, node: Node, item: Any) -> bool:
         if type(item) is not bool:
-            self.fail(node, json_type(item))
+            self.fail(node, json_type(item), item)
         return item
 
     def number(self, node: Node, item: Any) -> Any:
         if type(item) not in (int, float):
-            self.fail(node, json_type(item))
+            self.fail(node, json_type(item), item)
         return int(item) if abs(item) < _EXPONENT_FROM and item == int(item) else item
 
     def base64(self, node: Node, item: Any) -> str:
         if type(item) is list and all(type(each) is int and 0 <= each < 256 for each in item):
             return binascii.b2a_base64(bytes(item), newline=False).decode()  # Go takes bytes as numbers, too
         if type(item) is not str:
-            self.fail(node, json_type(item))
+            self.fail(node, json_type(item), item)
         return _base64(item)
 
     def quantity(self, node: Node, item: Any) -> str:
@@ -147,14 +156,14 @@ class _Walk:
 
     def array(self, node: Node, items: Any) -> list[Any]:
         if type(items) is not list:
-            self.fail(node, json_type(items))
+            self.fail(node, json_type(items), items)
         child = node.element
         assert child is not None, "a list has elements"
         path = self.path
         if child.type is Type.STRING:
             for item in items:
                 if type(item) is not str and item is not None:
-                    self.fail(child, json_type(item))
+                    self.fail(child, json_type(item), item)
             return [item or "" for item in items]
         out = []
         for index, item in enumerate(items):
@@ -165,13 +174,13 @@ class _Walk:
 
     def map(self, node: Node, items: Any) -> Object:
         if type(items) is not dict:
-            self.fail(node, json_type(items))
+            self.fail(node, json_type(items), items)
         child = node.element
         assert child is not None, "a map has values"
         if child.type is Type.STRING:
             for item in items.values():
                 if type(item) is not str and item is not None:
-                    self.fail(child, json_type(item))
+                    self.fail(child, json_type(item), item)
             return {key: item or "" for key, item in items.items()}
         out = {}
         for key, item in items.items():
@@ -211,12 +220,11 @@ class _Walk:
             path += f"[{step}]" if isinstance(step, int) else f".{step}" if path else step
         return path
 
-    def fail(self, node: Node, what: str) -> NoReturn:
+    def fail(self, node: Node, what: str, value: Any) -> NoReturn:
         stack = ".".join(step for step in self.path if isinstance(step, str))
         holder = self.structs[-1] if self.structs else ""
-        raise DecodeError(
-            f"json: cannot unmarshal {what} into Go struct field {holder}.{stack} of type {node.go_type()}"
-        )
+        where = f"Go struct field {holder}.{stack} of type {node.go_type()}"
+        raise WrongType(f"json: cannot unmarshal {what} into {where}", node, value)
 
 
 _DECODERS: dict[int, Callable[[_Walk, Node, Any], Any]] = {

@@ -83,6 +83,8 @@ def _openapi_spec(schema: Mapping[str, Any]) -> dict[str, Any]:
     if schema.get("x-kubernetes-preserve-unknown-fields"):
         spec["u"] = 1
     kind = schema.get("type")
+    if kind:
+        spec["dt"] = "scalar" if kind == "string" and schema.get("format", "byte") != "byte" else kind
     if schema.get(schema_extensions.INT_OR_STRING):
         spec["t"] = Type.INT_OR_STRING
     elif kind == "array":

@@ -101,6 +101,11 @@ class Node:
         return self._spec.get("d")
 
     @property
+    def declared_type(self) -> str:
+        """Return the type that a custom schema asks of an applied value. A text with a format may be any `scalar`."""
+        return str(self._spec.get("dt", ""))
+
+    @property
     def unset(self) -> Any:
         """What Go writes where a scalar is not set."""
         if self.type is Type.QUANTITY:

@@ -123,14 +123,19 @@ async def token_review(ctx: Context) -> Response:
     if not token:
         raise errors.bad_request("token is required for TokenReview in authentication")
     audiences = tuple(spec.get("audiences") or ())
+    status: Object = {"user": {}} | (
+        review.get("status") or {}
+    )  # what is not decided here stays as it was sent
+    status.pop("authenticated", None)
     try:
         found = await ctx.core.token_authenticator.authenticate_token(token, audiences)
     except Unauthenticated as error:
-        return _answer(ctx, review, {"user": {}, "error": f"[invalid bearer token, {error}]"})
+        return _answer(ctx, review, status | {"error": f"[invalid bearer token, {error}]"})
     if found is None:
-        return _answer(ctx, review, {"user": {}, "error": "invalid bearer token"})
+        return _answer(ctx, review, status | {"error": "invalid bearer token"})
     user = with_authenticated_group(found.user)
-    status: Object = {"authenticated": True, "user": user.as_object()}
+    status |= {"authenticated": True, "user": user.as_object()}
+    status.pop("audiences", None)
     if found.audiences:
         status["audiences"] = list(found.audiences)
     return _answer(ctx, review, status)

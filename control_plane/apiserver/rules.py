@@ -7,21 +7,23 @@ but for `default`, which works on what the client sent.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from control_plane.api import defaults, errors, validation
+from control_plane.api import defaults, errors, meta, validation
 from control_plane.api.errors import FieldError
 from control_plane.api.registry import Resource
 from control_plane.api.strategy import Strategy, strategy_for
 from control_plane.api.validation.warnings import for_read
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.core import Context
+from control_plane.apiserver.crd import jsonpath
 
 Object = dict[str, Any]
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+_POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
 
 
 def default(resource: Resource, obj: Object, is_applied: bool = False) -> None:
@@ -57,12 +59,26 @@ async def validate_create(ctx: Context, obj: Object) -> Sequence[FieldError]:
 
 async def validate_update(ctx: Context, new: Object, old: Object) -> Sequence[FieldError]:
     subresource = "" if ctx.info.subresource == "scale" else ctx.info.subresource
-    return await _checked(
+    found = await _checked(
         ctx,
         partial(
             validation.validate_update, ctx.stored_resource, new, old, subresource, ctx.resource.api_version
         ),
     )
+    if subresource == "status" and ctx.resource.group_resource == _POLICIES:
+        return [*found, *_field_references(new)]
+    return found
+
+
+def _field_references(policy: Object) -> Iterator[FieldError]:
+    """Check the JSONPaths in a policy's warnings, for which `control_plane.api` has no parser."""
+    for index, each in enumerate(meta.nested(policy, "status", "typeChecking", "expressionWarnings") or ()):
+        reference = each.get("fieldRef", "").strip()
+        try:
+            jsonpath.compile_path(reference)
+        except jsonpath.JSONPathError as error:
+            path = f"status.typeChecking.expressionWarnings[{index}].fieldRef"
+            yield errors.invalid_value(path, reference, f"invalid JSONPath: {error}")
 
 
 async def _checked(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -> Sequence[FieldError]:

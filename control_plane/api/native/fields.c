@@ -48,7 +48,8 @@ static int add_elements(const Walk *walk, PyObject *tree, PyObject *value, PyObj
         PyObject *key = PyObject_CallFunctionObjArgs(walk->element_key, element, node, NULL);
         if (!key)
             return -1;
-        int status = set_new(tree, key, PyDict_Check(element) ? added(walk, element, below, depth + 1) : PyDict_New());
+        int has_members = PyDict_Check(element) && !PyDict_GetItem(tree, key); /* a key that is there twice has none */
+        int status = set_new(tree, key, has_members ? added(walk, element, below, depth + 1) : PyDict_New());
         Py_DECREF(key);
         if (status < 0)
             return -1;

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -160,7 +161,9 @@ def _create_job(job: Object) -> None:
 
 
 def _create_daemon_set(daemon_set: Object) -> None:
-    _annotate(daemon_set, TEMPLATE_GENERATION, "1")
+    given = meta.annotations(daemon_set).get(TEMPLATE_GENERATION, "")
+    is_number = re.fullmatch(r"\+?[0-9]{1,18}", given)
+    _annotate(daemon_set, TEMPLATE_GENERATION, str(max(int(given), 1) if is_number else 1))
 
 
 def _update_daemon_set(new: Object, old: Object) -> None:

@@ -242,10 +242,9 @@ def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
     """Defaults are valid, and nothing in them would be pruned. Where they are forbidden nobody looks at them."""
     default = schema.get("default")
     if default is not None:
-        pruned = deepcopy(default)
-        if prune_value(pruned, schema) and not is_root:
-            yield errors.invalid_value(f"{path}.default", default, "must not have unknown fields")
         validated = {**schema, EMBEDDED: True} if is_root else schema
+        if prune_value(deepcopy(default), validated):
+            yield errors.invalid_value(f"{path}.default", default, "must not have unknown fields")
         held, holder = {"default": default}, {"properties": {"default": validated}}
         if embedded := list(objectmeta.validate_embedded(held, holder)):
             yield from (replace(each, field=f"{path}.{each.field}") for each in embedded)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from copy import deepcopy
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import empty_values, errors, meta
 from control_plane.api.body import BodyError, parse_json, parse_yaml
 from control_plane.api.decode import DecodeError, decode_error
 from control_plane.api.errors import StatusError
@@ -66,9 +66,11 @@ async def create(ctx: Context, patch_body: bytes, options: WriteOptions) -> Obje
     if uid:
         why = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
         raise errors.conflict(ctx.resource.group, ctx.resource.resource, ctx.info.name, why)
-    made = body.checked(ctx, made, ctx.resource.gvk, options.field_validation, [])
-    write.check_identity(ctx, made)
-    return await create_object(ctx, made, options)
+    decoded = body.checked(ctx, made, ctx.resource.gvk, IGNORE, [])
+    if ctx.resource.group_resource == "pods":
+        empty_values.restore_overhead(made, decoded)
+    write.check_identity(ctx, decoded)
+    return await create_object(ctx, decoded, options)
 
 
 def is_absent(ctx: Context, error: StatusError) -> bool:
@@ -86,10 +88,12 @@ def check_manager(options: WriteOptions) -> None:
 
 
 def _check_declared(ctx: Context, config: Object, node: Node | None) -> None:
-    """Raises StatusError BadRequest for fields that the schema does not know and for keys that are there twice."""
+    """Refuse undeclared fields, wrong types and keys that are there twice. Raises StatusError BadRequest."""
     gvk = ctx.resource.gvk
+    if ctx.resource.custom and (wrong := list(declared.mistyped(config, node))):
+        raise errors.bad_request(declared.message(config, wrong, ctx.namespace))
     try:
-        _, problems = body.normalized(ctx, deepcopy(config) if ctx.resource.custom else config, gvk)
+        _, problems = body.converted(ctx, deepcopy(config) if ctx.resource.custom else config, gvk)
     except DecodeError as error:
         raise errors.bad_request(decode_error(gvk[1], gvk[2], str(error))) from error
     unknown = [problem.removeprefix('unknown field "').removesuffix('"') for problem in problems]

@@ -12,12 +12,13 @@ from typing import Any
 
 import orjson
 
-from control_plane.api import errors, nested_schemas
+from control_plane.api import empty_values, errors, nested_schemas
 from control_plane.api.body import BodyError, in_order
-from control_plane.api.decode import DecodeError, decode, decode_error, json_type, strict_error
+from control_plane.api.decode import DecodeError, WrongType, decode, decode_error, json_type, strict_error
 from control_plane.api.schema import definition, lookup
 from control_plane.apiserver import codecs
 from control_plane.apiserver.core import Context
+from control_plane.apiserver.crd import numbers
 from control_plane.apiserver.handlers.options import IGNORE, STRICT
 from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, BodyTooLarge
 
@@ -78,13 +79,25 @@ def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
     unknown: list[str] = []
     if node is not None:
         decoded = decode(node, obj)
-        obj, unknown = decoded.object, decoded.unknown
         if gvk[2] == "CustomResourceDefinition":
-            nested_schemas.decode_in(obj)
+            nested_schemas.decode_in(decoded.object)
+        elif gvk[2] == "Pod" and ctx.info.verb == "create":
+            empty_values.restore_overhead(obj, decoded.object)
+        empty_values.restore(gvk[2], obj, decoded.object)
+        obj, unknown = decoded.object, decoded.unknown
     elif not isinstance(obj.get("metadata", {}), dict):
         raise DecodeError("json: cannot unmarshal into Go struct field .metadata of type v1.ObjectMeta")
     obj.setdefault("metadata", {})
     return obj, unknown
+
+
+def converted(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
+    """Normalize as Go converts a map, in which 2.0 is an integer. May change `obj`. Raises DecodeError."""
+    try:
+        return normalized(ctx, obj, gvk)
+    except WrongType:
+        numbers.shorten(obj)
+        return normalized(ctx, obj, gvk)
 
 
 def warn_of(ctx: Context, problems: list[str], field_validation: str) -> None:

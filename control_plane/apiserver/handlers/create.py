@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import errors, field_order
+from control_plane.api import empty_values, errors, field_order
 from control_plane.api.copying import copied
 from control_plane.apiserver import conversion, hooks, rules
 from control_plane.apiserver.admission.interface import Operation
@@ -56,6 +56,8 @@ async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Obj
     for warning in rules.warnings(ctx, obj):
         ctx.warn(warning)
     await ctx.core.admission.validate(request)
+    if ctx.resource.group_resource == "pods":
+        empty_values.drop_overhead(obj)
     if (
         has_version and not options.dry_run
     ):  # upstream it is storage that objects, which a dry run does not reach

@@ -18,10 +18,11 @@ from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import apply as server_side
 from control_plane.apiserver.handlers import body, respond, update, write
 from control_plane.apiserver.handlers.managers import is_apply
-from control_plane.apiserver.handlers.options import STRICT, WriteOptions, write_options
+from control_plane.apiserver.handlers.options import IGNORE, STRICT, WriteOptions, write_options
 from control_plane.apiserver.handlers.update import Prepare
 from control_plane.apiserver.messages import Response
-from control_plane.apiserver.patch.dispatch import apply_patch
+from control_plane.apiserver.patch import strategic_errors
+from control_plane.apiserver.patch.dispatch import STRATEGIC_MERGE_PATCH, apply_patch
 from control_plane.apiserver.storage.objects import Stored
 
 Object = dict[str, Any]
@@ -57,7 +58,7 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
     if is_apply(ctx):
         result = await server_side.applied(ctx, patch_body, served, options)
         body.fill_kind(result, resource.gvk)
-        result = body.checked(ctx, result, resource.gvk, options.field_validation, [])
+        result = body.checked(ctx, result, resource.gvk, IGNORE, [])
     else:
         content_type = ctx.request.content_type()
         result = apply_patch(content_type, patch_body, served, patch_schema.of_resource(resource))
@@ -72,13 +73,18 @@ def checked(
     ctx: Context, result: Object, gvk: body.GVK, untouched: Object, patch_body: bytes, options: WriteOptions
 ) -> Object:
     """The patched object by its schema. Raises StatusError Invalid, in the words kept for patches."""
-    _, problems = parse_json(patch_body)  # for its duplicate fields; it has been parsed before
+    sent, problems = parse_json(patch_body)  # for its duplicate fields; it has been parsed before
+    is_strategic = ctx.request.content_type() == STRATEGIC_MERGE_PATCH
+    decode = body.converted if is_strategic or is_apply(ctx) else body.normalized
     try:
-        found, unknown = body.normalized(
+        found, unknown = decode(
             ctx, {key: value for key, value in result.items() if key not in untouched}, gvk
         )
     except DecodeError as error:
-        raise _invalid(result, str(error)) from error
+        if not is_strategic:
+            raise _invalid(result, str(error)) from error
+        problem = errors.invalid_value("patch", strategic_errors.shown(sent), strategic_errors.reason(error))
+        raise errors.invalid("", "", "", [problem]) from error
     found.update(untouched)
     problems = [*problems, *unknown]
     if problems and options.field_validation == STRICT:

@@ -6,12 +6,12 @@ marked object removes it. A kind that allows it is created by a PUT to a name th
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from control_plane.api import errors, field_order
 from control_plane.api.copying import copied
-from control_plane.api.errors import StatusError
+from control_plane.api.errors import FieldError, StatusError
 from control_plane.apiserver import hooks, rules
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
@@ -66,7 +66,7 @@ async def plan(
 ) -> write.Plan:
     """From the old object and the new one (both of the storage version) to what is written. Raises StatusError."""
     resource, old = ctx.resource, current.object
-    _check_preconditions(ctx, new, current)
+    other_uid = _check_preconditions(ctx, new, current)
     options_object: Object = {"kind": "UpdateOptions", "apiVersion": "meta.k8s.io/v1"}
     if options.field_manager:
         options_object["fieldManager"] = options.field_manager
@@ -85,7 +85,7 @@ async def plan(
     if not is_whole:  # only the strategy knows what a subresource lets through
         await managers.record(ctx, new, old, options)
     field_order.put_in_order(new)
-    rules.check(ctx, await rules.validate_update(ctx, new, old), ctx.info.name)
+    rules.check(ctx, await _problems(ctx, new, old, other_uid), ctx.info.name)
     for warning in rules.warnings(ctx, new, old):
         ctx.warn(warning)
     await ctx.core.admission.validate(request)
@@ -97,19 +97,37 @@ async def plan(
     return write.Plan(new, also=also)
 
 
-def _check_preconditions(ctx: Context, new: Object, current: Stored) -> None:
+async def _problems(ctx: Context, new: Object, old: Object, other_uid: str) -> Sequence[FieldError]:
+    """Validate the new object, with the UID that a patch has tried to give it."""
+    if not other_uid:
+        return await rules.validate_update(ctx, new, old)
+    found = await rules.validate_update(ctx, new | {"metadata": new["metadata"] | {"uid": other_uid}}, old)
+    refusal = errors.invalid_value("metadata.uid", other_uid, "field is immutable")
+    return [refusal, *(each for each in found if each.field != refusal.field)]
+
+
+def _check_preconditions(ctx: Context, new: Object, current: Stored) -> str:
+    """Check the resourceVersion and the UID. Return another UID that is left to validation. Raises StatusError."""
     resource, name = ctx.resource, ctx.info.name
     metadata = new["metadata"]
     version = metadata.get("resourceVersion", "").lstrip("0")  # it is read as a number, and 0 is none
     if version and version != str(current.revision):
         raise errors.conflict(resource.group, resource.resource, name)
     uid, stored_uid = metadata.get("uid", ""), current.object["metadata"].get("uid", "")
-    if uid and uid != stored_uid:
+    is_other = bool(uid) and uid != stored_uid
+    if is_other and _is_uid_a_precondition(ctx):
         why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
         raise errors.conflict(resource.group, resource.resource, name, why)
     if not version and not rules.strategy(ctx).allow_unconditional_update:
         problem = errors.invalid_value("metadata.resourceVersion", 0, "must be specified for an update")
         raise errors.invalid(resource.group, resource.resource, name, [problem])
+    return str(uid) if is_other else ""
+
+
+def _is_uid_a_precondition(ctx: Context) -> bool:
+    """Tell whether another UID is a conflict. To most patches it is a change of an immutable field."""
+    subresource = ctx.info.subresource
+    return ctx.info.verb != "patch" or subresource == "scale" or (ctx.resource.custom and bool(subresource))
 
 
 def _may_create(ctx: Context, obj: Object, error: StatusError) -> bool:

@@ -32,8 +32,6 @@ RETAIN_KEYS_DIRECTIVE = "$retainKeys"
 SET_ELEMENT_ORDER_PREFIX = "$setElementOrder"
 DELETE_FROM_PRIMITIVE_LIST_PREFIX = "$deleteFromPrimitiveList"
 
-_LIST_DIRECTIVES = (SET_ELEMENT_ORDER_PREFIX + "/", DELETE_FROM_PRIMITIVE_LIST_PREFIX + "/")
-
 BAD_RETAIN_KEYS = "invalid patch format of retainKeys"
 BAD_ELEMENT_ORDER = "invalid patch format of setElementOrder list"
 BAD_PRIMITIVE_LIST = "invalid patch format of primitive list"
@@ -130,8 +128,7 @@ def _merge_keyed(original: list[Any], patch: list[Any], meta: FieldMeta) -> list
         value = lists.key_of(element, meta.merge_key)
         position = lists.find(merged, meta.merge_key, value)
         if position is None:
-            cleaned = _cleaned(element)
-            merged.append({} if cleaned is _ABSENT else cleaned)
+            merged.append(element)  # as it is: decoding reads its nulls, and reports its directives
         else:
             merged[position] = merge_map(merged[position], element, meta.schema)
     return merged
@@ -156,7 +153,7 @@ def _merge_in_order(original: list[Any], patch: list[Any], order: list[Any], met
     if not patch:
         merged = original
     elif not original:
-        merged = _cleaned(patch)
+        merged = _cleaned(patch, keeps_nulls=True)
     else:
         merged = _merge_list(original, patch, meta)
     server_order = lists.places_after_deletion(original, patch, meta.merge_key)
@@ -205,23 +202,18 @@ def _set_cleaned(result: Map, key: str, value: Any) -> None:
         result[key] = cleaned
 
 
-def _cleaned(value: Any) -> Any:
-    """A new value as it is stored: without null members of objects, at any depth, since there is nothing for them
-    to delete; maps that carry a directive vanish, there being nothing to direct it at."""
+def _cleaned(value: Any, keeps_nulls: bool = False) -> Any:
+    """Return a new value without its null members and its maps with a `$patch`: they have nothing to act on."""
     if isinstance(value, dict):
-        return _ABSENT if value.get(DIRECTIVE) is not None else dict(_cleaned_members(value))
+        return _ABSENT if value.get(DIRECTIVE) is not None else dict(_cleaned_members(value, keeps_nulls))
     if isinstance(value, list):
-        return [item for item in map(_cleaned, value) if item is not _ABSENT]
+        return [item for each in value if (item := _cleaned(each, keeps_nulls)) is not _ABSENT]
     return value
 
 
-def _cleaned_members(value: Map) -> Iterator[tuple[str, Any]]:
+def _cleaned_members(value: Map, keeps_nulls: bool) -> Iterator[tuple[str, Any]]:
     for key, item in value.items():
         if isinstance(item, dict | list):
-            item = _cleaned(item)
-        if item is not None and item is not _ABSENT and not _is_directive(key):
+            item = _cleaned(item, keeps_nulls)
+        if (keeps_nulls or item is not None) and item is not _ABSENT:
             yield key, item
-
-
-def _is_directive(key: str) -> bool:
-    return key.startswith("$") and (key == RETAIN_KEYS_DIRECTIVE or key.startswith(_LIST_DIRECTIVES))

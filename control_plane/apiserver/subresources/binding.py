@@ -30,6 +30,7 @@ async def create(ctx: Context) -> Response:
         )  # as with any new object; only the subresource takes it for the pod's
     elif name and name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Binding object")
+    write.drop_repeated_owners(ctx, binding)
     _check_target(ctx, binding)
     request = write.admission_request(ctx, Operation.CREATE, binding, None, options.dry_run)
     await ctx.core.admission.mutate(request)

@@ -125,6 +125,12 @@ def test_a_pod_with_an_odd_value_anywhere():
         holder[key] = usual
 
 
+def test_a_key_that_a_list_has_twice():
+    pod = copied(POD)
+    pod["spec"]["containers"][0]["env"] = [{"name": name, "value": "1"} for name in "ABAA"]
+    assert_all_agree(NODE, pod)
+
+
 def test_damaged_messages():
     data, rng = protobuf_wire.encode(MESSAGE, POD), random.Random(1)
     for _ in range(1000):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import zlib
 from pathlib import Path
 from typing import Any
 
@@ -11,11 +12,17 @@ import yaml
 
 from tests.control_plane.apiserver.preparation import Answer, Object
 from tests.control_plane.fakeapi.merging import merge
+from tests.waiting import until
 
 _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _SAMPLES = yaml.load((Path(__file__).parents[2] / "peers/api/kinds.yaml").read_text(), _LOADER)["kinds"]
 _TABLE = yaml.load(Path(__file__).with_name("recorded_answers.yaml").read_text(), _LOADER)
-_TYPES = {"merge": "application/merge-patch+json", "apply": "application/apply-patch+yaml"}
+_TYPES = {
+    "merge": "application/merge-patch+json",
+    "strategic": "application/strategic-merge-patch+json",
+    "apply": "application/apply-patch+yaml",
+}
+_DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _NAMESPACE = "recorded"
 
 ROWS = {
@@ -31,29 +38,52 @@ def prepare(api: Any) -> None:
 
 def replay(api: Any, row: Object) -> list[str]:
     """Make the requests of a row, and return what the last answer says."""
-    version, _, kind = row["kind"].partition(" ")
-    collection = _collection(api, version, kind)
+    if "schema" not in row:
+        return _replay(api, row, row["kind"], _SAMPLES[row["kind"]]["object"])
+    group = f"g{zlib.crc32(json.dumps(row).encode())}.recorded.example.com"
+    api.create(_DEFINITIONS, _definition(group, row["schema"]))
+    try:
+        until(lambda: api.request("GET", f"/apis/{group}/v1").status == 200)
+        return _replay(api, row, f"{group}/v1 Thing", {})
+    finally:
+        api.request("DELETE", f"{_DEFINITIONS}/things.{group}")
+
+
+def _definition(group: str, schema: Object) -> Object:
+    root = {"type": "object", "properties": {"spec": schema, "status": schema}}
+    version = {"name": "v1", "served": True, "storage": True, "subresources": {"status": {}}}
+    spec = {"group": group, "scope": "Namespaced", "names": {"plural": "things", "kind": "Thing"}}
+    versions = [version | {"schema": {"openAPIV3Schema": root}}]
+    return {"metadata": {"name": f"things.{group}"}, "spec": spec | {"versions": versions}}
+
+
+def _replay(api: Any, row: Object, version_and_kind: str, sample: Object) -> list[str]:
+    version, _, kind = version_and_kind.partition(" ")
+    collection, look = _collection(api, version, kind), row.get("look", "")
     if "list" in row:
         return _summary(api.request("GET", f"{collection}?{row['list']}"), "")
-    typed = {"apiVersion": version, "kind": kind, "metadata": {"name": "sample"}}
-    obj = merge(merge(typed, _SAMPLES[row["kind"]]["object"], False), row.get("with", {}), False)
+    obj = {"apiVersion": version, "kind": kind, "metadata": {"name": "sample"}}
+    obj = merge(merge(obj, sample, False), row.get("with", {}), False)
     obj = json.loads(
         json.dumps(obj).replace("$NAME", _NAMESPACE).replace("$DIGIT", "9").replace("$64", "x" * 64)
     )
     if not (verb := next((each for each in _TYPES if each in row), None)):
-        return _summary(
-            api.request("POST", f"{collection}?dryRun=All&fieldManager=m", obj), row.get("look", "")
-        )
-    path = f"{collection}/{api.create(collection, obj)['metadata']['name']}"
+        return _summary(api.request("POST", f"{collection}?dryRun=All&fieldManager=m", obj), look)
+    path = f"{collection}/{obj['metadata']['name']}"
+    if not row.get("new"):
+        api.create(f"{collection}?fieldManager=creator", obj)
     try:
-        target, headers = f"{path}/{row.get('via', '')}".rstrip("/"), {"Content-Type": _TYPES[verb]}
+        version = row.get("as", version)
+        target = f"{_collection(api, version, kind)}/{obj['metadata']['name']}/{row.get('via', '')}".rstrip(
+            "/"
+        )
+        headers = {"Content-Type": _TYPES[verb]}
+        typed = {"apiVersion": version, "kind": kind, "metadata": {"name": obj["metadata"]["name"]}}
         base = typed if verb == "apply" else {}
         if "first" in row:
-            assert (
-                api.request("PATCH", f"{target}?fieldManager=m", base | row["first"], headers).status == 200
-            )
+            assert api.request("PATCH", f"{target}?fieldManager=m", base | row["first"], headers).status < 300
         answer = api.request("PATCH", f"{target}?fieldManager=m&dryRun=All", base | row[verb], headers)
-        return _summary(answer, row.get("look", ""))
+        return _summary(answer, look)
     finally:
         api.request("DELETE", f"{path}?propagationPolicy=Background")
         api.request("PATCH", path, {"metadata": {"finalizers": None}}, {"Content-Type": _TYPES["merge"]})

@@ -1,7 +1,8 @@
 # What kube-apiserver answers. test_recorded_answers.py holds Balsa to it; `make test-peers` holds the real one to it.
 #
-# A row starts from its kind's sample in tests/peers/api/kinds.yaml, with `with` merged in, and creates that. With `merge`
-# or `apply` it then sends that patch, after the patch `first`, to the subresource `via`. With `list` it only sends that query.
+# A row starts from its kind's sample in tests/peers/api/kinds.yaml, with `with` merged in, and creates that, unless it is
+# `new`. With `merge`, `strategic` or `apply` it then sends that patch, after the patch `first`, to the subresource `via`, in the
+# version `as`. With `list` it only sends that query. A `Thing` is a custom object whose spec and status have the row's `schema`.
 # `answer` has the causes of a refusal, or its code and message, or what the object shows at `look` and the warnings.
 # `…` stands for anything: a long explanation, a value of one of Go's types, or words that depend on the release.
 
@@ -73,6 +74,14 @@ v1 ConfigMap:
   answer:
   - 'metadata.generateName: Invalid value: "a/b": a lowercase RFC 1123 subdomain…'
   - 'metadata.generateName: Invalid value: "a/b": may not contain ''/'''
+- merge: {metadata: {uid: other}}
+  answer: ['metadata.uid: Invalid value: "other": field is immutable']
+- apply: {metadata: {name: sample, uid: other}}
+  answer: ['metadata.uid: Invalid value: "other": field is immutable']
+- strategic: {metadata: {uid: other, resourceVersion: '1'}}
+  answer: ['409 Operation cannot be fulfilled on configmaps "sample": the object has been modified; please apply your changes to the latest version and try again']
+- strategic: {binaryData: {b: '!'}}
+  answer: ['patch: Invalid value: "map[binaryData:map[b:!]]": error decoding from json: illegal base64 data at input byte 0']
 
 v1 Pod:
 - list: fieldSelector=spec.host=a
@@ -228,6 +237,32 @@ v1 Pod:
   - 'spec.containers[0].volumeDevices[0].name: Not found: "d"'
   - 'spec.containers[0].volumeDevices[1].name: Invalid value: "d": must be unique'
   - 'spec.containers[0].volumeDevices[1].name: Not found: "d"'
+- new: true
+  apply: {spec: {imagePullSecrets: [{name: null}], containers: [{name: c, image: i}]}}
+  look: spec.imagePullSecrets
+  answer:
+  - 'shows [{}]'
+  - '299 - "spec.imagePullSecrets[0].name: invalid empty name \"\""'
+- with: {spec: {overhead: {}}}
+  answer: ['403 pods "sample" is forbidden: pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead']
+- new: true
+  apply: {spec: {overhead: {}, containers: [{name: c, image: i}]}}
+  answer: ['403 pods "sample" is forbidden: pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead']
+- merge: {spec: {overhead: {}}}
+  look: spec.overhead
+  answer: ['shows null']
+- via: ephemeralcontainers
+  merge: {spec: {ephemeralContainers: [{name: d, image: i, ports: [], resizePolicy: [], resources: {limits: {}}}]}}
+  answer:
+  - 'spec.ephemeralContainers[0].ports: Forbidden: cannot be set for an Ephemeral Container'
+  - 'spec.ephemeralContainers[0].resizePolicy: Forbidden: cannot be set for an Ephemeral Container'
+  - 'spec.ephemeralContainers[0].resources: Forbidden: cannot be set for an Ephemeral Container'
+- via: ephemeralcontainers
+  strategic: {spec: {ephemeralContainers: [{name: d, image: i, env: [], resources: {}}]}}
+  answer: [accepted]
+- via: status
+  strategic: {metadata: {uid: other}, status: {message: m}}
+  answer: ['metadata.uid: Invalid value: "other": field is immutable']
 
 v1 PodTemplate:
 - with: {template: {spec: {volumes: [{name: s, image: {}}]}}}
@@ -236,6 +271,114 @@ v1 PodTemplate:
   answer:
   - 'template.spec.preemptionPolicy: Required value'
   - 'template.spec.runtimeClassName: Invalid value: "": a lowercase RFC 1123 subdomain…'
+- new: true
+  first: {template: {spec: {imagePullSecrets: [{name: null}], containers: [{name: c, image: i}]}}}
+  apply: {template: {spec: {imagePullSecrets: [{name: null}], containers: [{name: c, image: i}]}}}
+  look: template.spec.imagePullSecrets
+  answer:
+  - 'shows [{}, {}]'
+  - '299 - "template.spec.imagePullSecrets[1].name: duplicate name \"\""'
+  - '299 - "template.spec.imagePullSecrets[0].name: invalid empty name \"\""'
+  - '299 - "template.spec.imagePullSecrets[1].name: invalid empty name \"\""'
+- new: true
+  apply: {template: {spec: {imagePullSecrets: [{name: null}], containers: [{name: c, image: i, ports: [{containerPort: 1, protocol: null}]}]}}}
+  look: 'metadata.managedFields.0.fieldsV1.f:template.f:spec'
+  answer:
+  - 'shows {"f:containers": {"k:{\"name\":\"c\"}": {".": {}, "f:image": {}, "f:name": {}, "f:ports": {"k:{\"containerPort\":1,\"protocol\":null}": {".": {}, "f:containerPort": {}, "f:protocol": {}}}}}, "f:imagePullSecrets": {"k:{\"name\":null}": {}}}'
+  - '299 - "template.spec.imagePullSecrets[0].name: invalid empty name \"\""'
+- new: true
+  apply: {template: {spec: {containers: [{name: c, image: i, env: [{name: null}], volumeMounts: [{mountPath: null}]}]}}}
+  answer:
+  - 'template.spec.containers[0].env[0].name: Required value'
+  - 'template.spec.containers[0].volumeMounts[0].mountPath: Required value'
+  - 'template.spec.containers[0].volumeMounts[0].name: Not found: ""'
+  - 'template.spec.containers[0].volumeMounts[0].name: Required value'
+- new: true
+  apply: {template: {metadata: {labels: {a: null}, annotations: null}, spec: {nodeSelector: {a: null}, volumes: null, containers: [{name: c, image: i, args: [null], env: [{name: A, value: null}], resources: {limits: {cpu: null}}}]}}}
+  look: template
+  answer: ['shows {"metadata": {"labels": {"a": ""}}, "spec": {"containers": [{"args": [""], "env": [{"name": "A"}], "image": "i", "imagePullPolicy": "Always", "name": "c", "resources": {"limits": {"cpu": "0"}}, "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"}], "dnsPolicy": "ClusterFirst", "nodeSelector": {"a": ""}, "restartPolicy": "Always", "schedulerName": "default-scheduler", "securityContext": {}, "terminationGracePeriodSeconds": 30}}']
+- with: {template: {spec: {imagePullSecrets: [{name: a}]}}}
+  strategic: {template: {spec: {imagePullSecrets: [{name: null}]}}}
+  look: template.spec.imagePullSecrets
+  answer:
+  - 'shows [{}, {"name": "a"}]'
+  - '299 - "template.spec.imagePullSecrets[0].name: invalid empty name \"\""'
+- strategic: {template: {spec: {imagePullSecrets: [{name: null}]}}}
+  look: template.spec.imagePullSecrets
+  answer:
+  - 'shows [{}]'
+  - '299 - "template.spec.imagePullSecrets[0].name: invalid empty name \"\""'
+- strategic: {template: {spec: {$setElementOrder/imagePullSecrets: [{name: null}], imagePullSecrets: [{name: null}]}}}
+  look: template.spec.imagePullSecrets
+  answer:
+  - 'shows [{}]'
+  - '299 - "template.spec.imagePullSecrets[0].name: invalid empty name \"\""'
+- strategic: {template: {spec: {containers: [{name: d, image: i, resources: {limits: {cpu: null}}}]}}}
+  look: template.spec.containers.0.resources
+  answer: ['shows {"limits": {"cpu": "0"}}']
+- strategic: {template: {spec: {containers: [{name: d, image: i, $retainKeys: [name, image], env: [{name: A, $patch: delete}]}]}}}
+  look: template.spec.containers.0.env
+  answer:
+  - 'shows [{"name": "A"}]'
+  - '299 - "unknown field \"template.spec.containers[0].$retainKeys\""'
+  - '299 - "unknown field \"template.spec.containers[0].env[0].$patch\""'
+- strategic: {template: {spec: {volumes: [{name: v, $retainKeys: [name, emptyDir], emptyDir: {}}]}}}
+  look: template.spec.volumes.0
+  answer:
+  - 'shows {"emptyDir": {}, "name": "v"}'
+  - '299 - "unknown field \"template.spec.volumes[0].$retainKeys\""'
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '1'}, {name: A, value: '2'}]}]}}}
+  apply: {template: {spec: {containers: [{name: c, env: [{name: B}]}]}}}
+  look: template.spec.containers.0.env
+  answer:
+  - 'shows [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}, {"name": "B"}]'
+  - '299 - "template.spec.containers[0].env[1]: hides previous definition of \"A\", which may be dropped when using apply"'
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '1'}, {name: A, value: '2'}]}]}}}
+  apply: {template: {spec: {containers: [{name: c, env: [{name: A, value: '2'}]}]}}}
+  answer: ['409 Apply failed with 1 conflict: conflict with "creator" using v1: .template.spec.containers[name="c"].env[name="A"]']
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '1'}, {name: A, value: '2'}]}]}}}
+  look: 'metadata.managedFields.0.fieldsV1.f:template.f:spec.f:containers.k:{"name":"c"}.f:env'
+  answer:
+  - 'shows {".": {}, "k:{\"name\":\"A\"}": {}}'
+  - '299 - "template.spec.containers[0].env[1]: hides previous definition of \"A\", which may be dropped when using apply"'
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '1'}]}]}}}
+  merge: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '1'}, {name: A, value: '2'}]}]}}}
+  look: metadata.managedFields.1.fieldsV1
+  answer:
+  - 'shows {"f:template": {"f:spec": {"f:containers": {"k:{\"name\":\"c\"}": {"f:env": {"k:{\"name\":\"A\"}": {}}}}}}}'
+  - '299 - "template.spec.containers[0].env[1]: hides previous definition of \"A\", which may be dropped when using apply"'
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '1'}, {name: A, value: '2'}]}]}}}
+  merge: {template: {spec: {containers: [{name: c, image: i, env: [{name: A, value: '2'}]}]}}}
+  look: metadata.managedFields.1.fieldsV1
+  answer: ['shows {"f:template": {"f:spec": {"f:containers": {"k:{\"name\":\"c\"}": {"f:env": {"k:{\"name\":\"A\"}": {".": {}, "f:name": {}, "f:value": {}}}}}}}}']
+- with: {template: {spec: {containers: [{name: c, image: i, env: [{name: A}, {name: X}, {name: B}]}]}}}
+  apply: {template: {spec: {containers: [{name: c, env: [{name: B}, {name: A}]}]}}}
+  look: template.spec.containers.0.env
+  answer: ['shows [{"name": "X"}, {"name": "B"}, {"name": "A"}]']
+- strategic: {template: {spec: {hostname: 1}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[hostname:1]]]": cannot convert int64 to string']
+- strategic: {template: {spec: {hostname: true}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[hostname:true]]]": unrecognized type: string']
+- strategic: {template: {spec: {affinity: 1.5}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[affinity:1.5]]]": cannot restore struct from: float64']
+- strategic: {template: {spec: {priority: a}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[priority:a]]]": unrecognized type: int32']
+- strategic: {template: {spec: {priority: 1.5}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[priority:1.5]]]": cannot convert float64 to int32']
+- strategic: {template: {spec: {hostPID: 'true'}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[hostPID:true]]]": unrecognized type: bool']
+- strategic: {template: {spec: {nodeSelector: [a]}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[nodeSelector:[a]]]]": cannot restore map from slice']
+- strategic: {template: {spec: {tolerations: {a: b}}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[tolerations:map[a:b]]]]": cannot restore slice from map']
+- strategic: {template: {spec: {affinity: a}}}
+  answer: ['patch: Invalid value: "map[template:map[spec:map[affinity:a]]]": cannot restore struct from: string']
+- strategic: {template: {spec: {priority: 2.0}}}
+  look: template.spec.priority
+  answer: ['shows 2']
+- apply: {template: {spec: {priority: 2.0}}}
+  look: template.spec.priority
+  answer: ['shows 2']
 
 v1 Service:
 - with: {spec: {clusterIP: None, clusterIPs: [None, a]}}
@@ -285,6 +428,8 @@ v1 ServiceAccount:
 - with: {metadata: {annotations: {kubernetes.io/enforce-mountable-secrets: 'true'}}}
   merge: {metadata: {labels: {a: b}}}
   answer: [accepted]
+- apply: {secrets: [{namespace: a}]}
+  answer: ['…00 …omits …key field…']
 
 v1 Endpoints:
 - with: {subsets: [{addresses: [{ip: a}, {ip: 0.0.0.0}]}]}
@@ -437,6 +582,12 @@ apps/v1 DaemonSet:
   merge: {metadata: {annotations: null}}
   look: metadata.annotations
   answer: ['shows {"deprecated.daemonset.template.generation": "1"}']
+- with: {metadata: {annotations: {deprecated.daemonset.template.generation: '7'}}}
+  look: metadata.annotations
+  answer: ['shows {"deprecated.daemonset.template.generation": "7"}']
+- with: {metadata: {annotations: {deprecated.daemonset.template.generation: '-7'}}}
+  look: metadata.annotations
+  answer: ['shows {"deprecated.daemonset.template.generation": "1"}']
 
 apps/v1 Deployment:
 - with: {spec: {template: {spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}}
@@ -467,6 +618,9 @@ apps/v1 Deployment:
 - via: status
   merge: {status: {terminatingReplicas: -1}}
   answer: ['status.terminatingReplicas: Invalid value: -1: must be greater than or equal to 0']
+- via: scale
+  merge: {metadata: {uid: other}, spec: {replicas: 2}}
+  answer: ['409 Operation cannot be fulfilled on deployments….apps "sample": Precondition failed: UID in precondition: other, …']
 
 apps/v1 StatefulSet:
 - with: {spec: {volumeClaimTemplates: [{kind: Other, metadata: {name: d}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1500m}}}}]}}
@@ -476,6 +630,8 @@ apps/v1 StatefulSet:
   - '299 - "spec.volumeClaimTemplates[0].resources.requests[storage]: fractional byte value \"1500m\" is invalid, must be an integer"'
 - merge: {spec: {serviceName: A, volumeClaimTemplates: [{metadata: {name: d}}]}}
   answer: ['spec: Forbidden: updates to statefulset spec for fields other than ''replicas'', ''ordinals'', ''template'', ''updateStrategy'',…']
+- apply: {spec: {volumeClaimTemplates: [{metadata: {name: a, finalizers: [a/b, a/b]}}]}}
+  answer: ['…00 failed to create typed patch object …): .spec.volumeClaimTemplates[0].metadata.finalizers: duplicate entries for key [="a/b"]']
 
 batch/v1 Job:
 - with: {spec: {completionMode: '', managedBy: '', podReplacementPolicy: ''}}
@@ -552,6 +708,31 @@ autoscaling/v2 HorizontalPodAutoscaler:
   - 'spec.metrics[0].external.target.type: Invalid value: "": must be either Utilization, Value, or AverageValue'
   - 'spec.metrics[0].external.target.type: Required value: must specify a metric target type'
   - 'spec.metrics[0].external: Forbidden: must populate the given metric source only'
+- with: {spec: {behavior: {scaleUp: {policies: []}}}}
+  answer: ['spec.behavior.scaleUp.policies: Required value: must specify at least one Policy']
+- merge: {spec: {behavior: {scaleDown: {policies: []}}}}
+  answer: ['spec.behavior.scaleDown.policies: Required value: must specify at least one Policy']
+- strategic: {spec: {behavior: {scaleDown: {policies: []}}}}
+  answer: ['spec.behavior.scaleDown.policies: Required value: must specify at least one Policy']
+- apply: {spec: {behavior: {scaleDown: {policies: []}}}}
+  answer: ['spec.behavior.scaleDown.policies: Required value: must specify at least one Policy']
+- with:
+    spec:
+      behavior: {scaleUp: {tolerance: 100m}}
+      metrics:
+      - {type: Object, object: {describedObject: {apiVersion: v1, kind: Service, name: s}, metric: {name: a}, target: {type: AverageValue, averageValue: '2'}}}
+      - {type: Pods, pods: {metric: {name: b, selector: {matchLabels: {a: b}}}, target: {type: AverageValue, averageValue: '3'}}}
+      - {type: ContainerResource, containerResource: {container: c, name: cpu, target: {type: Utilization, averageUtilization: 4}}}
+      - {type: External, external: {metric: {name: e}, target: {type: Value, value: '5'}}}
+  as: autoscaling/v1
+  merge: {}
+  look: metadata.annotations
+  answer: ['spec.metrics[0].object.target.value: Invalid value: "0": must be positive']
+- as: autoscaling/v1
+  via: status
+  merge: {status: {currentCPUUtilizationPercentage: 7}}
+  look: metadata.annotations
+  answer: ['shows {"autoscaling.alpha.kubernetes.io/current-metrics": "[{\"type\":\"Resource\",\"resource\":{\"name\":\"cpu\",\"currentAverageUtilization\":7,\"currentAverageValue\":\"0\"}}]"}']
 
 policy/v1 PodDisruptionBudget:
 - with: {metadata: {finalizers: [mine]}}
@@ -702,6 +883,9 @@ admissionregistration.k8s.io/v1 ValidatingAdmissionPolicy:
   - 'status.conditions[0].lastTransitionTime: Required value'
   - 'status.typeChecking.expressionWarnings[0].fieldRef: Required value'
   - 'status.typeChecking.expressionWarnings[0].warning: Required value'
+- via: status
+  merge: {status: {typeChecking: {expressionWarnings: [{fieldRef: 'spec.a[', warning: w}, {fieldRef: 'spec.validations[0].expression', warning: w}, {fieldRef: 'a/b', warning: w}]}}}
+  answer: ['status.typeChecking.expressionWarnings[0].fieldRef: Invalid value: "spec.a[": invalid JSONPath: unterminated array']
 
 authorization.k8s.io/v1 SubjectAccessReview:
 - with: {metadata: {name: null}, spec: {resourceAttributes: {labelSelector: {rawSelector: /}, fieldSelector: {requirements: [{key: a, operator: Exists}, {key: a, operator: In, values: [a]}]}}}}
@@ -866,7 +1050,88 @@ apiextensions.k8s.io/v1 CustomResourceDefinition:
   answer:
   - 'spec.versions[1].schema.openAPIV3Schema: Required value'
   - 'spec.versions[1].selectableFields: Invalid value: "": may only be set when `version.schema.openAPIV3Schema` is not included'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, allOf: []}}}]}}
+  answer: ['spec.validation.openAPIV3Schema: Invalid value: … fields are allowed at the root of the schema if the status subresource is enabled']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, enum: []}}}]}}
+  answer: ['spec.validation.openAPIV3Schema: Invalid value: … fields are allowed at the root of the schema if the status subresource is enabled']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, subresources: {status: {}}, schema: {openAPIV3Schema: {type: object, definitions: {}}}}]}}
+  answer: ['spec.validation.openAPIV3Schema: Invalid value: … fields are allowed at the root of the schema if the status subresource is enabled']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, allOf: [], items: []}}}]}}
+  look: spec.versions.0.schema
+  answer: ['shows {"openAPIV3Schema": {"type": "object"}}']
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, default: {a: 1}}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.default.apiVersion: Required value'
+  - 'spec.validation.openAPIV3Schema.default.kind: Required value'
+  - 'spec.validation.openAPIV3Schema.default: Invalid value: {"a":1}: must not have unknown fields'
+- with: {spec: {versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, properties: {a: {type: object}}, allOf: [{properties: {a: {properties: {b: {}}}, c: {}}}]}}}]}}
+  answer:
+  - 'spec.validation.openAPIV3Schema.properties[a].properties[b]: Required value: because it is defined in spec.validation.openAPIV3Schema.allOf[0].properties[a].properties[b]'
+  - 'spec.validation.openAPIV3Schema.properties[c]: Required value: because it is defined in spec.validation.openAPIV3Schema.allOf[0].properties[c]'
+- apply: {spec: {versions: [{name: v1, served: true, storage: true, subresources: {status: {a: 1}}, schema: {openAPIV3Schema: {type: object}}}], group: g9.example.com, scope: Cluster, names: {plural: things, kind: Thing}}}
+  new: true
+  look: spec.versions.0.subresources
+  answer: ['shows {"status": {}}']
 
 coordination.k8s.io/v1 Lease:
 - with: {metadata: {finalizers: [mine]}}
   answer: [accepted]
+
+autoscaling/v1 HorizontalPodAutoscaler:
+- with:
+    metadata:
+      annotations:
+        autoscaling.alpha.kubernetes.io/metrics: '[{"type":"Resource","resource":{"name":"memory","targetAverageValue":"1024Mi"}},{"type":"Object","object":{"target":{"kind":"Service","name":"s"},"metricName":"a","targetValue":"2"}}]'
+    spec: {targetCPUUtilizationPercentage: 50}
+  as: autoscaling/v2
+  merge: {}
+  look: spec.metrics
+  answer: ['shows [{"resource": {"name": "memory", "target": {"averageValue": "1Gi", "type": "AverageValue"}}, "type": "Resource"}, {"object": {"describedObject": {"kind": "Service", "name": "s"}, "metric": {"name": "a"}, "target": {"type": "Value", "value": "2"}}, "type": "Object"}, {"resource": {"name": "cpu", "target": {"averageUtilization": 50, "type": "Utilization"}}, "type": "Resource"}]']
+- with: {metadata: {annotations: {autoscaling.alpha.kubernetes.io/behavior: '{"ScaleDown":{"Policies":[{"Type":"Pods","Value":1,"PeriodSeconds":9}]}}'}}}
+  as: autoscaling/v2
+  merge: {}
+  look: spec.behavior.scaleDown
+  answer: ['shows {"policies": [{"periodSeconds": 9, "type": "Pods", "value": 1}], "selectPolicy": "Max"}']
+- with: {metadata: {annotations: {autoscaling.alpha.kubernetes.io/metrics: '1'}}, spec: {targetCPUUtilizationPercentage: null}}
+  as: autoscaling/v2
+  merge: {}
+  look: spec.metrics
+  answer: ['shows [{"resource": {"name": "cpu", "target": {"averageUtilization": 80, "type": "Utilization"}}, "type": "Resource"}]']
+
+authentication.k8s.io/v1 TokenReview:
+- with: {spec: {token: none}, status: {authenticated: true, audiences: [a], user: {username: u}}}
+  look: status
+  answer: ['shows {"audiences": ["a"], "error": "invalid bearer token", "user": {"username": "u"}}']
+
+Thing:
+- schema: &lamp {type: object, properties: {bulb: {type: object, nullable: true, required: [watts], properties: {watts: {type: integer}}}, tags: {type: array, nullable: true, minItems: 1, x-kubernetes-list-type: set, items: {type: string}}, free: {type: object}}}
+  first: {spec: {bulb: {watts: 3}, tags: [a]}}
+  apply: {spec: {bulb: null, tags: null}}
+  look: spec
+  answer: ['shows {"bulb": null, "tags": null}']
+- schema: *lamp
+  with: {spec: {bulb: {watts: 3}}}
+  apply: {spec: {bulb: null}}
+  look: spec
+  answer: ['shows {"bulb": {"watts": 3}}']
+- schema: *lamp
+  apply: {status: {bulb: {watts: a}}}
+  answer: ['…00 failed to create typed patch object …): .status.bulb.watts: expected numeric (int or float), got string']
+- schema: *lamp
+  apply: {spec: {tags: a}}
+  answer: ['…00 failed to create typed patch object …): .spec.tags: expected list, got …']
+- schema: *lamp
+  apply: {spec: {free: {a: 1}}}
+  look: spec
+  answer: ['shows {"free": {}}']
+- schema: {type: object, x-kubernetes-preserve-unknown-fields: true, properties: {a: {type: object, properties: {b: {type: string}}}, l: {type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [k], items: {type: object, required: [k], properties: {k: {type: string}}}}}}
+  apply: {spec: {a: {c: 1}, l: [{k: a, c: 1}]}}
+  look: spec
+  answer: ['shows {"a": {}, "l": [{"k": "a"}]}']
+- schema: {type: array, x-kubernetes-preserve-unknown-fields: true, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [k], items: {type: object, required: [k], properties: {k: {type: string}}}}
+  apply: {spec: [{k: a, c: 1}]}
+  look: spec
+  answer: ['shows [{"c": 1, "k": "a"}]']
+- schema: *lamp
+  merge: {metadata: {uid: other}}
+  answer: ['metadata.uid: Invalid value: "other": field is immutable']

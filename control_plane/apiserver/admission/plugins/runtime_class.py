@@ -36,7 +36,7 @@ class RuntimeClass(Plugin):
         spec = (request.object or {}).get("spec") or {}
         found = await self._find(request, spec)
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
-        if spec.get("overhead") and not defined:
+        if spec.get("overhead") is not None and not defined:
             raise forbidden(
                 request, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
             )

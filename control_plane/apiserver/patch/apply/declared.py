@@ -1,5 +1,5 @@
-"""What an applied configuration names and its schema does not know, and what it says twice: always an error, in
-the words of structured-merge-diff."""
+"""What is wrong with an applied configuration before it is merged: fields that its schema does not declare, values
+of another type, and keys that are there twice. The words are those of structured-merge-diff."""
 
 from __future__ import annotations
 
@@ -8,18 +8,69 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from control_plane.api.schema import Node
+from control_plane.api.schema_types import Type
 from control_plane.apiserver.patch.apply.fields import CONTAINERS, Path, child, element_key, is_atomic, show
 from control_plane.apiserver.patch.errors import MalformedPatch
+from control_plane.apiserver.patch.values import type_name
 
 Object = dict[str, Any]
 
 _STEP = re.compile(r"\[(\d+)\]|\.?([^.\[]+)")
 _NOT_DECLARED = "field not declared in schema"
+_NUMERIC = ("numeric (int or float)", {"number"})
+_EXPECTED = {
+    "object": ("map", {"object"}),
+    "array": ("list", {"array"}),
+    "string": ("string", {"string"}),
+    "boolean": ("boolean", {"boolean"}),
+    "integer": _NUMERIC,
+    "number": _NUMERIC,
+    "scalar": ("any scalar", {"string", "number", "boolean"}),
+}
 
 
 def undeclared(config: Object, node: Node | None, unknown: Iterable[str]) -> list[str]:
-    """`unknown` are paths as decoding reports them (`spec.ports[0].foo`)."""
-    return [f"{_shown(config, node, path)}: {_NOT_DECLARED}" for path in unknown]
+    """Name the unknown fields that may not be applied. `unknown` has paths such as `spec.ports[0].foo`."""
+    if not (paths := list(unknown)):
+        return []
+    tolerated = set(_tolerated(config, node, "", False))
+    refused = (path for path in paths if tolerated.isdisjoint(_beginnings(path)))
+    return [f"{_shown(config, node, path)}: {_NOT_DECLARED}" for path in refused]
+
+
+def _beginnings(path: str) -> Iterator[str]:
+    return (path[: step.end()] for step in _STEP.finditer(path))
+
+
+def _tolerated(value: Any, node: Node | None, path: str, is_open: bool) -> Iterator[str]:
+    """Find the unknown fields that are dropped in silence: those of an object without properties, and those below a
+    schema that preserves unknown fields."""
+    if node is None:
+        return
+    is_open = node.preserve_unknown or (is_open and not node.name)
+    if isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _tolerated(item, node.element, f"{path}[{index}]", is_open)
+    for key, inner in value.items() if isinstance(value, dict) else ():
+        below = f"{path}.{key}" if path else key
+        if node.child(key) is None and (is_open or not node.fields):
+            yield below
+        yield from _tolerated(inner, node.child(key), below, is_open)
+
+
+def mistyped(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
+    """Find the values of a custom object that are not of their declared type."""
+    if node is None or value is None or node.name:
+        return
+    expected, fitting = _EXPECTED.get(node.declared_type, ("", set()))
+    if expected and type_name(value) not in fitting:
+        yield f"{path}: expected {expected}, got {type_name(value)}"
+    elif isinstance(value, dict):
+        for key, inner in value.items():
+            yield from mistyped(inner, node.child(key), f"{path}.{key}")
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from mistyped(item, node.element, path + _element(item, node, str(index)))
 
 
 def twice(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
@@ -29,21 +80,20 @@ def twice(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
 
 
 def _twice(value: Any, node: Node | None, path: Path) -> Iterator[tuple[Path, str]]:
-    if isinstance(value, dict):
-        if not is_atomic(node, value):
-            for key, inner in value.items():
-                if isinstance(inner, CONTAINERS):
-                    yield from _twice(inner, child(node, key), (*path, "f:" + key))
+    if node is None or node.type is Type.ANY:
         return
-    if is_atomic(node, value) or node is None:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            if isinstance(inner, CONTAINERS):
+                yield from _twice(inner, node.child(key), (*path, "f:" + key))
         return
     seen: set[str] = set()
-    for element in value:
-        key = element_key(element, node)
+    for index, element in enumerate(value):
+        key = element_key(element, node) if node.is_keyed else f"i:{index}"
         if key in seen:
             yield path, key
         seen.add(key)
-        if isinstance(element, dict):
+        if isinstance(element, CONTAINERS):
             yield from _twice(element, node.element, (*path, key))
 
 

@@ -67,11 +67,19 @@ def _flatten(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) 
                 found[below] = inner
         return
     assert node is not None
-    for element in value:
-        below = (*path, element_key(element, node))
-        found[below] = _PRESENT
-        if isinstance(element, dict):
-            _flatten(element, node.element, below, found)
+    for key, alike in by_key(value, node).items():
+        below = (*path, key)
+        found[below] = _PRESENT if len(alike) == 1 else alike
+        if len(alike) == 1 and isinstance(alike[0], dict):
+            _flatten(alike[0], node.element, below, found)
+
+
+def by_key(elements: list[Any], node: Node) -> dict[str, list[Any]]:
+    """Group the elements of a keyed list. Those that share a key are owned as one value. Raises MalformedPatch."""
+    found: dict[str, list[Any]] = {}
+    for element in elements:
+        found.setdefault(element_key(element, node), []).append(element)
+    return found
 
 
 def flatten_differences(
@@ -121,9 +129,10 @@ def element_key(element: Any, node: Node) -> str:
         raise MalformedPatch("associative list with keys may not have non-map elements")
     keys = {}
     for name in node.list_map_keys:
-        value = element[name] if name in element else _key_default(node, name)
-        if value is not None:
-            keys[name] = value
+        if name in element:
+            keys[name] = element[name]  # a null is a key of its own
+        elif (default := _key_default(node, name)) is not None:
+            keys[name] = default
     if not keys:
         missing = node.list_map_keys[0]
         raise MalformedPatch(f'associative list with keys has an element that omits key field "{missing}"')
@@ -135,7 +144,8 @@ def _key_default(node: Node, name: str) -> Any:
     field = node.element.child(name) if node.element is not None else None
     if field is None or field.is_pointer:  # as are all fields of custom resources
         return KEY_DEFAULTS.get(name) if field is None else field.default
-    return KEY_DEFAULTS.get(name, field.unset if field.is_always_written or name == "name" else None)
+    is_local = node.element is not None and node.element.go_struct == "LocalObjectReference"
+    return KEY_DEFAULTS.get(name, field.unset if field.is_always_written or is_local else None)
 
 
 def is_in(value: Any, path: Path, node: Node | None) -> bool:
@@ -208,4 +218,4 @@ def _show_element(element: str) -> str:
     if kind == "k":
         keys = json.loads(rest)
         return "[" + ",".join(f"{key}={json.dumps(value)}" for key, value in keys.items()) + "]"
-    return f"[={rest}]"
+    return f"[{rest}]" if kind == "i" else f"[={rest}]"

@@ -15,7 +15,7 @@ from control_plane.api import errors, meta
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply import fields, last_applied
 from control_plane.apiserver.patch.apply.fields import NOTHING, Path, Paths
-from control_plane.apiserver.patch.apply.merge import merge, remove, without_emptied
+from control_plane.apiserver.patch.apply.merge import merge, remove, with_nulls, without_emptied
 from control_plane.apiserver.patch.apply.owners import Manager, Managers, Owned
 from control_plane.apiserver.patch.apply.prune import prune
 from control_plane.apiserver.patch.apply.tracking import APPLY, UNMANAGED_METADATA, UPDATE, fields_of
@@ -101,7 +101,9 @@ async def _apply(
     for other, paths in conflicts.items():
         managers.give_up(other, paths)
     _forget_missing(managers, pairs)
-    pruned = merged if pruned is merged else without_emptied(pruned, keeps=is_custom)
+    if pruned is not merged:
+        pruned = without_emptied(pruned, keeps=is_custom)
+        pruned = with_nulls(pruned, config, node) if is_custom else pruned
     return _with_managers(last_applied.keep(pruned, config, manager.name), managers)
 
 

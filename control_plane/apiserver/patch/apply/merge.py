@@ -5,12 +5,14 @@ Nothing is changed in place.
 
 from __future__ import annotations
 
+from collections import deque
 from typing import Any
 
 from control_plane.api.schema import Node
 from control_plane.apiserver.patch.apply.fields import (
     CONTAINERS,
     Path,
+    by_key,
     child,
     element_key,
     is_atomic,
@@ -36,26 +38,47 @@ def merge(live: Any, applied: Any, node: Node | None) -> Any:
 
 
 def _merge_list(live: list[Any], applied: list[Any], node: Node) -> list[Any]:
-    """Applied elements in their order; elements of the live list alone keep their place among them."""
-    old = {element_key(element, node): element for element in live}
+    """Merge keyed lists. Applied elements come in their order, and the others keep their place among them.
+
+    Live elements that share a key all stay, or all make way for the applied one.
+    """
+    old = by_key(live, node)
     new = {element_key(element, node): element for element in applied}
-    pending = list(new)
+    pending = deque(new)
+    shared = deque(key for key in new if key in old)
     result: list[Any] = []
 
     def emit(key: str) -> None:
         element = new[key]
-        both = key in old and isinstance(element, dict)
-        result.append(merge(old[key], element, node.element) if both else element)
+        both = len(old.get(key, ())) == 1 and isinstance(element, dict)
+        result.append(merge(old[key][0], element, node.element) if both else element)
 
-    for key, element in old.items():
+    for element in live:
+        key = element_key(element, node)
         if key not in new:
             result.append(element)
-            continue
-        while key in pending:
-            emit(pending.pop(0))
+        elif shared and key == shared[0]:
+            shared.popleft()
+            while pending[0] != key:
+                emit(pending.popleft())
+            emit(pending.popleft())
     for key in pending:
         emit(key)
     return result
+
+
+def with_nulls(value: Any, applied: Any, node: Node | None) -> Any:
+    """Put the applied nulls in the place of the maps and lists that have no members left."""
+    if applied is None:
+        return None if value in ({}, []) else value
+    if type(value) is not type(applied) or is_atomic(node, value):
+        return value
+    if isinstance(value, dict):
+        named = value.keys() & applied.keys()
+        return value | {key: with_nulls(value[key], applied[key], child(node, key)) for key in named}
+    assert node is not None, "a list that is not atomic is declared"
+    items = {element_key(each, node): each for each in applied}
+    return [with_nulls(each, items.get(element_key(each, node), ()), node.element) for each in value]
 
 
 def remove(value: Any, paths: set[Path], node: Node | None, at: Path = ()) -> Any:

@@ -12,7 +12,7 @@ from typing import Any
 from control_plane.api import native
 from control_plane.api.schema import EMPTY, Node
 from control_plane.api.schema_types import Type
-from control_plane.apiserver.patch.apply.fields import child, element_key, is_atomic
+from control_plane.apiserver.patch.apply.fields import by_key, child, element_key, is_atomic
 
 Object = dict[str, Any]
 Tree = dict[str, Any]
@@ -143,7 +143,7 @@ def _added(value: Any, node: Node | None) -> Tree:
     assert node is not None
     for element in value:
         key = element_key(element, node)  # first: of two missing keys, the outer one is reported
-        found[key] = _added(element, node.element) if isinstance(element, dict) else {}
+        found[key] = _added(element, node.element) if isinstance(element, dict) and key not in found else {}
     return found
 
 
@@ -172,17 +172,25 @@ def _compare(name: str, old: Any, new: Any, node: Node | None, changed: Tree, re
 def _elements(old: list[Any], new: list[Any], node: Node) -> tuple[Tree, Tree]:
     changed: Tree = {}
     removed: Tree = {}
-    before = {element_key(element, node): element for element in old}
-    for element in new:
-        key = element_key(element, node)
-        known = before.pop(key, None)
-        if known is None:
-            changed[key] = _added(element, node.element) if isinstance(element, dict) else {}
-        elif known != element:
-            _compare(key, known, element, node.element, changed, removed)
+    before = by_key(old, node)
+    for key, alike in by_key(new, node).items():
+        known = before.pop(key, [])
+        if known == alike:
+            continue
+        if len(known) == len(alike) == 1:
+            _compare(key, known[0], alike[0], node.element, changed, removed)
+            continue
+        changed[key] = _of_alike(alike, node)
+        if members := {name: Tree() for name in _of_alike(known, node) if name != SELF}:
+            removed[key] = members
     for key in before:
         removed[key] = {}
     return changed, removed
+
+
+def _of_alike(alike: list[Any], node: Node) -> Tree:
+    """Return the fields of the elements that have one key. Several are one value without members."""
+    return _added(alike[0], node.element) if len(alike) == 1 and isinstance(alike[0], dict) else {}
 
 
 def _with_self(tree: Tree) -> Tree:

@@ -250,8 +250,9 @@ class TestLists:
         assert made["spec"]["selector"] == {"matchLabels": {"b": "1"}}
 
     def test_an_element_without_a_key(self) -> None:
+        account = {"apiVersion": "v1", "kind": "ServiceAccount", "secrets": [{"namespace": "a"}]}
         with pytest.raises(StatusError, match='omits key field "name"') as caught:
-            ssa(None, deployment({"name": None, "image": "x"}), DEPLOYMENT)
+            ssa(None, account, lookup("", "v1", "ServiceAccount"))
         assert caught.value.code == 400
 
 

@@ -156,7 +156,10 @@ def test_set_element_order_without_a_list(original: Any, patch: Any, expected: A
             id="in an element",
         ),
         pytest.param(
-            {}, {"union": {"$retainKeys": ["name"], "name": "x"}}, {"union": {"name": "x"}}, id="in a new map"
+            {},
+            {"union": {"$retainKeys": ["name"], "name": "x"}},
+            {"union": {"$retainKeys": ["name"], "name": "x"}},
+            id="in a new map it is left for decoding to report",
         ),
     ],
 )

@@ -197,7 +197,7 @@ class TestTrack:
     def test_a_list_without_keys_is_not_for_bookkeeping_to_refuse(self) -> None:
         live: Object = {"apiVersion": "v1", "metadata": {}, "spec": {"containers": [{"name": "c"}]}}
         track_create(live, POD, "ann", T1)
-        new = {**copy.deepcopy(live), "spec": {"containers": [{"name": None, "image": "x"}]}}
+        new = {**copy.deepcopy(live), "spec": {"containers": [{"name": "c"}, None]}}
         drive(track(live, new, POD, "bob", T2))
         assert new["metadata"] == live["metadata"]
 

@@ -68,6 +68,8 @@ version:
   - why: 'structured-merge-diff/v6/typed/remove.go: a map or list that an apply empties stays, and does not become null'
     line: '^Thing apply(?!\S*\+null)\S* ((cause|code 422 ≠ 200:) \S+ FieldValueTypeInvalid Invalid value: "null": \S* in body must be of type (object|array): "null"(: seen ≠ absent)?|object\S+: None ≠ (\{\}|\[\]))$'
     last: true
+  - why: 'the same file: and so no such null keeps the rules from being evaluated'
+    line: '^Thing apply(?!\S*\+null)\S* code 422 ≠ 200: <nil> .*some validation rules were not checked'
   - why: 'pkg/apis/batch/validation/validation.go: the resources of a suspended job may change'
     line: '^Job \S+\+suspended\S* (code 422 ≠ 200: spec\.template \S+ field is immutable|cause spec\.template \S+ field is immutable: seen ≠ absent)$'
   - why: 'apiextensions-apiserver/pkg/apiserver/validation/formats.go: a number keeps its format, which a wrong type then names'
@@ -123,7 +125,9 @@ on purpose:
   - why: a patch's order that names fewer items is no error
     line: ' strategic\S* code 500 ≠ 200: The order in patch list'
   - why: Kubernetes keeps no managed fields of an object that its converter of types cannot read
-    line: '^Thing \S+ object\.managedFields: none at all ≠ some$'
+    line: '^(Thing \S+|\S+ \S+\+keys\S*) object\.managedFields: none at all ≠ some$'
+  - why: an applied field that is pruned changes nothing; Kubernetes counts a generation before it prunes
+    line: '^Thing apply\S*\+unknown object\.metadata\.generation: '
   - why: a malformed list in a patch is no 500
     line: ' strategic\S* code 500 ≠ 422: list element types are not identical'
   - why: a port that is there twice is reported once; Kubernetes first gives both one node port, and reports that too
@@ -181,20 +185,14 @@ on purpose:
 
 # Balsa's faults.
 open:
-  - why: who owns the items of a keyed list that has a key twice, or none
-    line: '^\S+ \S+\+keys\S* object\.managedFields| object\.managedFields\[[^]]*; twice\] '
   - why: the words for a value of the wrong type, which name Go's types
     line: '(message:|text patch|text \S+\.default\b\S*\.metadata) .*(cannot unmarshal|cannot restore|unrecognized type|cannot convert|parsing time).* ≠ .*(cannot unmarshal|parsing time)'
-  - why: a patch that names another UID is a conflict, as an update is; Balsa's controllers count on it
-    line: ' code 422 ≠ 409: .*metadata\.uid: Invalid value: .*field is immutable.* ≠ .*Precondition failed: UID'
   - why: expressions of admission are compiled only once all else is valid
     line: 'cause \S+[eE]xpression FieldValueInvalid .*(compilation failed|must evaluate to).*: seen ≠ absent$'
   - why: and so is the label for admin access looked at
     line: 'cause \S+\.adminAccess FieldValueForbidden .*: seen ≠ absent$'
-  - why: an applied custom object is checked for types only once it is merged, and a built-in one may have a key twice or none
-    line: '^(Thing apply\S* code 500 ≠ (200|409|422)|\S+ apply\S*\+keys\S* code 500 ≠ (200|409|422)): failed to create typed patch object'
-  - why: an empty list or map is taken for an unset one
-    line: '^\S+ \S+\+empty\S* .*\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container(: seen ≠ absent)?$'
+  - why: an ephemeral container in a template, where none may be, is not told of its empty lists
+    line: '^(?!Pod )\S+ \S+\+empty\S* cause \S+\.(resources|restartPolicyRules|ports|resizePolicy) FieldValueForbidden .*Ephemeral Container: seen ≠ absent$'
   - why: the value is printed otherwise
     line: '^(FlowSchema \S+ text spec\.distinguisherMethod\.type|CertificateSigningRequest \S+ text spec\.request) \S+: \w+ value: …'
   - why: all causes come at once; Kubernetes reports those of a service's addresses first and alone
@@ -205,40 +203,18 @@ open:
     line: '^VolumeAttachment (?!create)\S+ cause spec\.source\.persistentVolumeName FieldValueInvalid .*: absent ≠ seen$'
   - why: unknown fields are named in another order
     line: 'text patch \S+ .*strict decoding error: unknown field \S+, unknown field .* ≠ .*strict decoding error: unknown field \S+, unknown'
-  - why: the words for wrong base64 lack their beginning
-    line: 'text patch .*error decoding from json: illegal base64 data .* ≠ .*illegal base64 data'
   - why: an attacher's name is validated in an update too
     line: '^VolumeAttachment (?!create)\S+ cause spec\.attacher FieldValueInvalid .*: absent ≠ seen$'
-  - why: a review of a token answers without the status that it was sent
-    line: '^TokenReview create\S* object\.status\.(user\.\w+|audiences): .* ≠ absent$'
   - why: a definition is not told that a storage version with a wrong name is not stored
     line: '^CustomResourceDefinition \S+ cause status\.storedVersions .*must have the storage version .*: seen ≠ absent$'
   - why: what is wrong in a junctor of a schema has more causes
     line: '^CustomResourceDefinition \S+ cause \S+\.(allOf|anyOf|oneOf|not)\b\S* .*(to be structural|not supported): absent ≠ seen$'
   - why: and so has a field that only a junctor names
     line: '^CustomResourceDefinition \S+ cause \S+ FieldValueRequired .*because it is defined in .*: absent ≠ seen$'
-  - why: an empty list of policies is taken for an unset one, which has a default
-    line: '^HorizontalPodAutoscaler .* spec\.behavior\.scale(Up|Down)\.policies FieldValueRequired '
-  - why: Kubernetes warns of a directive in an item that a strategic patch adds
-    line: ' strategic\S* warning .*unknown field \S+\$(retainKeys|patch|setElementOrder\S*|deleteFrom\S*)\\"": seen ≠ absent$'
-  - why: an empty overhead is taken for none
-    line: '^Pod create\+empty\S* code 403 ≠ \d+: .*Pod Overhead set without corresponding RuntimeClass'
-  - why: an empty list in a schema is taken for a field that is set, or for one that is not
-    line: '^CustomResourceDefinition \S+\+empty\S* .*(are allowed at the root of the schema if the status|items must be a schema object and not an array)'
-  - why: an item whose merge key is null is refused as one without it
-    line: ' strategic\S*\+keys\S* code (200|422) ≠ 400: .* ≠ map: \{\} does not contain declared merge key'
-  - why: a default at the root of a schema may have unknown fields
-    line: '^CustomResourceDefinition \S+ cause \S+\.default FieldValueInvalid .*must not have unknown fields: seen ≠ absent$'
-  - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata or on an emptied map
-    line: '^Thing (create\S* cause|apply\S* (cause|code 422 ≠ 200:)) <nil> .*some validation rules were not checked[^≠]*(≠ absent)?$'
-  - why: an applied item of a keyed list may not have an unknown field, though the list preserves them
-    line: '^Thing apply\S* code 200 ≠ 400: None ≠ .*\]\.\w+: field not declared in schema$'
-  - why: autoscaling/v1 does not repeat the utilization in an annotation
-    line: '^HorizontalPodAutoscaler \S+ object\.(metadata\.annotations(\.|: \{'')autoscaling\.alpha\.kubernetes\.io/current-metrics\b.* ≠ absent|managedFields\[[^]]*autoscaling/v1[^]]*\] /metadata/annotations(/autoscaling\.alpha\S+)?: owned ≠ absent)$'
+  - why: whether rules are evaluated depends on the schema's causes alone, not on those of the metadata
+    line: '^Thing (create|apply)\S* cause <nil> .*some validation rules were not checked[^≠]*≠ absent$'
   - why: other causes for a default that fails a junctor or a format
     line: '^CustomResourceDefinition \S+ (cause|text) \S+\.default\b\S* \S+ .*(must validate|must not validate|in body must be of type)'
-  - why: an applied definition may not have fields below subresources.status, which Kubernetes drops
-    line: '^CustomResourceDefinition apply\S* code (200|422) ≠ 400: .*\.subresources\.status\.\w+: field not declared in schema$'
   - why: the rules of a definition are compiled only once its whole schema is valid
     line: '^CustomResourceDefinition \S+ cause \S+\.(rule|messageExpression) FieldValueInvalid .*(uncorrelatable portion|compilation failed).*: seen ≠ absent$'
   - why: the annotation that a write of the status cannot remove keeps its owner
@@ -249,8 +225,6 @@ open:
     line: '^CustomResourceDefinition \S+ cause spec\.preserveUnknownFields .*in order to use defaults in the schema: seen ≠ absent$'
   - why: a set that has an item twice may be equal to the old one for a rule, which Kubernetes names as a further cause
     line: '^Thing \S+\+keys\S* cause \S+ \S+ \w+ value: "array": failed rule: self == oldSelf: seen ≠ absent$'
-  - why: the JSONPath in a warning of a policy's type check is not parsed
-    line: '^ValidatingAdmissionPolicy \w+/status\S* (cause|code 422 ≠ 200:) \S+\.fieldRef .*invalid JSONPath'
   - why: the path within a default begins without a dot
     line: '^CustomResourceDefinition \S+ text \S+\.default\.\S+ \S+ [^≠]*: \.(\S+ in body .*) ≠ [^≠]*: \1$'
   - why: a service account whose name could be none is only not found
@@ -263,5 +237,3 @@ open:
     line: '^Service \S+\+addresses cause spec\.ipFamilyPolicy .*when multiple IP families are specified: seen ≠ absent$'
   - why: other words for a keyed list with several schemas for its items
     line: '^CustomResourceDefinition \S+ cause \S+\.items .*(must only have a single schema|must have a schema) if x-kubernetes-list-type is map: '
-  - why: a binding, which is not stored, gets no warning of its repeated owners
-    line: '^Binding create\S* warning .*ownerReferences contains duplicate entries.*: seen ≠ absent$'

@@ -97,7 +97,7 @@ class Pair:
         `+reads-null`: a JSON patch tests or moves what has a null.
         `+tests-escaped`: it tests a text with a character that Go escapes.
         `+format`: a junctor of a schema has a format. `+unavailable`: a StatefulSet has a maxUnavailable.
-        `+addresses`: a service is refused only for them.
+        `+addresses`: a service is refused only for them. `+unknown`: an applied custom object has an unknown field.
         """
         is_json = request.verb == "json" and request.kind != "Thing"
         fields = [each[0] for each in real.get("causes", ())] if request.kind == "Service" else []
@@ -107,6 +107,8 @@ class Pair:
             and any(each["op"] == "test" and re.search("[<>&]", str(each["value"])) for each in request.body),
             "+format": request.kind == "CustomResourceDefinition" and _has_format_in_junctor(request.body),
             "+unavailable": request.kind == "StatefulSet" and "maxUnavailable" in str(request.body),
+            "+unknown": (request.kind, request.verb) == ("Thing", "apply")
+            and "'unknown'" in str(request.body),
             "+addresses": fields
             and all(each.startswith(("spec.clusterIP", "spec.ipFamil")) for each in fields),
         }
@@ -150,7 +152,13 @@ class Pair:
                 less = replace(
                     request, body=edits.edited(request.body, edits.Edit((*above, step), edits.GONE))
                 )
-                may_go = above and (*above[-1:], step) != ("metadata", "name") and next(budget, 0)
+                is_of_operation = request.verb == "json" and len(above) == 1
+                may_go = (
+                    above
+                    and not is_of_operation
+                    and (*above[-1:], step) != ("metadata", "name")
+                    and next(budget, 0)
+                )
                 if may_go and line in self.compare(less).lines:
                     request = less
                 else:

@@ -1,0 +1,43 @@
+"""The words for a strategic merge patch whose result does not decode.
+
+Kubernetes converts that result from a map, not from JSON, and so has other words than for any other request. Users
+meet them through `kubectl apply`, and search for them.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from control_plane.api.decode import DecodeError, WrongType
+from control_plane.api.schema_types import Type
+
+_GO_KINDS = {dict: "map", list: "slice", int: "int64", float: "float64", str: "string", bool: "bool"}
+
+
+def reason(error: DecodeError) -> str:
+    """Say what is wrong as Go's converter does."""
+    if not isinstance(error, WrongType):
+        return f"error decoding from json: {error}" if str(error).startswith("illegal base64") else str(error)
+    kind, found = error.node.type, _GO_KINDS.get(type(error.value), "interface")
+    if kind is Type.STRUCT:
+        return f"cannot restore struct from: {found}"
+    if kind in (Type.MAP, Type.ARRAY, Type.BYTES):
+        return f"cannot restore {'map' if kind is Type.MAP else 'slice'} from {found}"
+    if kind is Type.STRING and found == "int64":
+        return "cannot convert int64 to string"
+    if kind is Type.INTEGER and found == "int64":
+        return str(error)  # it is too large, which Go overlooks
+    if kind is Type.INTEGER and found == "float64":
+        return f"cannot convert float64 to {error.node.go_type()}"
+    return f"unrecognized type: {error.node.go_type()}"
+
+
+def shown(value: Any) -> str:
+    """Print a patch as Go prints a map."""
+    if isinstance(value, dict):
+        return "map[" + " ".join(f"{key}:{shown(value[key])}" for key in sorted(value)) + "]"
+    if isinstance(value, list):
+        return "[" + " ".join(map(shown, value)) + "]"
+    if isinstance(value, bool):
+        return str(value).lower()
+    return "<nil>" if value is None else str(value)
