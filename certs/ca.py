@@ -208,9 +208,11 @@ def _checked(request_pem: bytes) -> x509.CertificateSigningRequest:
 
 
 def private_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
+    """Write a key as `EC PRIVATE KEY`, as k3s does. fabric8's client reads the algorithm from that line, and takes
+    a PKCS #8 key for one of RSA."""
+    forms = serialization.PrivateFormat
+    form = forms.TraditionalOpenSSL if isinstance(key, ec.EllipticCurvePrivateKey) else forms.PKCS8
+    return key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
 
 
 def public_pem(key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey) -> bytes:

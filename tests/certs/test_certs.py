@@ -120,6 +120,9 @@ def test_kubeconfig_round_trip(pki: Path) -> None:
     )
     config.write(pki / "kubeconfig")
     assert KubeConfig.load(pki / "kubeconfig") == config
+    assert config.key_data.startswith(b"-----BEGIN EC PRIVATE KEY-----"), (
+        "the form that fabric8's client reads"
+    )
     assert (pki / "kubeconfig").stat().st_mode & 0o077 == 0
     assert config.ssl_context().verify_mode is ssl.CERT_REQUIRED
 
