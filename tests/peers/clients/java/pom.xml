@@ -1,0 +1,38 @@
+<!-- Only for the class paths: each program is one file, which `java` compiles when it starts it. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>balsa.peers</groupId>
+  <artifactId>clients</artifactId>
+  <version>0</version>
+  <packaging>pom</packaging>
+  <profiles>
+    <profile>
+      <id>Fabric8</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.fabric8</groupId>
+          <artifactId>kubernetes-client</artifactId>
+          <version>8.0.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>Official</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.kubernetes</groupId>
+          <artifactId>client-java-extended</artifactId>
+          <version>27.0.1</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+    </plugins>
+  </build>
+</project>
