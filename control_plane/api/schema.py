@@ -82,7 +82,7 @@ def _openapi_spec(schema: Mapping[str, Any]) -> dict[str, Any]:
         spec["d"] = schema["default"]
     if schema.get("x-kubernetes-preserve-unknown-fields"):
         spec["u"] = 1
-    kind = schema.get("type")
+    kind, is_embedded = schema.get("type"), schema.get(schema_extensions.EMBEDDED)
     if kind:
         spec["dt"] = "scalar" if kind == "string" and schema.get("format", "byte") != "byte" else kind
     if schema.get(schema_extensions.INT_OR_STRING):
@@ -91,10 +91,10 @@ def _openapi_spec(schema: Mapping[str, Any]) -> dict[str, Any]:
         spec |= {"t": Type.ARRAY, "i": _openapi_spec(schema.get("items") or {})}
     elif kind == "object" and isinstance(schema.get("additionalProperties"), Mapping):
         spec |= {"t": Type.MAP, "i": _openapi_spec(schema["additionalProperties"])}
-    elif kind == "object" and (schema.get("properties") or not spec.get("u")):
+    elif kind == "object" and (schema.get("properties") or is_embedded or not spec.get("u")):
         fields = {name: _openapi_spec(item) for name, item in (schema.get("properties") or {}).items()}
         spec |= {"t": Type.STRUCT, "f": fields}
-        if schema.get(schema_extensions.EMBEDDED):
+        if is_embedded:
             spec["f"] = {
                 "apiVersion": {"t": Type.STRING},
                 "kind": {"t": Type.STRING},

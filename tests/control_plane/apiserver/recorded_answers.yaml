@@ -1135,3 +1135,6 @@ Thing:
 - schema: *lamp
   merge: {metadata: {uid: other}}
   answer: ['metadata.uid: Invalid value: "other": field is immutable']
+- schema: {type: object, x-kubernetes-embedded-resource: true, x-kubernetes-preserve-unknown-fields: true}
+  apply: {spec: {apiVersion: v1, kind: Pod, metadata: {name: a, other: 1}}}
+  answer: ['…00 failed to create typed patch object …): .spec.metadata.other: field not declared in schema']

@@ -237,3 +237,5 @@ open:
     line: '^Service \S+\+addresses cause spec\.ipFamilyPolicy .*when multiple IP families are specified: seen ≠ absent$'
   - why: other words for a keyed list with several schemas for its items
     line: '^CustomResourceDefinition \S+ cause \S+\.items .*(must only have a single schema|must have a schema) if x-kubernetes-list-type is map: '
+  - why: an update that is refused for an empty list of an ephemeral container is also told that it changes the pod
+    line: '^Pod \w+\+empty\S* cause spec FieldValueForbidden Forbidden: pod updates may not change fields .*: absent ≠ seen$'
