@@ -56,7 +56,7 @@ class _Consensus(stock.SyncObj):  # type: ignore[misc]  # the package has no typ
         return self._core.draw_timeout()
 
     def _SyncObj__sendAppendEntries(self) -> None:
-        """Also called for a heartbeat that is due, and by a new leader."""
+        """Mark a broadcast as due. pysyncobj also calls this when a heartbeat is due or a new leader begins."""
         self._core.broadcast_due = True
 
     def _SyncObj__applyLogEntries(self) -> bool:
@@ -73,7 +73,7 @@ class _Consensus(stock.SyncObj):  # type: ignore[misc]  # the package has no typ
 
 
 def _of_stock(name: str) -> Any:
-    """An attribute of pysyncobj's. A turn asks for them fifty times, and this property runs no Python."""
+    """Make a property for a private attribute of pysyncobj. It runs no Python: a turn reads fifty of them."""
     return property(attrgetter(f"_raft._SyncObj__{name}"))
 
 
@@ -104,7 +104,7 @@ class Core:
         self._nodes: dict[int, Node] = {}
         self._round = 0
         self._acknowledge: int | None = None
-        self._hears_of_commit = False  # and of nothing else, in the append that is being received
+        self._hears_of_commit = False  # the append being received only advances the commit index
         self._last_acknowledgement: Message = {}
         self._votes: set[int] = set()
         self._transfer = False
@@ -155,28 +155,34 @@ class Core:
 
     @property
     def leads_newly(self) -> bool:
-        """For less than an election timeout: not everybody may have answered this leader yet."""
+        """Tell whether this member has led for less than an election timeout, so that some may not have answered
+        yet.
+        """
         return self.is_leader and self._clock() - self._led_since < self._timeout_s
 
     @property
     def leader(self) -> int:
-        """0 when none is known."""
+        """Return the leader's id, or 0 if no leader is known."""
         node = self._raft._SyncObj__raftLeader
         return 0 if node is None else node.id
 
     @property
     def noop_index(self) -> int:
-        """The entry with which this leader began its term; until it is committed the commit index may be behind."""
+        """Return the index of the entry with which this leader began its term; until it is committed the commit
+        index may be behind.
+        """
         return self._raft._SyncObj__noopIDx or 0
 
     @property
     def peers(self) -> Mapping[int, Node]:
-        """Every other member, learners included."""
+        """Return every other member, learners included."""
         return self._nodes
 
     @property
     def asked_to_lead(self) -> bool:
-        """The leader hands over (TimeoutNow): stand for election at once, without asking."""
+        """Tell whether the leader has sent TimeoutNow, so that this member must campaign at once, without a
+        pre-vote.
+        """
         return bool(self._raft._SyncObj__transferInProgress) and not self.is_leader
 
     def match(self, peer: int) -> int:
@@ -189,7 +195,7 @@ class Core:
         self._raft._SyncObj__raftNextIndex[self._nodes[peer]] = index
 
     def heard_from(self, peer: int) -> float:
-        """When a follower last answered this leader."""
+        """Return the time at which a follower last answered this leader."""
         return float(self._raft._SyncObj__lastResponseTime.get(self._nodes[peer], -_NEVER_S))
 
     # What it is told
@@ -220,14 +226,14 @@ class Core:
         self._raft._SyncObj__connectedNodes.add(self._nodes[peer])
 
     def disconnected(self, peer: int) -> None:
-        """What was on the way is lost: go on from what is acknowledged."""
+        """Mark a peer as disconnected. Messages in flight are lost, so a leader resumes after the match index."""
         node = self._nodes[peer]
         self._raft._SyncObj__connectedNodes.discard(node)
         if self.is_leader and self.match(peer):
             self.set_next(peer, self.match(peer) + 1)
 
     def receive(self, peer: int, message: Message) -> None:
-        """A message of the paper's four kinds, from a member."""
+        """Handle a member's Raft message: an append, a vote request, a reply to either, or TimeoutNow."""
         kind, term = message["type"], message["term"]
         if kind == "next_node_idx":
             self._receive_acknowledgement(peer, message)
@@ -268,10 +274,11 @@ class Core:
         pipelined = self.next(peer)
         self._deliver(peer, message)
         if message["reset"]:
-            # Also below what it has acknowledged: its disk may have lost that. The commit index never falls.
+            # The match index may fall too, since the follower's disk may have lost acknowledged entries. The commit
+            # index never falls.
             first = max(message["next_node_idx"], 1)
             self._raft._SyncObj__raftMatchIndex[self._nodes[peer]] = min(self.match(peer), first - 1)
-            # Of the refusals of several messages the lowest counts: only the first one could meet a conflict.
+            # If several appends are rejected, the lowest index counts: only the first could meet a conflict.
             self.set_next(peer, min(first, pipelined))
         else:  # the stock handler goes back to what is acknowledged, and would send the rest again
             self.set_next(peer, max(self.match(peer) + 1, pipelined))
@@ -280,7 +287,7 @@ class Core:
         self._run(self._transport._onMessageReceived, self._nodes[peer], message)
 
     def _outgoing(self, node: Node, message: Message) -> None:
-        """What pysyncobj says, completed with what it leaves out."""
+        """Send a message from pysyncobj, after adding the fields that it leaves out."""
         kind = message["type"]
         if kind == "next_node_idx":
             index = message["next_node_idx"]
@@ -299,7 +306,7 @@ class Core:
         self._send(node.id, message)
 
     def tick(self, may_campaign: bool) -> None:
-        """Let time act: election, commit rule, check-quorum, heartbeat. An election only if allowed."""
+        """Run the election timer, the commit rule, check-quorum and heartbeats. Campaign only if `may_campaign`."""
         raft = self._raft
         if may_campaign or self.is_leader:
             self._run(raft.doTick, 0.0)
@@ -323,14 +330,14 @@ class Core:
         self._raft.conf.leaderFallbackTimeout = timeout_s
 
     def forgive_stall(self, stalled_s: float) -> None:
-        """This process did not run for a while: what it did not hear meanwhile proves nothing."""
+        """Extend the timeouts by the time that this process was stalled, since it could hear nobody meanwhile."""
         raft = self._raft
         raft._SyncObj__raftElectionDeadline += stalled_s
         for node in raft._SyncObj__lastResponseTime:
             raft._SyncObj__lastResponseTime[node] += stalled_s
 
     def append(self, data: bytes) -> int:
-        """The leader's next entry; returns its index."""
+        """Append an entry to the leader's log, and return its index."""
         assert self.is_leader
         index = self.log.last_index + 1
         self.log.append((data, index, self.term))
@@ -345,7 +352,7 @@ class Core:
         self._outgoing(self._nodes[peer], {"type": "timeout_now", "term": self.term})
 
     def step_down(self, term: int) -> None:
-        """Follow in `term`, which is not below the current one; no leader is known."""
+        """Become a follower with no known leader in `term`, which must not be below the current term."""
         raft = self._raft
         if term > self.term:
             raft._SyncObj__setCurrentTerm(term, None)
@@ -356,12 +363,12 @@ class Core:
         self._raft._SyncObj__raftLeader = None
 
     def learn_commit(self, index: int) -> None:
-        """Known from the log itself."""
+        """Advance the commit index to an entry that the log itself proves to be committed."""
         self._raft._SyncObj__raftCommitIndex = index
         self.log.set_commit(index)
 
     def installed(self, index: int, term: int) -> None:
-        """The state machine is that of a snapshot now; the log begins behind it."""
+        """Reset the log and the commit and applied indexes to a snapshot that has just been installed."""
         self.log.reset(index, term)
         self._raft._SyncObj__raftCommitIndex = index
         self._raft._SyncObj__raftLastApplied = index

@@ -51,11 +51,11 @@ class Applier:
 
     @property
     def is_midway(self) -> bool:
-        """Whether the state machine has a part of an entry."""
+        """Tell whether the state machine has applied only a part of an entry."""
         return self._unfinished is not None and self._unfinished[0] > self._core.applied
 
     def apply(self, last: int, until: float) -> None:
-        """Apply what is committed up to `last`, until the clock says so; the rest comes next turn."""
+        """Apply committed entries up to `last`. Stop when the clock passes `until`; the next turn continues."""
         core = self._core
         index = core.applied
         last = min(last, core.commit)

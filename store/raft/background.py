@@ -6,8 +6,8 @@ serves. Turns, and so heartbeats and answers, go on meanwhile; only the last ste
 the log that is forgotten then, needs a moment between two turns.
 When there is nothing else to do, the files are scrubbed.
 
-An error ends the member, as one in a turn does. A snapshot of its own that does not fit on the disk is none: the
-log has everything.
+An error ends the member, as one in a turn does. A snapshot of its own that does not fit on the disk is not fatal,
+because the log has everything.
 """
 
 from __future__ import annotations
@@ -28,7 +28,9 @@ from store.raft.snapshot import SnapshotMeta, SnapshotStore
 from store.raft.turns import Turns
 
 REMOVAL_PAUSE_S = 0.05
-"""Between two parts: a file system that tells its disk of each (`discard`) syncs nothing else in that time."""
+"""The pause between two steps of removing files. A file system mounted with `discard` syncs nothing else while it
+frees blocks.
+"""
 
 SCRUB_INTERVAL_S, SCRUB_BYTES_PER_S = 3600.0, 4 * 1024 * 1024
 NO_ROOM_PAUSE_S = 30.0
@@ -66,7 +68,7 @@ class Background:
         self._scrub_steps = scrub_steps
 
     def look(self) -> None:
-        """Begin what is due; called after every turn."""
+        """Start the job that is due, unless one is running. This is called after every turn."""
         if time.monotonic() >= self._measured_at + _FREE_SPACE_INTERVAL_S:
             self._measure_free_space()
         if self._job is not None:

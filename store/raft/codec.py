@@ -19,9 +19,11 @@ import msgspec
 from store.raft.errors import ProtocolError
 
 PROTOCOL_VERSION = 2
-"""What a cluster begins with. A later version counts once every member is known to read it."""
+"""The protocol version that a new cluster begins with. A later version counts once every member is known to read
+it.
+"""
 SESSIONS_VERSION = 3
-"""The same messages; the log and the snapshots may hold clients' sessions."""
+"""This version has the same messages, but the log and the snapshots may hold clients' sessions."""
 LATEST_VERSION = SESSIONS_VERSION
 MAX_FRAME_BYTES = 32 * 1024 * 1024
 """Holds the largest entry: a batch of commands, or one command of the largest size."""
@@ -109,13 +111,13 @@ _TABLE: Sequence[tuple[str, tuple[tuple[str, Any], ...]]] = (
     ("propose_change", (("term", _Number), ("session", _Number), ("number", _Number), ("change", bytes))),
     ("read_request", (("term", _Number), ("number", _Number))),
     ("read_reply", (("term", _Number), ("number", _Number), ("index", _Number))),
-    # instead of a greeting: who wants to join asks who is there
+    # sent instead of a greeting: a joining member asks for the list of members
     ("members_request", (("version", _Number),)),
     ("members_reply", (("cluster_id", _Number), ("members", bytes), ("index", _Number))),
-    # of the connection itself, to measure it
+    # the transport measures the round trip with these
     ("ping", (("number", _Number),)),
     ("pong", (("number", _Number),)),
-    # what a member makes of a greeting
+    # the answer to a greeting
     ("verdict", (("verdict", _Number),)),
     # instead of a greeting: a damaged member asks for the entries up to `last`, or for a piece of a snapshot
     (
@@ -149,7 +151,7 @@ _DECODERS = {  # by the second byte of a body: the first is that of a short arra
 
 
 def encode(message: Message) -> bytes:
-    """One frame, its length in front."""
+    """Encode a message as one length-prefixed frame."""
     kind = message["type"]
     body = pack([_NUMBERS[kind], *map(message.__getitem__, _FIELDS[kind])])
     assert len(body) <= MAX_FRAME_BYTES, f"a {kind} of {len(body)} bytes"
@@ -157,7 +159,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode(body: bytes) -> Message:
-    """The message in a frame's body. Raises ProtocolError."""
+    """Decode the message in a frame's body. Raises ProtocolError."""
     known = _DECODERS.get(body[1:2])
     if known is None or body[0] >> 4 != _SHORT_ARRAY:
         raise ProtocolError("not a message")
@@ -171,7 +173,7 @@ def decode(body: bytes) -> Message:
 
 
 def _check_whole(message: Message) -> None:
-    """What the fields must be to each other."""
+    """Raise ProtocolError if the fields of a message contradict each other."""
     if message["type"] == "append_entries":
         index, term = message["prevLogIdx"], message["prevLogTerm"]
         for _, entry_index, entry_term in message["entries"]:
@@ -195,7 +197,9 @@ class FrameReader:
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The bodies that are complete now. Raises ProtocolError on a frame that is too large."""
+        """Take received bytes, and return the frame bodies that are complete now. Raises ProtocolError on a frame
+        that is too large.
+        """
         buffer = self._buffer
         size = len(data) - LENGTH.size
         if not buffer and 0 <= size <= MAX_FRAME_BYTES and LENGTH.unpack_from(data)[0] == size:

@@ -23,7 +23,9 @@ LOG_PER_SNAPSHOT = 4
 """A snapshot larger than that is due when a quarter of what it exceeds it by has been written to the log."""
 
 QUIET_LOG_BYTES = 256 * 1024
-"""The heartbeats of a small Kubernetes cluster write a fifth of it in a minute."""
+"""A log that grows less than this between two checks is quiet. The heartbeats of a small Kubernetes cluster write a
+fifth of it in a minute.
+"""
 
 _HELD_PER_WRITTEN, _BUSY_LOG_BYTES = 16, 4 * 1024 * 1024
 """Hundreds of nodes write more than that. Their log is quiet when it holds far more, as it does after a load."""
@@ -33,7 +35,9 @@ LOW_DISK_BYTES = 512 * 1024 * 1024
 
 FREED_AT_ONCE = 64
 LOOKED_AT_ONCE = 512
-"""Entries; between two such parts others run. Most have not been touched for so long that each is a cache miss."""
+"""These two count the entries handled in one step, after which other work runs. Most entries have not been touched
+for so long that each is a cache miss.
+"""
 
 _log = logs.get("store.raft")
 
@@ -56,8 +60,11 @@ class Compaction:
         self._obsolete: list[Path] = []  # segments of the log
 
     def due(self, applied: int) -> bool:
-        """After so many entries or bytes of log; later when the last one was large, so that writing snapshots stays
-        a part of the work."""
+        """Tell whether a snapshot is due.
+
+        One is due after a set number of entries or bytes of log. The threshold rises with the size of the last
+        snapshot, so that writing snapshots stays a fraction of the work.
+        """
         behind = applied - max(self.snapshot_index, FIRST[1])
         if self._is_damaged or ((self._wanted or self._shrinks or self._makes_room) and behind > 0):
             return True
@@ -68,8 +75,9 @@ class Compaction:
         return behind >= self._config.snapshot_count and self._written >= self._worth
 
     def shrink_if_quiet(self, state_bytes: int) -> None:
-        """Call now and then. If little was written since, have a snapshot free the memory of the log, unless the
-        state is much larger than that."""
+        """Request a snapshot to free the log's memory if little was written since the last call, unless the state
+        is much larger than the log. Call this periodically.
+        """
         written, self._log_bytes_at_look = (
             self._log.appended_bytes - self._log_bytes_at_look,
             self._log.appended_bytes,
@@ -93,8 +101,11 @@ class Compaction:
         return is_possible and self._log.wal.detachable_bytes(self.snapshot_index) > 0
 
     def hurries(self, done_bytes: int) -> bool:
-        """Whether the log grows so fast that more than `done_bytes` of the snapshot being written should be there:
-        it is to be whole when the next is due."""
+        """Tell whether the snapshot being written, of which `done_bytes` are done, must hurry.
+
+        It must be complete before the next one is due. So it hurries if its finished share is smaller than the
+        share of the log's threshold that has been written since it began. It always hurries on a low disk.
+        """
         due_bytes = self._config.limits.snapshot_wal_bytes + self._worth
         return self.is_disk_low or self._written * self._snapshots.size_bytes > due_bytes * done_bytes
 
@@ -125,9 +136,11 @@ class Compaction:
         self._log_bytes_at_snapshot = self._log_bytes_at_last_snapshot
 
     def for_follower(self, peer: int) -> tuple[SnapshotMeta, Reader] | None:
-        """The newest snapshot, opened, if the follower may begin with it. It has to find itself and its leader
-        among the members, or it would part with a leader that it does not know and never hear the rest. Otherwise a
-        newer one is due; None until that is there."""
+        """Open the newest snapshot for a follower, or return None until a usable one has been written.
+
+        The snapshot must list both the follower and this leader as members. Otherwise the follower would disconnect
+        from a leader that it does not know and never get the rest of the log, so a newer snapshot is requested.
+        """
         if self._wanted or self._is_damaged:
             return None
         path = self._snapshots.latest()
@@ -148,12 +161,12 @@ class Compaction:
             _log.error("a file is damaged; taking a snapshot in its place", index=index, why=why)
 
     def taken(self, meta: SnapshotMeta) -> None:
-        """The file is in place: the log before it may go."""
+        """Record that a snapshot has been written, so that the log before it can be dropped."""
         if meta.index >= self.snapshot_index:  # no newer one came from the leader meanwhile
             self._is_newest(meta)
 
     def installed(self, meta: SnapshotMeta) -> None:
-        """The leader's snapshot took the place of state and log."""
+        """Sync the log, and record that the leader's snapshot has replaced the state and the log."""
         self._log.sync()
         self._is_newest(meta)
 
@@ -163,8 +176,9 @@ class Compaction:
         self._newest = self._snapshots.path(meta.index, meta.term)
 
     def forgetting(self) -> Iterator[None]:
-        """Part with the entries that the newest snapshot stands for, some at each `next`, which must be between two
-        turns: to free hundreds of megabytes takes a while."""
+        """Drop the entries that the newest snapshot covers, some at each `next`, which must be between two turns:
+        to free hundreds of megabytes takes a while.
+        """
         while self._log.replaced:
             del self._log.replaced[-FREED_AT_ONCE:]
             yield
@@ -175,7 +189,8 @@ class Compaction:
         self._obsolete += self._log.wal.detach(self.snapshot_index if self.is_disk_low else base)
 
     def _catch_up_base(self) -> Generator[None, None, int]:
-        """Where to compact to, so that a slow follower finds what it may still want."""
+        """Return the index to compact to. It lies before the snapshot, so that a slow follower can still catch
+        up."""
         base, size_bytes = self.snapshot_index, self._config.limits.snapshot_wal_bytes // 2
         if self._shrinks:
             size_bytes, self._shrinks = min(size_bytes, QUIET_LOG_BYTES // 4), False

@@ -33,7 +33,7 @@ class Limits:
     in_flight: int = 5000
     """Proposals of this member without a result. More: TooManyRequests."""
     in_flight_bytes: int = 64 * MIB
-    """Their size together. More: TooManyRequests."""
+    """The total size of those proposals. More: TooManyRequests."""
     batch_bytes: int = 1 * MIB
     """Commands gathered into one log entry; the rest goes into the next one."""
     append_bytes: int = 1 * MIB
@@ -67,7 +67,7 @@ class Join:
     cluster_id: int
     members: Sequence[Member]
     index: int = 1
-    """An entry as of which these were the members, or a later one."""
+    """The index of an entry as of which these were the members, or of a later entry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class RaftConfig:
     existing: bool = False
     """`--initial-cluster-state existing`: with an empty data directory, ask the other members who is there."""
     join: Join | None = None
-    """What they answered; found out by the engine unless it is given."""
+    """The other members' answer. The engine asks for it unless it is given."""
     listen_urls: Sequence[str] = ()
     """Where to listen for peers; this member's peer URLs when empty."""
     listen_sockets: Sequence[socket.socket] = ()

@@ -45,12 +45,15 @@ async def discover(config: RaftConfig) -> Join:
                 why = f"{url}: {str(error) or type(error).__name__}"
         await asyncio.sleep(PAUSE_S)
     if lagging is not None:
-        return lagging  # nobody knows of it: the storage says what is to be done
+        return lagging  # no member knows this one; opening the storage reports the remedy
     raise CannotJoin(f"no member of the cluster answers; the last was {why}")
 
 
 async def who_is_there(urls: Sequence[str], tls: ssl.SSLContext) -> Join:
-    """As the member has it that knows most. Raises OSError."""
+    """Ask each URL for the cluster's members, and return the answer with the highest applied index.
+
+    Raises OSError if no member answers.
+    """
     found: list[Join] = []
     why: Exception | None = None
     for url in urls:

@@ -44,7 +44,7 @@ class Disk(Protocol):
     def make_dir(self, path: Path) -> None: ...
 
     def list(self, path: Path) -> list[str]:
-        """Names in the directory, sorted; none when there is no directory."""
+        """Return the sorted names in a directory, or an empty list if it does not exist."""
 
     def read(self, path: Path) -> bytes: ...
 
@@ -53,11 +53,14 @@ class Disk(Protocol):
     def reader(self, path: Path) -> Reader: ...
 
     def create(self, path: Path, reserve_bytes: int = 0) -> File:
-        """An empty file; what is reserved reads as zeros until it is written. Then a sync need not wait for the
-        file system's own log, in which a growing file's length stands."""
+        """Create an empty file, and reserve `reserve_bytes`, which read as zeros until they are written.
+
+        A sync within the reserved space need not wait for the file system's journal to record a new length.
+        """
 
     def append(self, path: Path, reserve_bytes: int) -> File:
-        """A file that is there, likewise; what it holds counts towards the reserved room."""
+        """Open an existing file for appending, and reserve space as `create` does. Its content counts towards
+        it."""
 
     def overwrite(self, path: Path) -> File:
         """Open or create a file smaller than a sector, in which each `write` takes the place of the one before."""
@@ -66,7 +69,7 @@ class Disk(Protocol):
         """Return what stays the same for as long as writes that were not synced cannot have been lost."""
 
     def truncate(self, path: Path, size_bytes: int) -> None:
-        """Cut and sync."""
+        """Truncate the file and sync it."""
 
     def rename(self, old: Path, new: Path) -> None: ...
 
@@ -123,7 +126,7 @@ class _OverwrittenFile:
 
 @cache
 def _boot_id() -> bytes:
-    """Where the kernel does not tell, every process counts as a boot."""
+    """Return the kernel's boot id, or without one a random id, so that every process counts as a new boot."""
     try:
         return bytes.fromhex(BOOT_ID_PATH.read_text().replace("-", ""))
     except (OSError, ValueError):
@@ -131,7 +134,7 @@ def _boot_id() -> bytes:
 
 
 class OsDisk:
-    """The real one."""
+    """A `Disk` on the real file system."""
 
     def make_dir(self, path: Path) -> None:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -190,11 +193,11 @@ class DiskFaults:
         self.failure: int | None = None
 
     def slow(self, delay_s: float) -> None:
-        """Every sync takes so much longer."""
+        """Delay every sync by `delay_s`."""
         self.delay_s = delay_s
 
     def fail(self, error_number: int = errno.EIO) -> None:
-        """Every write and sync fails from now on (`errno.ENOSPC`: the disk is full)."""
+        """Make every write and sync fail from now on (`errno.ENOSPC`: the disk is full)."""
         self.failure = error_number
 
     def heal(self) -> None:

@@ -80,12 +80,12 @@ class Candidacy:
     # Time and connections
 
     def begin(self, now: float) -> None:
-        """A member that is a quorum by itself has nobody to wait for."""
+        """Schedule an election without the usual timeout if this member is a quorum by itself."""
         if self._electorate.is_voter and self._electorate.quorum == 1:
             self._elections.leader_lost(now, self._electorate.voters, 0)
 
     def act(self, now: float) -> None:
-        """Ask, stand for election, or let the core's time pass. Raises EntriesLost."""
+        """Start a pre-vote or an election if one is due, or else tick the core. Raises EntriesLost."""
         core = self._core
         if not core.is_leader and not self._may_stand:
             self._check_not_alone()
@@ -114,14 +114,18 @@ class Candidacy:
             )
 
     def _knows_voters(self) -> bool:
-        """Whether the voters are those of the last change that is certain to be committed."""
+        """Tell whether every membership change that is certainly committed has been applied.
+
+        If the log proves such a change to be committed, advance the commit index to it.
+        """
         index = pending_changes.last_certain(self._core.log, self._core.applied)
         if index > self._core.commit:
             self._core.learn_commit(index)
         return not index
 
     def peer_connected(self, now: float, peer: int, connected: set[int]) -> None:
-        """With a quorum in reach and no leader heard since the start, there is nothing to wait for."""
+        """Note a new connection. Schedule an election early if a quorum is connected and no leader was heard
+        yet."""
         core = self._core
         if peer == core.leader:
             self._leader_gone = False
@@ -146,7 +150,7 @@ class Candidacy:
     # Messages
 
     def on_append(self, message: Message) -> None:
-        """Call before the core takes it."""
+        """Stop campaigning if the append is from a current leader. Call this before the core handles the append."""
         if message["term"] >= self._core.term:
             self._leader_gone = False
             self._elections.leader_heard()

@@ -52,7 +52,7 @@ DRAIN_S = 1.0
 PARTING_S = 10.0
 """How long a removed member stays for those who may not know yet: of two, the other needs its vote until then."""
 AWAITED_S = 5.0
-"""Between two reminders that this member waits for others."""
+"""The interval between two warnings that this member waits for others."""
 
 _log = logs.get("store.raft")
 
@@ -202,13 +202,15 @@ class RaftNode:
         self._stopped.set()
 
     async def begun(self) -> None:
-        """Until this member takes part, which one of a new cluster does when all have met; or until it stops."""
+        """Wait until this member takes part in the cluster, or stops. In a new cluster all members must meet
+        first."""
         while not (self._replica.greeter.takes_part or self._stopping or self._failure):
             with suppress(Stopped):
                 await self._turns.next()
 
     async def wait_stopped(self) -> BaseException | None:
-        """Until the member stopped or failed; returns why it failed. `stop` is still to be called."""
+        """Wait until the member stops or fails, and return the failure, if any. The caller must still call
+        `stop`."""
         await self._stopped.wait()
         return self._failure
 
@@ -299,12 +301,15 @@ class RaftNode:
             )
 
     def _fail(self, error: BaseException) -> None:
-        """Also of a removed member that has not parted yet."""
+        """End the turns and fail the member, even a removed one that is still answering its peers."""
         self._turns.end()
         self._end(error)
 
     def _expel(self, error: StorageError) -> None:
-        """The member is none any more. Called in the middle of a turn, whose answers are still to leave."""
+        """End a member that no longer belongs to the cluster.
+
+        This is called in the middle of a turn, so a removal takes effect only after the turn's answers are sent.
+        """
         if isinstance(error, Removed):
             asyncio.get_running_loop().call_soon(self._end, error)
         else:
@@ -401,7 +406,7 @@ class RaftNode:
 
 
 def _answer(future: asyncio.Future[Any], result: Any, error: RaftError | None) -> None:
-    if future.done():  # who asked went away
+    if future.done():  # the caller has stopped waiting
         return
     if error is None:
         future.set_result(result)

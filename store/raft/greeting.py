@@ -48,12 +48,13 @@ class Greeter:
         applied: Callable[[], int],
     ) -> None:
         self.on_expelled: Callable[[StorageError], None] = lambda _: None
-        """Told why, when this member is none any more; perhaps several times."""
+        """This is called with the reason when the member no longer belongs to the cluster, perhaps several times.
+        """
         self.on_founded: Callable[[], None] = lambda: None
         self.version: Callable[[], int] = lambda: PROTOCOL_VERSION
         """Tells the version that the cluster has agreed on. Programs that do not read it refuse the greeting."""
         self.parted: set[int] = set()
-        """Who has said that this member is removed."""
+        """The peers that have told this member that it is removed."""
         self._name = name
         self._cluster_id = cluster_id
         self._member_id = member_id
@@ -86,7 +87,9 @@ class Greeter:
 
     @property
     def awaited(self) -> list[str]:
-        """The first members that have not noted this one's data yet, while the cluster has not begun."""
+        """Return the names of the initial members that have not noted this one's data yet, while the cluster has
+        not begun.
+        """
         if self.takes_part:
             return []
         members = self._membership.members
@@ -97,7 +100,7 @@ class Greeter:
         return frozenset(self._membership.members) - {self._member_id}
 
     def adopt(self, membership: Membership) -> None:
-        """The members are these from now on."""
+        """Adopt a new membership, and check that it knows this member by the data that it has."""
         self._membership = membership
         me = membership.members.get(self._member_id)
         if me is not None and me.data_id not in (0, self._identity.data_id):
@@ -124,7 +127,7 @@ class Greeter:
         return Verdict.FORGOTTEN
 
     def told(self, peer: int, verdict: Verdict) -> None:
-        """Another's verdict of this member."""
+        """Act on a peer's verdict on this member's greeting."""
         if verdict is Verdict.FORGOTTEN or (verdict is Verdict.REMOVED and not self.takes_part):
             self.on_expelled(self._forgotten())
         elif verdict is Verdict.REMOVED:
@@ -137,7 +140,7 @@ class Greeter:
 
     @property
     def has_parted(self) -> bool:
-        """Whether those who stay can do without this member, which was removed: most of them know of it."""
+        """Tell whether a majority of the remaining voters know of this member's removal, so that it can stop."""
         stay = self._membership.voters - {self._member_id}
         return len(self.parted & stay) > len(stay) // 2 or not stay
 

@@ -50,7 +50,7 @@ class Identity:
         self.write()
 
     def write(self) -> None:
-        """Durable when this returns."""
+        """Write the identity file atomically and durably."""
         data = msgpack.packb((self.data_id, self.joined, self.since, self.founded, self.met))
         self.disk.make_dir(self.directory)
         path = self.directory / NAME
@@ -64,7 +64,7 @@ class Identity:
 
 
 def read(disk: Disk, directory: Path) -> Identity | None:
-    """None when there is none. Raises Corrupted."""
+    """Read the identity file, or return None if there is none. Raises Corrupted."""
     if NAME not in disk.list(directory):
         return None
     path = directory / NAME

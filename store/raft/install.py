@@ -34,8 +34,9 @@ class Installer:
         self._incoming: IncomingSnapshot | None = None
         self._position = (0, 0)  # index and term of what comes in
         self.received: tuple[IncomingSnapshot, int] | None = None
-        """Complete but not synced, and who sent it: the engine's to finish, in a thread, then to `load` piece by
-        piece, then to `install`."""
+        """A snapshot that is complete but not synced, and its sender. The engine finishes the file in a thread, and
+        then calls `load` and `install`.
+        """
         self._loaded: tuple[SnapshotMeta, Callable[[], None]] | None = None
 
     def on_chunk(self, peer: int, message: Message) -> None:
@@ -62,7 +63,7 @@ class Installer:
                 self.received, self._incoming = (self._incoming, peer), None
 
     def still_loading(self, peer: int, term: int) -> None:
-        """The leader was heard: tell it that what it sent is being loaded, or it would begin again."""
+        """Tell the leader that its snapshot is still being loaded, so that it does not send it again."""
         if self.received is not None and self.received[1] == peer:
             reply = {"type": "snapshot_reply", "term": term, "index": self._position[0]}
             self._send(peer, {**reply, "offset": self.received[0].offset})
@@ -82,7 +83,7 @@ class Installer:
             self._snapshots.remove(incoming.path)
 
     def install(self) -> SnapshotMeta | None:
-        """Put what was loaded in place. None if it is of no use after all."""
+        """Install the loaded snapshot and return its metadata, or None if it is damaged or no longer needed."""
         assert self.received is not None
         _, peer = self.received
         loaded, self.received, self._loaded = self._loaded, None, None

@@ -136,8 +136,9 @@ class RaftView:
 
 
 Loading = Generator[None, None, Callable[[], None]]
-"""A snapshot's state on its way in. What it returns at its end puts that state in place; until then, and after an
-exception, the old one is."""
+"""A generator that loads a snapshot. It returns a function that installs the loaded state; until that is called,
+and after an exception, the old state stays in place.
+"""
 
 
 class SnapshotView(Protocol):
@@ -181,10 +182,13 @@ class Engine(Protocol):
         """Return the latest version of the protocol that every member is known to read."""
 
     def shrink_log_if_quiet(self, state_bytes: int) -> None:
-        """Call now and then, with the size of the state machine: a log at rest gives its memory back."""
+        """Free the log's memory if little is being written. Call this periodically with the state machine's
+        size."""
 
     def on_leadership(self, callback: Callable[[bool], None]) -> None:
-        """`callback(True)` after this member became leader and applied its first own entry; `False` on loss."""
+        """Register a callback that gets True once this member leads and has applied its first own entry, and False
+        when it loses leadership.
+        """
 
     async def transfer_leadership(self, to_member_id: int) -> None: ...
 

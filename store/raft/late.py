@@ -18,7 +18,7 @@ class LateMessages:
         self._deliver = deliver
 
     def add(self, message: Message, delay_s: float) -> None:
-        """Raises ProtocolError, which ends the connection, when too many wait."""
+        """Deliver a message after `delay_s`. Raises ProtocolError, which ends the connection, if too many wait."""
         if len(self.waiting) >= MAX_WAITING:
             raise ProtocolError(f"more than {MAX_WAITING} messages are delayed")
         loop = asyncio.get_running_loop()

@@ -21,7 +21,7 @@ class Leadership:
     ) -> None:
         self._events = events or Events(lambda: 0.0)
         self.callbacks: list[Callable[[bool], None]] = []
-        self.changes = 0  # of the leader, seen by this member
+        self.changes = 0  # how many leader changes this member has seen
         self._core = core
         self._requests = requests
         self._replication = replication
@@ -31,7 +31,7 @@ class Leadership:
         self._leader = 0
 
     def note(self) -> None:
-        """Whatever changed in the step so far."""
+        """React to a change of the leader, or of this member's own leadership, since the last call."""
         core = self._core
         if core.leader != self._leader:
             self._leader = core.leader
@@ -40,8 +40,8 @@ class Leadership:
             self._requests.connected_anew()
             leader = self._events.name(core.leader) if core.leader else "none"
             self._events.add("leader", term=core.term, leader=leader)
-        # By term, not by role: a lone voter steps down and is elected again between two looks, and what waited in
-        # the term before is proposed again by whoever sent it.
+        # Compare terms, not roles: a lone voter can step down and be elected again between two calls, and the
+        # requests that waited in the earlier term are proposed again by their senders.
         led_term = core.term if core.is_leader else 0
         if led_term == self._led_term:
             return

@@ -34,12 +34,13 @@ class RaftLog:
         self.appended_bytes = 0  # since the snapshot that the process began with; triggers the next one
         self.synced_index = self.last_index  # what a crash cannot take
         self.promised = False  # the hard state changed and is not synced: nothing may be sent
-        # By a snapshot. To free them takes a while, so that is left to `Compaction`.
+        # These are the entries that a snapshot replaced. Freeing them takes a while, so `Compaction` does it.
         self.replaced: list[_Held] = []
         self.on_truncate: Callable[[int, int, int], None] = lambda first, last, term: None
         self.block_files: BlockFiles | None = None
         self._packed_index = self.base_index  # up to which entries are compressed
-        self._plain_bytes = sum(len(each[0]) for each in self.entries)  # of those after it, or more
+        # at least the size of the uncompressed entries
+        self._plain_bytes = sum(len(each[0]) for each in self.entries)
 
     @property
     def base_index(self) -> int:
@@ -56,7 +57,7 @@ class RaftLog:
         return self.wal.floor > self.end
 
     def term_at(self, index: int) -> int | None:
-        """None when the log does not reach so far, or no longer does."""
+        """Return the term of an entry, or None if the index is beyond the log's end or compacted."""
         offset = index - self.entries[0][1]
         return self.entries[offset][2] if 0 <= offset < len(self.entries) else None
 
@@ -72,7 +73,7 @@ class RaftLog:
         return sum(len(each[0]) for each in self.entries if each[1] > index)
 
     def batch(self, first: int, size_bytes: int) -> Sequence[Entry]:
-        """Entries from `first` on, of about `size_bytes` together, but at least one if there is one."""
+        """Return entries from `first` on, of about `size_bytes` together, but at least one if there is one."""
         assert first > self.base_index, f"entry {first} is compacted"
         begin = end = first - self.entries[0][1]
         size = 0
@@ -144,8 +145,7 @@ class RaftLog:
             self.wal.set_commit(index)
 
     def require_commit(self, index: int) -> bool:
-        """Whether a crash cannot make this member forget that the entry is committed; if it can, not after the next
-        sync."""
+        """Tell whether the synced commit index has reached `index`. If it has not, make the next sync write it."""
         if self.wal.synced_commit < index:
             self.wal.require_sync()
         return self.wal.synced_commit >= index
@@ -159,7 +159,7 @@ class RaftLog:
         self.wal.set_hard_state(term, vote)
 
     def sync(self) -> None:
-        """Everything above is durable when this returns. Raises DiskFailed."""
+        """Make all changes to the log and the hard state durable. Raises DiskFailed."""
         self.wal.sync()
         self.synced_index = self.last_index
         self.promised = False

@@ -23,7 +23,7 @@ _ID_BYTES = 8
 
 
 def member_id(peer_urls: Sequence[str], cluster_token: str) -> int:
-    """etcd's rule (`computeMemberId`) for the members of a new cluster."""
+    """Compute the id of a new cluster's member, as etcd's `computeMemberId` does."""
     digest = hashlib.sha1(
         ("".join(sorted(peer_urls)) + cluster_token).encode(), usedforsecurity=False
     ).digest()
@@ -31,7 +31,7 @@ def member_id(peer_urls: Sequence[str], cluster_token: str) -> int:
 
 
 def cluster_id(member_ids: Iterable[int]) -> int:
-    """etcd's rule (`genID`): the first members' ids name the cluster for ever."""
+    """Compute a cluster's permanent id from the ids of its first members, as etcd's `genID` does."""
     joined = b"".join(each.to_bytes(_ID_BYTES, "big") for each in sorted(member_ids))
     return int.from_bytes(hashlib.sha1(joined, usedforsecurity=False).digest()[:_ID_BYTES], "big")
 
@@ -85,12 +85,13 @@ class Membership:
 
     @property
     def voters(self) -> frozenset[int]:
-        """Who counts."""
+        """Return the ids of the members that count towards a quorum: those that have started and are not
+        learners."""
         return frozenset(each.id for each in self.members.values() if each.started and not each.is_learner)
 
     @property
     def learners(self) -> frozenset[int]:
-        """Everybody else."""
+        """Return the ids of the members that do not vote: learners, and members that have not started yet."""
         return frozenset(self.members) - self.voters
 
     def by_name(self, name: str) -> Member | None:
@@ -100,7 +101,7 @@ class Membership:
         return tuple(sorted(self.members.values(), key=lambda each: each.id))
 
     def check(self, change: Change) -> None:
-        """Raises MembershipError if the change makes no sense here."""
+        """Raise MembershipError if the change cannot be applied to this membership."""
         operation, member = change.operation, change.member
         known = self.members.get(member.id)
         if operation is Operation.REFUSE:
@@ -119,7 +120,7 @@ class Membership:
             raise MembershipError(f"member {member.id:x} has already been bootstrapped")
 
     def apply(self, change: Change) -> Membership:
-        """The members after the change. Raises MembershipError; the same on every member."""
+        """Return the membership after the change. Raises MembershipError, on every member alike."""
         self.check(change)
         operation, member = change.operation, change.member
         members = dict(self.members)
@@ -159,7 +160,7 @@ class Membership:
 
 
 def _pack_member(member: Member) -> tuple[Any, ...]:
-    """The last field is left out while it is not known, as programs did that knew of none."""
+    """Return a member's fields as a tuple. An unknown `data_id` is left out, as in releases that had none."""
     fields = member.id, member.name, member.peer_urls, member.client_urls, member.is_learner
     return (*fields, member.data_id) if member.data_id else fields
 

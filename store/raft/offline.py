@@ -1,8 +1,8 @@
 """What a stopped member's directory holds, read without changing it.
 
-For looking at it, and for the way back from a lost quorum. With `up_to_damage` everything before the first
-damaged entry that no snapshot covers counts; what follows is lost, which nobody may do to a member that is to go on
-among others: it would have forgotten what it promised them.
+This serves inspection, and recovery from a lost quorum. With `up_to_damage` everything before the first damaged
+entry that no snapshot covers counts; what follows is lost, which nobody may do to a member that is to go on among
+others: it would have forgotten what it promised them.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class BlockFiles:
 
 
 class PackedData(msgspec.Struct, frozen=True, gc=False):
-    """It stands for the bytes from `start` to `end` of a block."""
+    """An entry's data, held as the bytes from `start` to `end` of a block once that is decompressed."""
 
     block: bytes | _FiledBlock
     start: int

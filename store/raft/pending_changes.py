@@ -16,14 +16,14 @@ from store.raft.membership import Operation
 
 
 def indexes(log: RaftLog, applied: int) -> Iterator[int]:
-    """The last one first."""
+    """Yield the indexes of the membership changes after `applied`, the newest first."""
     for index in range(log.last_index, max(applied, log.base_index), -1):
         if log.entry(index)[0][0] == Kind.CHANGE:
             yield index
 
 
 def last_certain(log: RaftLog, applied: int) -> int:
-    """The index of the last one that is certain to be committed; 0: there is none."""
+    """Return the index of the last unapplied change that is certainly committed, or 0 if there is none."""
     followed = False
     for index in indexes(log, applied):
         change = unpack_change(log.entry(index)[0])[2]

@@ -34,7 +34,8 @@ class Elections:
         self.timeout_s = election_timeout_s
         self._rng = rng
         self._granted: set[int] | None = None  # None: not asking
-        self.ballot = rng.getrandbits(32)  # names one asking, so that late answers to another do not count
+        # identifies one pre-vote, so that late answers to an earlier one do not count
+        self.ballot = rng.getrandbits(32)
         self.ask_at: float | None = None  # set while the leader's connection is lost
         self._hurry_until = 0.0
         self._waits_for_turn = False  # since the leader was lost, it has neither asked nor agreed to anybody
@@ -43,13 +44,14 @@ class Elections:
         return now < self._hurry_until
 
     def draw_timeout(self, now: float) -> float:
-        """Between one and two election timeouts; short while the leader is known to be gone."""
+        """Draw a time between one and two election timeouts, or a short one while the leader is known to be
+        gone."""
         if self.hurried(now):
             return self._rng.uniform(*HURRIED_TIMEOUT_S)
         return self._rng.uniform(self.timeout_s, 2 * self.timeout_s)
 
     def leader_lost(self, now: float, voters: frozenset[int], leader: int) -> None:
-        """The connection to the leader closed."""
+        """Schedule an early pre-vote because the leader is gone. Voters ask in the order of their ids."""
         ranks = sorted(voters - {leader})
         rank = ranks.index(self._member_id) if self._member_id in ranks else len(ranks)
         self.ask_at = now + rank * RANK_STEP_S + self._rng.uniform(0, RANK_STEP_S / 5)
@@ -67,16 +69,16 @@ class Elections:
             self.ask_at = now + YIELD_S + self._rng.uniform(0, YIELD_S / 3)
 
     def another_is_behind(self, now: float) -> None:
-        """A member of a better rank has asked and cannot win: this one need not wait for its turn."""
+        """Bring this member's pre-vote forward to now, because one of a better rank has asked and cannot win."""
         if self._waits_for_turn and self.ask_at is not None:
             self.ask_at = now
 
     def due(self, now: float) -> bool:
-        """Whether to ask early, because the leader is gone."""
+        """Tell whether the early pre-vote after the loss of a leader is due."""
         return self.ask_at is not None and self.ask_at <= now
 
     def ask(self, now: float) -> int:
-        """Begin an asking; returns its ballot."""
+        """Begin a pre-vote, and return its ballot number."""
         self.ballot += 1
         self._waits_for_turn = False
         self._granted = {self._member_id}
@@ -86,7 +88,7 @@ class Elections:
         return self.ballot
 
     def won(self, quorum: int, voters: frozenset[int]) -> bool:
-        """Whether a quorum agrees; true once per asking."""
+        """Tell whether a quorum has granted the pre-vote. This returns True only once for each pre-vote."""
         if self._granted is None or len(self._granted & voters) < quorum:
             return False
         self._granted = None
@@ -97,5 +99,5 @@ class Elections:
             self._granted.add(peer)
 
     def stood(self, now: float) -> None:
-        """This member stands for election: the votes need time to arrive."""
+        """Postpone the next pre-vote, so that the votes of the election that has just begun can arrive."""
         self.agreed_to_another(now)

@@ -34,7 +34,7 @@ from store.raft.interface import NotLeader, OutcomeUnknown, ProposalDropped, Raf
 from store.raft.membership import Change
 
 Done = Callable[[Any, RaftError | None], None]
-"""Told the result, or the error."""
+"""A callback that gets a proposal's result or its error."""
 
 
 class Proposal(msgspec.Struct):
@@ -135,7 +135,8 @@ class Proposals:
             self._finish(proposal, None, unsent if proposal.sent_term is None else sent)
 
     def _take_again(self, term: int) -> list[Proposal]:
-        """What was sent in one term is never resent in another."""
+        """Return the next batch to resend. A proposal is only ever resent in the term in which it was first
+        sent."""
         waiting = (self._sent[number] for number in self._to_resend if number in self._sent)
         taken = self._batch(each for each in waiting if each.sent_term == term)
         while self._to_resend and (not taken or self._to_resend[0] <= taken[-1].number):

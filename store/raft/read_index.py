@@ -45,7 +45,7 @@ class Rounds:
 
     @property
     def idle(self) -> bool:
-        """Nobody waits for a round."""
+        """Tell whether no read waits for a round."""
         return not self._open and not self._waiting
 
     def request(self, confirmed: Confirmed) -> None:
@@ -68,6 +68,9 @@ class Rounds:
         """Confirm the rounds that a quorum, this member included, has acknowledged."""
         if not self._open:
             return
+        # The leader has seen every round, so a quorum needs `quorum - 1` other voters. In descending order, the
+        # number at index `quorum - 2` is the latest round that so many have acknowledged. With five voters and
+        # [9, 7, 4, 4], the quorum is three, and round 7 is confirmed.
         numbers = sorted((self._acknowledged.get(peer, 0) for peer in other_voters), reverse=True)
         agreed = self.number if quorum <= 1 else numbers[quorum - 2]
         while self._open and self._open[0].number <= agreed:
@@ -76,7 +79,7 @@ class Rounds:
                 confirmed(done.index)
 
     def abandon(self) -> None:
-        """Leadership is lost: nothing that waits here can be confirmed. Who asked will ask the next leader."""
+        """Drop all rounds because leadership is lost. Their reads will be requested from the next leader."""
         self._waiting = []
         self._open.clear()
         self._acknowledged.clear()
@@ -115,7 +118,7 @@ class Reads:
         self._waiting.append(Read(deadline, done))
 
     def ask(self, now: float) -> int | None:
-        """The number of a request to make now; None when nothing waits or an answer is still to come."""
+        """Return the number of a read-index request to send now, or None if no read waits or a reply is pending."""
         if self._asked.reads:
             if now - self._asked.at < self._retry_s:
                 return None
@@ -128,14 +131,14 @@ class Reads:
         return self._number
 
     def confirm(self, number: int, index: int) -> None:
-        """The leader's answer: the reads of this request may be served once `index` is applied."""
+        """Record the leader's answer: the reads of this request may be served once `index` is applied."""
         if number == self._asked.number and self._asked.reads:
             self._count += 1
             heapq.heappush(self._confirmed, (index, self._count, self._asked.reads))
             self._asked = _Asked()
 
     def reset(self) -> None:
-        """The leader changed, or is silent: ask again."""
+        """Queue the unanswered reads again, because the leader has changed or is silent."""
         self._waiting = self._asked.reads + self._waiting
         self._asked = _Asked()
 

@@ -170,7 +170,9 @@ class Replica:
             self._wake()
 
     def _changes_nothing(self, message: Message) -> bool:
-        """The later ones of a quorum's acknowledgements are worth no turn of their own; the next one takes them."""
+        """Tell whether an acknowledgement can wait for the next turn, because a quorum has committed all that it
+        covers.
+        """
         end = message["next_node_idx"] - 1
         return (
             message["success"]
@@ -212,8 +214,10 @@ class Replica:
                 self.outbox.flush_early()
 
     def heartbeat(self) -> None:
-        """May be called while a sync runs, and nothing else: the followers hear their leader, and get what they
-        lack. It promises nothing of this member's own that is not synced."""
+        """Send the followers a heartbeat and the entries that they lack, if this member leads.
+
+        This is the only call allowed while a sync runs. It promises nothing of this member that is not synced.
+        """
         if self.core.is_leader and not self._log.promised:
             self._replicate(round_begun=True)
             self.outbox.flush_early()
@@ -223,12 +227,15 @@ class Replica:
         return self._log.wal.dirty
 
     def sync(self) -> None:
-        """May run in a thread, as long as nothing else happens to this replica. Raises DiskFailed."""
+        """Sync the log. This may run in a thread while nothing else happens to the replica. Raises DiskFailed."""
         self._log.sync()
 
     def apply_ahead(self) -> bool:
-        """May be called before the sync: what is committed and was made durable by earlier turns need not wait for
-        it. Says whether there was any. On a follower without proposals it would only delay the acknowledgement."""
+        """Apply the committed entries that earlier turns made durable, and return whether there were any.
+
+        These need not wait for this turn's sync. A follower without proposals applies nothing here, since that
+        would only delay its acknowledgement.
+        """
         before = self.core.applied
         if self.core.is_leader or self.requests.proposals:
             self._apply(self._log.synced_index)
@@ -264,7 +271,7 @@ class Replica:
 
     @property
     def wake_at(self) -> float:
-        """When time itself is the next input."""
+        """Return the time at which the next turn is due if no input arrives."""
         if self.core.is_leader:
             at = min(self.core.heartbeat_at, self._replication.due_at)
         else:
@@ -273,7 +280,7 @@ class Replica:
         return min(at, now + self._longest_sleep_s(now))
 
     def step_down(self) -> None:
-        """The disk was slower than the election timeout: the others have, or should have, another leader."""
+        """Give up leadership, if held: the disk was slower than the election timeout, or the member was removed."""
         if self.core.is_leader:
             self.core.step_down(self.core.term)
 
@@ -319,7 +326,7 @@ class Replica:
         self.compaction.taken(meta)
 
     def install_received(self) -> None:
-        """The file that was received is synced, and loaded."""
+        """Install the snapshot from the leader, which must be synced and loaded already."""
         meta = self.installer.install()
         if meta is not None:
             self._adopt(meta.membership)
@@ -413,7 +420,7 @@ class Replica:
         return core.match(peer) == self._log.last_index and core.heard_from(peer) >= self._heartbeat_at
 
     def _count_own_disk(self) -> None:
-        """The leader's sync is a majority, or half of one."""
+        """Count the leader's own sync: commit if it is the only voter, or vouch for entries if two are a quorum."""
         quorum = self._electorate.quorum
         if quorum == 1:
             self.core.tick(may_campaign=False)
@@ -443,7 +450,7 @@ class Replica:
         self.on_members(membership)
 
     def abandon(self, unsent: RaftError, sent: RaftError) -> None:
-        """The member stops: answer everyone who waits."""
+        """Fail all waiting proposals and reads, and drop snapshots in transit, because the member stops."""
         self.requests.proposals.abandon(unsent, sent)
         self.requests.reads.abandon(unsent)
         self.installer.abandon()

@@ -112,7 +112,7 @@ class Replication:
                 progress.snapshot.reader.close()
 
     def acknowledged(self, peer: int, message: Message) -> None:
-        """Call after the core took the acknowledgement."""
+        """Release the follower's window up to an acknowledgement. Call this after the core has handled it."""
         progress = self._progress.get(peer)
         if progress is None:
             return
@@ -155,8 +155,12 @@ class Replication:
             progress.commit_sent = max(progress.commit_sent, commit)
 
     def vouch(self, read_round: int, synced: int) -> None:
-        """Only where two voters are a majority, this leader has committed an entry of its own, and no change of
-        members is under way."""
+        """Tell each follower that waits for a synced entry that it is committed, before its acknowledgement
+        arrives.
+
+        Call this only if two voters are a majority, this leader has committed an entry of its own, and no
+        membership change is under way.
+        """
         core = self._core
         for peer, index in self._awaited.items():
             progress = self._progress.get(peer)
@@ -199,7 +203,7 @@ class Replication:
     def _send_entries(
         self, peer: int, first: int, read_round: int, commit: int, shared: Message | None
     ) -> Message | None:
-        """As many as its window takes; returns the last message."""
+        """Send a follower as many entries as its window allows, and return the last message."""
         progress = self._progress[peer]
         while first <= self._core.log.last_index and progress.window_bytes < self._limits.window_bytes:
             shared = self._append(first, read_round, commit, shared)
@@ -210,7 +214,8 @@ class Replication:
         return shared
 
     def _append(self, first: int, read_round: int, commit: int, shared: Message | None) -> Message:
-        """Followers that are equally far get the same message, which is encoded once."""
+        """Return an append from `first` on. Followers at the same index share one message, which is encoded
+        once."""
         if shared is not None and shared["entries"] and shared["prevLogIdx"] == first - 1:
             return shared
         entries = tuple(self._core.log.batch(first, self._limits.append_bytes))
@@ -248,7 +253,7 @@ class Replication:
             self._send(peer, self._message(self._core.log.base_index + 1, (), read_round, 0))
 
     def snapshot_reply(self, peer: int, message: Message, now: float) -> None:
-        """The follower has the file up to an offset; an offset of 0 says that the whole file was damaged."""
+        """Send more of a snapshot after a follower confirms an offset. Offset 0 says that the file was damaged."""
         progress = self._progress.get(peer)
         if progress is None or progress.snapshot is None or progress.snapshot.index != message["index"]:
             return
@@ -263,7 +268,7 @@ class Replication:
             self._pump(peer, outgoing)
 
     def snapshot_done(self, peer: int) -> None:
-        """The follower acknowledges entries behind the snapshot again."""
+        """End the transfer of a snapshot once the follower can be served from the log again."""
         progress = self._progress.get(peer)
         if (
             progress is not None

@@ -46,9 +46,9 @@ class Requests:
         self.reads = reads
         self.rounds = Rounds()
         self.on_hold = False  # leadership is being handed over: nothing new enters the log
-        self.awaited: dict[int, int] = {}  # peer → the last entry that holds something of its
+        self.awaited: dict[int, int] = {}  # peer → the last entry that holds one of its proposals
         self._is_heard = is_heard
-        self._proposers: set[int] = set()  # of what is forwarded and not in the log yet
+        self._proposers: set[int] = set()  # the peers whose proposals are not in the log yet
         self._core = core
         self._electorate = electorate
         self._limits = limits
@@ -61,7 +61,7 @@ class Requests:
     # Leadership
 
     def lead(self) -> None:
-        """Changes of members that an earlier leader left in the log may still be ahead."""
+        """Reset the leader's state for a new term, and find any membership change left unapplied in the log."""
         self._change_index = next(pending_changes.indexes(self._core.log, self._core.applied), 0)
         self.answered.clear()
         self._forget_forwarded()
@@ -94,7 +94,7 @@ class Requests:
             self._forward(core.leader)
 
     def connected_anew(self) -> None:
-        """The leader is the same, the connection to it is not."""
+        """Resend this follower's proposals of the current term, because its connection to the leader is new."""
         if not self._core.is_leader:
             self.proposals.send_again(self._core.term)
 
@@ -114,7 +114,10 @@ class Requests:
             self._proposers.add(peer)
 
     def _leads_in(self, message: Message) -> bool:
-        """If not, whoever sent it learns from the next leader's first entry that it was dropped."""
+        """Tell whether this member leads in the message's term.
+
+        If it does not, the sender learns from the next leader's first entry that its proposal was dropped.
+        """
         return self._core.is_leader and bool(message["term"] == self._core.term)
 
     def _taken(self, peer: int, message: Message) -> int:
@@ -163,7 +166,7 @@ class Requests:
             self._proposers.update(self._core.peers)  # a leader that removes itself has one chance to tell
 
     def _must_wait(self, change: Change, membership: Membership, connected: set[int]) -> bool:
-        """Whether it would be too early to append or refuse it."""
+        """Tell whether it is too early to append or to refuse a membership change."""
         if not self.has_settled_members:
             return True
         peer = change.member.id
@@ -180,7 +183,7 @@ class Requests:
         return reached >= PROMOTION_READY * self._core.log.last_index
 
     def _objection(self, change: Change, membership: Membership, connected: set[int]) -> str | None:
-        """Why the change is not possible now; the text is etcd's where etcd has one."""
+        """Return why a membership change is not possible now, or None. The text is etcd's where etcd has one."""
         try:
             after = membership.apply(change)
         except MembershipError as error:
@@ -190,7 +193,9 @@ class Requests:
             if not (after.members[member.id].data_id and self._is_in_sync(member.id)):
                 return "can only promote a learner member which is in sync with leader"
         elif change.operation is Operation.ADD and not member.is_learner and len(membership.voters) > 1:
-            voters |= {member.id}  # it will count; the second one of a single one cannot have started yet
+            # The new member will vote, so it counts here. A single voter is exempt: it could otherwise never add a
+            # second one, which cannot have started yet.
+            voters |= {member.id}
         active = len({*filter(self._is_heard, connected), self._electorate.member_id} & voters)
         quorum = len(voters) // 2 + 1
         if voters == membership.voters or active >= quorum:

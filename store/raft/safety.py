@@ -46,7 +46,7 @@ def check_append(message: Message, log: RaftLog) -> None:
 
 
 def trim_append(message: Message, log: RaftLog) -> Append:
-    """The part of an append that the follower's log does not hold yet.
+    """Trim an append to the entries that the follower's log does not hold yet.
 
     If it holds all of it, the result is an append of nothing at the log's own end, which drops nothing; what is
     acknowledged is still the end of the message, since the leader has not vouched for what lies behind it.
@@ -75,7 +75,7 @@ def trim_append(message: Message, log: RaftLog) -> Append:
 def _skip_compacted(
     message: Message, log: RaftLog
 ) -> tuple[int, tuple[tuple[bytes, int, int], ...], Message]:
-    """What is compacted here was committed, so it is the same as the leader's: begin behind it."""
+    """Drop the entries of an append that are compacted here. They were committed, so they match the leader's."""
     base = log.base_index
     entries = tuple(entry for entry in message["entries"] if entry[1] > base)
     reaches = message["prevLogIdx"] + len(message["entries"]) >= base
@@ -86,9 +86,9 @@ def _skip_compacted(
 
 
 def retry_from(next_index: int, log: RaftLog) -> int:
-    """Where a follower that cannot take an append asks the leader to begin.
+    """Return the index from which a follower that rejects an append asks the leader to resend.
 
-    Behind its log's end if that is too short; if an entry conflicts, behind what is committed, which cannot: one
-    round trip instead of one per conflicting entry.
+    If its log is too short, that is the index after its end. After a conflict it is the index after the commit
+    index, since committed entries cannot conflict. That takes one round trip instead of one per conflicting entry.
     """
     return next_index if next_index > log.last_index else log.commit + 1

@@ -27,7 +27,7 @@ class SegmentFile:
     """A `File`. What is written stays in this process until `sync`."""
 
     def __init__(self, path: Path, flags: int, reserve_bytes: int) -> None:
-        """Goes on at the file's end. Raises OSError."""
+        """Open the file for appending, and reserve its space. Raises OSError."""
         self._descriptor = os.open(path, flags | os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             size_bytes = os.fstat(self._descriptor).st_size
@@ -78,7 +78,10 @@ class SegmentFile:
                 self._is_direct = False
 
     def _reserve(self, size_bytes: int, may_do_without: bool) -> int:
-        """How much is reserved. A log that is there already must open on a full disk too."""
+        """Preallocate the file, and return the bytes reserved, or 0 if that is not possible.
+
+        With `may_do_without` every error is ignored, because an existing log must open on a full disk too.
+        """
         if not hasattr(os, "posix_fallocate"):  # macOS
             return 0
         try:
@@ -90,7 +93,7 @@ class SegmentFile:
         return size_bytes
 
     def _set_flags(self, flags: int) -> bool:
-        """Says whether the file system takes them."""
+        """Set the file's status flags, and return whether the file system accepts them."""
         try:
             fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags)
         except OSError:
@@ -99,5 +102,5 @@ class SegmentFile:
 
 
 def _aligned(size_bytes: int) -> memoryview:
-    """Zeros that begin at a page's start, as `O_DIRECT` asks."""
+    """Return a zeroed buffer that is page-aligned, as `O_DIRECT` requires."""
     return memoryview(mmap.mmap(-1, size_bytes, mmap.MAP_PRIVATE))

@@ -123,7 +123,7 @@ class SnapshotStore:
         return IncomingSnapshot(self._disk, self.path(index, term))
 
     def open(self, path: Path) -> Reader:
-        """The file stays until the reader is closed."""
+        """Open a snapshot for reading. It is not pruned until the reader is closed."""
         reader = self._disk.reader(path)
         self._readers[path] += 1
         return _KnownReader(reader, lambda: self._read_through(path))
@@ -142,7 +142,7 @@ class SnapshotStore:
             reader.close()
 
     def chunks(self, path: Path) -> Iterator[bytes]:
-        """The state's pieces, each checked before it is handed out. Raises Corrupted."""
+        """Yield the state's pieces, each checked before it is handed out. Raises Corrupted."""
         reader = self._disk.reader(path)
         try:
             _, offset, version = _read_header(path, reader)
@@ -183,8 +183,9 @@ class SnapshotStore:
         self._disk.remove(path)
 
     def pruning(self, keep: Path) -> Iterator[None]:
-        """`keep` is the newest: remove every other that nobody reads, a part at each `next`. May run in a
-        thread."""
+        """Remove all snapshots but `keep`, the newest, and those being read, a part at each `next`. This may run in
+        a thread.
+        """
         self._size_bytes = self._plain_bytes.get(keep) or self._disk.size(keep)
         self._plain_bytes = {keep: self._size_bytes}
         for name in self._disk.list(self._directory):
@@ -259,7 +260,7 @@ class SnapshotWriter:
             self.write(data)
 
     def finish(self) -> None:
-        """The file has its final name, durably, when this returns."""
+        """Write the end marker, sync the file, and give it its final name durably."""
         self._file.write(_FRAME.pack(0, self._crc))
         _publish(self._disk, self._file, self._aside, self.path)
         if self._compressed:
@@ -303,7 +304,7 @@ def _publish(disk: Disk, file: File, aside: Path, path: Path) -> None:
 
 
 def _renamed(disk: Disk, old: Path, new: Path) -> Path:
-    """Durably."""
+    """Rename a file durably, and return its new path."""
     disk.rename(old, new)
     disk.sync_dir(new.parent)
     return new
@@ -314,7 +315,7 @@ def _index_of(name: str) -> int:
 
 
 def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
-    """Return what it says, where it ends, and the version of the file."""
+    """Return the header's metadata, the offset at which it ends, and the version of the file."""
     magic, version, _, length, crc = _HEADER.unpack(_exactly(path, reader, 0, _HEADER.size))
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a snapshot")

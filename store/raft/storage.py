@@ -130,8 +130,10 @@ def lock_directory(path: Path) -> int:
 
 
 def is_unused(data_dir: Path, disk: Disk) -> bool:
-    """Whether nothing was promised with what the directory holds, as far as this member knows: whom the others know
-    by other data may then start over."""
+    """Tell whether this member has promised nothing with the directory's data, as far as it knows.
+
+    If so, a member that the others know by other data may start over.
+    """
     identity = identities.read(disk, data_dir / "member")
     if identity is None:
         return not disk.list(data_dir / "member")
@@ -181,7 +183,7 @@ def _first_metadata(config: RaftConfig) -> bytes:
 
 
 def _own_id(config: RaftConfig, membership: Membership) -> int:
-    """A member that was added and never started is known by its peer URLs only."""
+    """Find the id of a joining member by its peer URLs, since it has no name before its first start."""
     urls = set(config.initial_members[config.name])
     for member in membership.members.values():
         if not member.started and urls == set(member.peer_urls):

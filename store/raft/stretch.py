@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 
-DELAYS_PER_TIMEOUT = 4  # its own and another member's, twice
+DELAYS_PER_TIMEOUT = 4  # a timeout must cover this member's delay and another's, twice
 MOST_STRETCH = 10
 STALL_MEMORY_S = 20.0
 
@@ -26,8 +26,9 @@ class Stretch:
         self.was_suspended = False  # since the last timer rang
 
     def synced(self, took_s: float, is_leader: bool) -> bool:
-        """Return whether the timeout has changed. A leader does not stretch it for a disk that became slow after
-        its election: another member may have a faster one."""
+        """Note how long a sync took, and return whether the timeout has changed. A leader does not stretch it for a
+        disk that became slow after its election: another member may have a faster one.
+        """
         sync_s, self._last_sync_s = min(took_s, self._last_sync_s), took_s
         self._sync_s = min(sync_s, self._sync_s) if is_leader else sync_s
         return self._update()

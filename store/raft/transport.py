@@ -54,7 +54,7 @@ AnswerHash = Callable[[int, bool], Awaitable[int | None]]
 
 
 class Receiver(Protocol):
-    """Who gets what arrives. Called from the event loop."""
+    """The receiver of messages and connection events. It is called from the event loop."""
 
     greeter: Greeter
 
@@ -77,7 +77,7 @@ class Transport(Protocol):
     def set_members(self, members: Mapping[int, Member]) -> None: ...
 
     def send(self, peer: int, message: Message) -> bool:
-        """False when it certainly did not leave."""
+        """Send a message to a peer. Return False if it certainly was not sent."""
 
 
 class PartitionFaults:
@@ -88,7 +88,7 @@ class PartitionFaults:
         self.dropped_from: set[str] = set()
 
     def cut(self, names: Sequence[str]) -> None:
-        """Both directions."""
+        """Drop all messages to and from the named peers."""
         self.dropped_to.update(names)
         self.dropped_from.update(names)
 
@@ -151,7 +151,7 @@ class _Link(asyncio.Protocol):
             self._greeting = None
 
     def close(self) -> None:
-        """After what was written has left."""
+        """Close the connection once the buffered data is sent."""
         if self.transport is not None:
             self.transport.close()
 
@@ -281,7 +281,7 @@ class PeerTransport:
         self._dialers.clear()
 
     def set_members(self, members: Mapping[int, Member]) -> None:
-        """Connect to new members; part with removed ones."""
+        """Connect to new members, and disconnect from removed ones."""
         before, self._members = self._members, members
         others = (each for each in members if each != self._member_id)
         self.stats = {each: self.stats.get(each) or PeerStats() for each in others}
@@ -347,7 +347,10 @@ class PeerTransport:
             await asyncio.sleep(REDIAL_S)
 
     async def _unheard(self, peer: int) -> None:
-        """Until a member that should dial has not for a while. One that was removed is dialled by nobody."""
+        """Wait until a peer that should dial this member has stayed away for `UNHEARD_S`.
+
+        Return at once if this member was removed, because nobody dials it then.
+        """
         while self._member_id in self._members:
             if (link := self._links.get(peer)) is not None:
                 await asyncio.shield(link.closed)
@@ -367,14 +370,15 @@ class PeerTransport:
         link.write(self._receiver.greeter.hello())
 
     def _greet_again(self) -> None:
-        """This member takes part now: whoever waits for that hears of it."""
+        """Greet again on the connections that are not established yet, to announce that this member now takes
+        part."""
         if self._receiver is not None:
             for link in list(self._strangers):
                 link.write(self._receiver.greeter.hello())
                 self._settle(link)
 
     def _introduce(self, link: _Link, message: Message) -> None:
-        """What is said before the connection speaks for a member. Raises ProtocolError."""
+        """Handle a message on a connection that is not established as a member's yet. Raises ProtocolError."""
         if self._receiver is None:
             return
         if message["type"] == "members_request":
@@ -428,7 +432,7 @@ class PeerTransport:
         link.close()
 
     def _settle(self, link: _Link) -> None:
-        """From now on the connection speaks for a member, if both sides agree."""
+        """Establish the connection as a member's, if both sides accept each other and take part."""
         receiver, hello = self._receiver, link.hello
         if receiver is None or hello is None or link not in self._strangers:
             return
@@ -450,7 +454,8 @@ class PeerTransport:
         receiver.on_connected(member.id)
 
     def _tell_members(self, link: _Link) -> None:
-        """The store's CA vouches for who asks; it wants to join and will greet once it knows whom."""
+        """Send the list of members to a peer that wants to join. Its certificate from the store's CA authorizes
+        it."""
         members: bytes = msgpack.packb(Membership(self._members).pack())
         index = self._receiver.greeter.applied if self._receiver is not None else 0
         reply = {"type": "members_reply", "cluster_id": self._cluster_id, "members": members, "index": index}

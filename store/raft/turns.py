@@ -77,7 +77,7 @@ class Turns:
         self._stretch.was_suspended = True
 
     def wake(self) -> None:
-        """Something arrived: take a turn, soon."""
+        """Schedule a turn, because an input has arrived."""
         self._arrivals += 1
         if not self._due:
             self._due = True
@@ -85,8 +85,9 @@ class Turns:
                 self._loop.call_soon(self._begin)
 
     async def next(self) -> None:
-        """Until a turn has ended; they come within an election timeout (`pace`). Raises Stopped when
-        there will be no more."""
+        """Wait until a turn ends. Turns come within an election timeout (`pace`). Raises Stopped if they have
+        ended.
+        """
         if self._ended:
             raise Stopped("the member is stopping")
         future = self._loop.create_future()
@@ -94,13 +95,13 @@ class Turns:
         await future
 
     async def between(self, work: Callable[[], T]) -> T:
-        """Do this while no turn is under way. Raises Stopped when there will be no more."""
+        """Call `work` between two turns, and return its result. Raises Stopped if the turns have ended."""
         while self._busy or self._ended:
             await self.next()
         return work()
 
     async def stop(self) -> None:
-        """No further turn begins; the one under way ends first."""
+        """Wait for the current turn to finish, and then end the turns."""
         while self._busy and not self._ended:
             await self.next()
         self.end()
@@ -108,7 +109,7 @@ class Turns:
             await asyncio.gather(self._syncing, return_exceptions=True)
 
     def end(self) -> None:
-        """Now, whatever is under way."""
+        """End the turns at once, even if one is under way."""
         self._ended = True
         if self._timer is not None:
             self._timer.cancel()
@@ -139,7 +140,7 @@ class Turns:
             self._fail(error)
 
     def _soon(self, phase: Callable[[], None]) -> None:
-        """After what the loop has to do already."""
+        """Schedule a phase of the turn after the callbacks that the event loop has queued."""
         self._loop.call_soon(self._run, phase)
 
     def _step(self) -> None:
@@ -154,7 +155,7 @@ class Turns:
             self._sync()
 
     def _let_answers_leave(self) -> None:
-        """They are made by now, and connections write what they have gathered in the next round."""
+        """Delay the sync by one more round of the loop, in which connections write the answers that are ready."""
         self._soon(self._sync)
 
     def _sync(self) -> None:
@@ -164,8 +165,11 @@ class Turns:
             self._syncing = self._loop.create_task(self._sync_aside())
 
     async def _sync_aside(self) -> None:
-        """In a thread, with heartbeats meanwhile: a disk that is merely slow costs no election. They end early
-        enough for the others to miss this leader soon after it gives up itself (see `_synced`)."""
+        """Sync in a thread and send heartbeats meanwhile, so that a merely slow disk causes no election.
+
+        The heartbeats stop after half an election timeout, so that the others miss this leader soon after it steps
+        down (see `_synced`).
+        """
         try:
             sync = self._loop.run_in_executor(None, self._timed_sync)
             interval_s = self._config.heartbeat_interval_s
@@ -179,7 +183,11 @@ class Turns:
             self._fail(error)
 
     def _timed_sync(self) -> float:
-        """Timed where it runs: the way back from a thread is long under load, and would keep every sync there."""
+        """Sync, and return the seconds that it took.
+
+        The time is measured in the thread that syncs. Returning from a thread is slow under load, and counting that
+        would keep every later sync in a thread.
+        """
         began = time.monotonic()
         self._replica.sync()
         return time.monotonic() - began
@@ -211,7 +219,9 @@ class Turns:
             self._set_timer()
 
     def _set_timer(self) -> None:
-        """One that is set already may ring a little too early; then it is set again."""
+        """Set the timer for the next turn. A timer that rings slightly early is kept, and is set again when it
+        rings.
+        """
         at = self._turn_at = self._replica.wake_at
         if self._timer is not None:
             if self._timer_at <= at < self._timer_at + EARLY_RING_S:

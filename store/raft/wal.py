@@ -100,7 +100,7 @@ class Wal:
         """Begin an empty log after `base`."""
         disk.make_dir(directory)
         wal = cls(disk, directory, WalState(metadata, entries=[base]), segment_bytes)
-        wal._open_mark(wal._next_mark(batch=0))  # first, for one that an earlier log left would be ahead
+        wal._open_mark(wal._next_mark(batch=0))  # first, because an earlier log's mark would be ahead
         wal._begin_segment(0)
         return wal
 
@@ -197,7 +197,7 @@ class Wal:
         self._pending.append(Record(Kind.COMMIT, _INDEX.pack(index)))
 
     def require_sync(self) -> None:
-        """The commit index as well is to be durable this time."""
+        """Make the next `sync` write to the disk even if only the commit index has changed."""
         self._must_sync = True
 
     def sync(self) -> None:
@@ -230,7 +230,7 @@ class Wal:
         return sum(segment.size_bytes for segment, _ in pairs)
 
     def detach(self, index: int) -> list[Path]:
-        """Part with the segments in which no entry after `index` is; they are still to be removed."""
+        """Detach the segments that hold no entry after `index`, and return their paths for `remove`."""
         obsolete = []
         while len(self._segments) > 1 and self._segments[1].previous_index <= index:
             obsolete.append(self._segments.pop(0).path)
@@ -247,7 +247,9 @@ class Wal:
             raise DiskFailed(f"cannot compact the log in {self._directory}: {error}") from error
 
     def close(self) -> None:
-        """Write what is left, if the disk lets us; what had to be durable is already."""
+        """Write the pending records if the disk allows it, and close the log. All that had to be durable already
+        is.
+        """
         try:
             self._write_pending()
             self._file.sync()
@@ -275,7 +277,7 @@ class Wal:
         return Mark(self._boot_id, batch, self._term, self._vote, last, self.floor)
 
     def _open_mark(self, mark: Mark) -> None:
-        """Write this one durably, so that none from before can come back and pass for exact."""
+        """Write a mark durably, so that an earlier one cannot reappear after a crash and pass for exact."""
         path = watermark.path_of(self._directory)
         file = self._mark_file = self._mark_file or self._disk.overwrite(path)
         self._write_mark(mark)

@@ -70,14 +70,14 @@ class Repairer:
 
     @property
     def peers(self) -> dict[str, Sequence[str]]:
-        """The URLs of the other members by name, as far as the flags and the intact files know them."""
+        """Return the URLs of the other members by name, as far as the flags and the intact files know them."""
         stored = {each.name: each.peer_urls for each in self._membership.members.values() if each.name}
         known = {**stored, **self._config.initial_members}
         return {name: urls for name, urls in known.items() if name != self._config.name}
 
     @property
     def silent(self) -> list[str]:
-        """The members that have never answered."""
+        """Return the names of the members that have never answered."""
         return sorted(self.peers.keys() - self._ends.keys())
 
     def missing(self) -> str:
