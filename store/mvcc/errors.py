@@ -1,10 +1,11 @@
 """What the state machine answers instead of a result, in etcd's codes and words.
 
-    RequestError ├── EmptyKey, DuplicateKey, TooManyOps, ValueProvided, LeaseProvided, InvalidSort   the
-    request is malformed ├── KeyNotFound            ignore_value or ignore_lease on a key that is not there
-    ├── Compacted, FutureRevision                                                       the revision cannot
-    be read ├── LeaseNotFound, LeaseExists, LeaseTtlTooLarge └── NoSpace                the NOSPACE alarm is
-    set
+    RequestError
+    ├── EmptyKey, DuplicateKey, TooManyOps, ValueProvided, LeaseProvided, InvalidSort   the request is malformed
+    ├── KeyNotFound                 ignore_value or ignore_lease on a key that is not there
+    ├── Compacted, FutureRevision   the revision cannot be read
+    ├── LeaseNotFound, LeaseExists, LeaseTtlTooLarge
+    └── NoSpace                     the NOSPACE alarm is set
 
 An error is a value: `apply` returns it where a response would stand, the same on every member. `code` is a
 gRPC status code; the gateways map it to theirs.

@@ -51,11 +51,11 @@ class KeyIndex:
         self._dead: SortedList[bytes] = SortedList()
 
     def __len__(self) -> int:
-        """Live keys."""
+        """Return the number of live keys."""
         return len(self._live)
 
     def __contains__(self, key: bytes) -> bool:
-        """Is anything kept of the key, be it its deletion?"""
+        """Tell whether any record of the key is kept, even if only its deletion."""
         return key in self._shard(key)
 
     def _shard(self, key: bytes) -> dict[bytes, _Entry]:
@@ -64,7 +64,7 @@ class KeyIndex:
     # -- reading --
 
     def current(self, key: bytes) -> KeptRecord | None:
-        """The live record of a key, or None."""
+        """Return the live record of a key, or None."""
         entry = self._shards[hash(key) >> _SHIFT & _MASK].get(key)  # `_shard`, without the call
         if entry is None:
             return None
@@ -72,7 +72,7 @@ class KeyIndex:
         return record if record.version else None
 
     def at(self, key: bytes, revision: int) -> KeptRecord | None:
-        """The record that was live at `revision`, or None. `revision` must not be compacted."""
+        """Return the record that was live at `revision`, or None. `revision` must not be compacted."""
         entry = self._shard(key).get(key)
         if entry is None:
             return None
@@ -94,13 +94,13 @@ class KeyIndex:
         return records[position : position + limit]
 
     def live_keys(self, key: bytes, end: bytes) -> Iterator[bytes]:
-        """The live keys of [key, end) in order; `end` b"" means the one key."""
+        """Iterate over the live keys of [key, end) in order. An empty `end` means the one key."""
         if not end:
             return iter((key,) if self.current(key) is not None else ())
         return iter(_irange(self._live, key, end))
 
     def known_keys(self, key: bytes, end: bytes) -> Iterator[bytes]:
-        """Live and deleted keys of the range in order, for a read at a past revision."""
+        """Iterate over the live and deleted keys of the range in order, for a read at a past revision."""
         if not end:
             return iter((key,) if key in self else ())
         return merge(_irange(self._live, key, end), _irange(self._dead, key, end))
@@ -127,9 +127,9 @@ class KeyIndex:
     def records_before(
         self, revision: float, after_key: bytes | None, limit: int
     ) -> tuple[list[KeptRecord], bytes | None]:
-        """Look at `limit` keys beyond `after_key`: of each the oldest record, if that is older than `revision`.
+        """Scan `limit` keys after `after_key`, and collect each one's oldest record if it is older than `revision`.
 
-        Returns them, and the last key looked at (None at the end). For the revision with which the log begins,
+        Return those records and the last key scanned (None at the end). For the revision with which the log begins,
         these are exactly the records that the log no longer has.
         """
         records: list[KeptRecord] = []
@@ -197,7 +197,7 @@ class KeyIndex:
         return sum(record_size_bytes(record) for record in dropped)
 
     def replace(self, record: KeptRecord) -> None:
-        """Hold a record in another form, unless it is compacted already."""
+        """Replace a record by another representation of the same version, unless that is compacted already."""
         shard = self._shard(record.key)
         entry = shard.get(record.key)
         if isinstance(entry, _History):
@@ -218,7 +218,7 @@ class KeyIndex:
         self._live.update(keys)
 
     def drop_some(self, count: int) -> bool:
-        """Free part of an index that is no longer in use; False at the end."""
+        """Free up to `count` keys of an index that is no longer in use, and return whether any remain."""
         for shard in self._shards:
             while shard and count > 0:
                 shard.popitem()
@@ -230,7 +230,7 @@ RECORD_OVERHEAD_BYTES = 256  # of index, log and objects, measured with a millio
 
 
 def record_size_bytes(record: KeptRecord) -> int:
-    """What a record counts for against the quota."""
+    """Return the bytes that a record counts against the quota."""
     return len(record.key) + record.value_bytes + RECORD_OVERHEAD_BYTES
 
 

@@ -30,23 +30,23 @@ class RevisionLog:
         self._hashes = array("I")
         self._base_hash = self.last_hash = base_hash
         self.last_revision = 0  # of the newest change, which may be unfinished
-        self.dropped = 0  # changes; added to a position, it names a change whatever is dropped later
+        self.dropped = 0  # the number of dropped changes; a position plus this identifies a change for good
 
     def __len__(self) -> int:
         return len(self._records)
 
     @property
     def base_hash(self) -> int:
-        """The hash before the first kept change."""
+        """Return the hash before the first kept change."""
         return self._base_hash
 
     @property
     def first_revision(self) -> float:
-        """The revision of the oldest kept change; infinite without any."""
+        """Return the revision of the oldest kept change, or infinity if there is none."""
         return self._records[0].mod_revision if self._records else inf
 
     def append(self, record: Record, kept: KeptRecord | None = None) -> None:
-        """`kept` is the form in which the record is held, if that is another one."""
+        """Append a change and extend the rolling hash. If `kept` is given, it is stored in place of `record`."""
         numbers = _numbers.pack(record.mod_revision, record.create_revision, record.version, record.lease)
         self.last_hash = crc32(record.value, crc32(numbers + record.key, self.last_hash))
         self.last_revision = record.mod_revision
@@ -71,11 +71,11 @@ class RevisionLog:
             self.last_hash, self.last_revision = self._hashes[-1], records[-1].mod_revision
 
     def replace(self, position: int, record: KeptRecord) -> None:
-        """Hold a change in another form."""
+        """Replace the change at a position by another representation of it."""
         self._records[position] = record
 
     def position(self, revision: int) -> int:
-        """The position of the first change at or after `revision`."""
+        """Return the position of the first change at or after `revision`."""
         return bisect_left(self._records, revision, key=_mod_revision)
 
     def revision_at(self, position: int) -> int:
@@ -85,7 +85,10 @@ class RevisionLog:
         return self._records[start : start + limit]
 
     def whole_revisions(self, start: int, limit: int, before: int | None = None) -> list[KeptRecord]:
-        """About `limit` changes from a position on, never a part of a revision. `before` is where one begins."""
+        """Return about `limit` changes from the position `start` on, never a part of a revision.
+
+        The result ends at `before` at the latest, which must be a position at which a revision begins.
+        """
         end = min(start + limit, len(self._records) if before is None else before)
         if start >= end:
             return []

@@ -14,7 +14,7 @@ from typing import Annotated, Literal, Protocol
 import msgspec
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
-"""In requests: JSON knows no bounds, the log and etcd's clients do."""
+"""An integer in a request. It is bounded because JSON has no limit, but the log and etcd's clients do."""
 
 SortOrder = Literal["NONE", "ASCEND", "DESCEND"]
 SortTarget = Literal["KEY", "VERSION", "CREATE", "MOD", "VALUE"]
@@ -148,7 +148,7 @@ class Compare(Request):
 
 
 class RequestOp(Request):
-    """Exactly one is set."""
+    """One operation of a transaction. Exactly one field is set."""
 
     request_range: RangeRequest | None = None
     request_put: PutRequest | None = None

@@ -37,8 +37,10 @@ def check_range(request: RangeRequest) -> None:
 
 
 def read_revision(asked: int, current: int, compacted: int) -> int:
-    """The revision to read at: the asked one if it can be read, the current one for 0 (or less, as in
-    etcd)."""
+    """Return the revision to read at, which is the current one if `asked` is 0 or less, as in etcd.
+
+    Raises FutureRevision or Compacted if the requested revision cannot be read.
+    """
     if asked > current:
         raise FutureRevision
     if asked <= 0:
@@ -113,7 +115,7 @@ def plain(records: Sequence[KeptRecord]) -> list[Record]:
 
 
 def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> RangeResponse:
-    """The short way for one key, which most reads are."""
+    """Build the response for a single key. This is the fast path, which most reads take."""
     if record is None:
         return RangeResponse(now, [])
     if request.count_only or not _passes(request, record):
@@ -151,7 +153,10 @@ def in_range(key: bytes, start: bytes, end: bytes) -> bool:
 
 
 def _needs_all(request: RangeRequest) -> bool:
-    """Before the limit cuts. Without an order the limit comes first, by key, whatever is sorted by afterwards."""
+    """Tell whether the whole range must be read before the limit applies, as with a sort order or a filter.
+
+    Without a sort order the limit is applied first, in key order, whatever the sort target is.
+    """
     return request.sort_order != "NONE" or _has_filters(request)
 
 

@@ -110,8 +110,9 @@ Interval = tuple[bytes, bytes]
 
 
 def _check_intervals(ops: Sequence[RequestOp]) -> tuple[set[bytes], list[Interval]]:
-    """No key may be put twice, or put and deleted, on any path through a branch; returns its puts and
-    deletes."""
+    """Return the puts and deletes of a branch. Raises DuplicateKey if any path through it puts a key twice, or both
+    puts and deletes it.
+    """
     deletes = [
         (op.request_delete_range.key, op.request_delete_range.range_end)
         for op in ops
@@ -202,7 +203,10 @@ _RELATIONS = {"EQUAL": eq, "NOT_EQUAL": ne, "GREATER": gt, "LESS": lt}
 
 
 def _holds(index: KeyIndex, compare: Compare) -> bool:
-    """Every key of the range must fulfil it; where there is none, all numbers are 0 and no value compares."""
+    """Tell whether a compare holds for every key of its range.
+
+    If the range has no key, all numbers count as 0, and a compare of values fails.
+    """
     if not compare.range_end:
         found = index.current(compare.key)
         return (found is not None or compare.target != "VALUE") and _relation(compare, found)
