@@ -19,7 +19,7 @@ Operation = RangeRequest | PutRequest | DeleteRangeRequest | TxnRequest
 
 
 def check(auth: AuthTable, user: str, request: Operation, keys_of: KeysOf) -> None:
-    """Raises AuthError unless the user may do all of it, on either branch of a transaction."""
+    """Raise AuthError unless the user may do all of it, on either branch of a transaction."""
     match request:
         case RangeRequest():
             auth.check_range(user, request.key, request.range_end, write=False)
@@ -46,7 +46,7 @@ def _check_branch(auth: AuthTable, user: str, ops: Iterable[RequestOp], keys_of:
 
 
 def check_lease(auth: AuthTable, user: str, keys: Iterable[bytes]) -> None:
-    """To end a lease, or hang a key on it, is to decide about all of its keys."""
+    """Raise AuthError unless the user may write all keys of a lease, as needed to revoke it or attach a key."""
     if auth.is_root(user):  # spares a look at each key, of which there may be a million
         return
     for key in keys:

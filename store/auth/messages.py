@@ -35,7 +35,7 @@ class Role(msgspec.Struct):
 
 
 class AuthState(msgspec.Struct):
-    """All of it, as in a snapshot."""
+    """The whole state of authentication, as a snapshot holds it."""
 
     enabled: bool = False
     revision: int = 1
@@ -126,7 +126,7 @@ ManagementCommand = (
     | RoleGrantPermission
     | RoleRevokePermission
 )
-"""For administrators only."""
+"""The commands that only administrators may issue."""
 
 AuthCommand = ManagementCommand | AssignToken
 

@@ -10,14 +10,14 @@ TO_THE_END = b"\x00"
 
 
 def key_range(key: bytes, range_end: bytes) -> Range:
-    """From a request's or permission's (key, range_end)."""
+    """Convert the `key` and `range_end` of a request or a permission to a half-open range."""
     if not range_end:
         return key, key + b"\x00"
     return key, None if range_end == TO_THE_END else range_end
 
 
 def merge(ranges: Iterable[Range]) -> list[Range]:
-    """The same keys as disjoint ranges, sorted; what touches is joined."""
+    """Merge ranges that overlap or touch, and return them sorted."""
     merged: list[Range] = []
     for start, end in sorted(ranges, key=lambda each: each[0]):
         if merged and (merged[-1][1] is None or start <= merged[-1][1]):
@@ -29,7 +29,7 @@ def merge(ranges: Iterable[Range]) -> list[Range]:
 
 
 def covers(merged: Iterable[Range], wanted: Range) -> bool:
-    """Is every key of `wanted` in one of them? They are disjoint, so one must hold it whole."""
+    """Tell whether the merged ranges cover all of `wanted`. They do not touch, so a single one must contain it."""
     start, end = wanted
     return any(
         have_start <= start and (have_end is None or (end is not None and end <= have_end))

@@ -28,7 +28,7 @@ class AuthTable:
         self._ranges: dict[tuple[str, bool], list[Range]] = {}  # (user, write) → what it covers
 
     def dump(self) -> AuthState:
-        """A copy, since a snapshot is written while requests go on."""
+        """Return a copy of the state, because a snapshot is written while requests go on."""
         users = [User(user.name, user.password_hash, list(user.roles)) for user in self._users.values()]
         roles = [Role(role.name, list(role.permissions)) for role in self._roles.values()]
         return AuthState(self.enabled, self.revision, users, roles)
@@ -75,7 +75,7 @@ class AuthTable:
             raise e.PermissionDenied
 
     def check_range(self, user: str, key: bytes, range_end: bytes, write: bool) -> None:
-        """May this user read or write all of this range?"""
+        """Raise AuthError unless the user may read the whole range, or with `write` may write it."""
         if not self.enabled:
             return
         if not user:
@@ -191,7 +191,7 @@ class AuthTable:
         return True
 
     def _assign_token(self, command: m.AssignToken) -> bool:
-        """Tokens are each member's own; here it is only settled whether this one is good."""
+        """Check that a token may be assigned. Each member keeps its own tokens, so the table does not change."""
         if not self.enabled:
             raise e.NotEnabled
         if command.auth_revision != self.revision:

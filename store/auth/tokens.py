@@ -28,7 +28,7 @@ class TokenTable:
         self._tokens[token_digest] = user, now + self._ttl_s
 
     def user(self, token: str, now: float) -> str | None:
-        """Whose token it is, if it still counts; its time begins again."""
+        """Return the token's user and restart its TTL, or return None if it is unknown or has expired."""
         key = digest(token)
         found = self._tokens.pop(key, None)
         if found is None or found[1] <= now:
@@ -43,7 +43,7 @@ class TokenTable:
         self._tokens.clear()
 
     def _drop_expired(self, now: float) -> None:
-        """The oldest come first, since using a token moves it to the end."""
+        """Drop the expired tokens. They come first in the table, since using a token moves it to the end."""
         for key in list(self._tokens):
             if self._tokens[key][1] > now:
                 return

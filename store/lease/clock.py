@@ -39,12 +39,12 @@ class LeaseClock:
         self._deadlines.pop(id, None)
 
     def restart(self, leases: Iterable[Lease], now: float) -> None:
-        """Nothing is known of the time that has passed: every lease gets its own again."""
+        """Give every lease its full TTL or its checkpointed time again, since the elapsed time is unknown."""
         self._deadlines = {lease.id: _latest(lease, now) for lease in leases}
         self._rebuild()
 
     def take_office(self, leases: Iterable[Lease], now: float, silence_s: float) -> None:
-        """This member leads from now on, after `silence_s` in which nobody did."""
+        """Extend the deadlines by the `silence_s` without a leader, up to the time that `restart` would give."""
         known = self._deadlines
         self._deadlines = {
             lease.id: min(known.get(lease.id, now + lease.ttl_s) + silence_s, _latest(lease, now))
@@ -53,8 +53,9 @@ class LeaseClock:
         self._rebuild()
 
     def expired(self, now: float) -> list[int]:
-        """Leases whose time is up, the oldest first; each is due again after `RETRY_S` unless it is
-        removed."""
+        """Return the leases whose time is up, the oldest first; each is due again after `RETRY_S` unless it is
+        removed.
+        """
         due: list[int] = []
         while self._heap and self._heap[0][0] <= now and len(due) < MAX_EXPIRED_PER_TURN:
             deadline, id = heapq.heappop(self._heap)
@@ -73,8 +74,9 @@ class LeaseClock:
         return max(0.0, self._deadlines.get(id, now) - now)
 
     def checkpoints(self, leases: Iterable[Lease], now: float) -> list[tuple[int, int]]:
-        """(id, remaining seconds) of the long leases, for the leader to propose every
-        `CHECKPOINT_INTERVAL_S`."""
+        """Return (id, remaining seconds) of the long leases, for the leader to propose every
+        `CHECKPOINT_INTERVAL_S`.
+        """
         return [
             (lease.id, int(self.remaining_s(lease.id, now)))
             for lease in leases

@@ -51,7 +51,7 @@ class LeaseTable:
         return lease.keys if lease is not None else ()
 
     def grant(self, id: int, ttl_s: int) -> Lease:
-        """`id` was chosen before the proposal, since the table may not draw one."""
+        """Add a lease. The proposer chooses `id`, because the table must be deterministic."""
         if ttl_s > MAX_TTL_S:
             raise LeaseTtlTooLarge
         if id in self._leases:
@@ -78,7 +78,7 @@ class LeaseTable:
         return lease
 
     def is_due(self, id: int, renewals: int) -> bool:
-        """Does an expiry that saw this many renewals still hold?"""
+        """Tell whether an expiry still applies: the lease exists and has been renewed exactly `renewals` times."""
         lease = self._leases.get(id)
         return lease is not None and lease.renewals == renewals
 
@@ -91,20 +91,22 @@ class LeaseTable:
             self._own(lease).keys.discard(key)
 
     def dump(self) -> list[Lease]:
-        """All leases as they are now and stay, for a snapshot that is written while requests go on. Not to be
-        changed. Takes 0.1 s for a million leases."""
+        """Return a copy-on-write view of all leases, for a snapshot that is written while requests go on.
+
+        The caller must not change them. This takes 0.1 s for a million leases.
+        """
         self._dumped = set(self._leases)
         return list(self._leases.values())
 
     @classmethod
     def load(cls, leases: Iterable[Lease]) -> LeaseTable:
-        """The table takes them over."""
+        """Build a table that takes ownership of these leases."""
         table = cls()
         table._leases = {lease.id: lease for lease in leases}
         return table
 
     def _own(self, lease: Lease) -> Lease:
-        """The lease, to be changed."""
+        """Return the lease for modification, after copying it if a dump still shares it."""
         if lease.id in self._dumped:
             self._dumped.discard(lease.id)
             lease = Lease(lease.id, lease.ttl_s, lease.renewals, lease.remaining_s, set(lease.keys))

@@ -1,8 +1,8 @@
 """Watchers and how changes reach them. Pure: the hub is told of changes, and fills the outboxes of streams.
 
-    synced    has everything up to the store's revision; gets new changes as they are applied unsynced  is
-    behind: it starts in the past, or its stream's outbox was full; gets changes from history, in turns
-              of bounded size, whenever its stream has room, until it is synced
+    synced    has everything up to the store's revision; gets new changes as they are applied
+    unsynced  is behind: it starts in the past, or its stream's outbox was full; gets changes from history, in
+              turns of bounded size, whenever its stream has room, until it is synced
 
 Both give whole revisions in order, each once: `next_revision` of a watcher is the first change it has not
 been given. A stream that does not drain its outbox holds back only its own watchers; when what they need is
@@ -101,8 +101,9 @@ class WatchHub:
         id: int = 0,
         fragment: bool = False,
     ) -> Watcher | None:
-        """Add a watcher, answer `created`, and give it what it missed. None (and an answer) when the id is
-        taken, the range is empty, or the revision is negative."""
+        """Add a watcher, answer `created`, and give it what it missed. Send a refusal and return None if the id is
+        taken, the range is empty, the revision is negative, or the stream has too many watchers.
+        """
         if spec.range_end not in (b"", TO_THE_END) and spec.range_end <= spec.key:
             self.refuse(stream, "mvcc: watcher range is empty")
             return None
@@ -150,7 +151,8 @@ class WatchHub:
     # -- new changes --
 
     def notify(self, events: Sequence[Event]) -> None:
-        """Changes were applied, all of them of whole revisions. Called once per batch of requests."""
+        """Send applied changes to the synced watchers. Call this once per batch of requests, with whole
+        revisions."""
         if not events or not self._groups:
             return
         revision = events[-1].record.mod_revision
@@ -169,7 +171,7 @@ class WatchHub:
             extend_batch(self._gathered.setdefault(spec, make_batch([], spec.prev_kv)), wanted)
 
     def publish(self) -> None:
-        """Hand out what was gathered: the store has just finished that revision."""
+        """Send the gathered changes to their watchers, once the store has finished that revision."""
         gathered, late, revision = self._gathered or {}, self._late, self._store.revision
         self._gathered, self._late = None, {}
         behind = [watcher for spec in late for watcher in self._groups.get(spec, ())]
@@ -213,7 +215,7 @@ class WatchHub:
     # -- catching up --
 
     def sync(self, stream: WatchStream) -> bool:
-        """One turn for the unsynced watchers of a stream that has room; True when another one would help.
+        """Send history to the unsynced watchers of a stream that has room, and return whether more can be sent now.
 
         The shell calls it after it has drained the outbox, and again later while it is True.
         """
@@ -274,8 +276,7 @@ class WatchHub:
         )
 
     def reset(self, store: History) -> None:
-        """The store was replaced (a snapshot was installed): everybody catches up from the new one's
-        history."""
+        """Switch to the store of an installed snapshot. Every watcher catches up from its history."""
         seen = self._store.revision
         self._store = store
         self._gathered, self._late = None, {}
@@ -300,8 +301,7 @@ class WatchHub:
             stream.put(WatchResponse(BROADCAST_ID, self._store.revision))
 
     def notify_progress(self) -> None:
-        """A round of progress notifications, for the watchers that asked and heard nothing since the last
-        round."""
+        """Send a progress notification to each watcher that asked for them and got nothing since the last round."""
         now = self._store.revision
         for stream in self._streams:
             drained = stream.is_idle

@@ -138,8 +138,9 @@ class WatchStream:
         self._on_ready()
 
     def take(self) -> list[WatchResponse]:
-        """Everything in the outbox; the caller writes it out before it takes more, and then calls
-        `hub.sync`."""
+        """Empty the outbox and return its responses. The caller writes them out, then calls `hub.sync` and takes
+        more.
+        """
         taken = list(self._outbox)
         self._outbox.clear()
         self._events = self._size_bytes = 0
