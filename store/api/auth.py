@@ -49,7 +49,7 @@ class TokenKeeper:
 
 
 class Proposer(Protocol):
-    """What is needed of the service; it adds in whose name."""
+    """The part of the service that authentication needs. It proposes commands in its caller's name."""
 
     machine: StoreMachine
     caller: str | None
@@ -80,7 +80,7 @@ class AuthService:
     # -- on and off --
 
     async def change(self, command: m.AuthCommand) -> m.AuthResult:
-        """Whatever needs no more than to be proposed."""
+        """Propose a change of users, roles or settings that needs no preparation, and return its result."""
         result: m.AuthResult = await self._service.propose(command)
         return result
 
@@ -88,7 +88,7 @@ class AuthService:
         return self._table.enabled, self._table.revision
 
     async def authenticate(self, name: str, password: str) -> str:
-        """A token for whoever knows the password."""
+        """Check a user's password, and return a new token. Raises AuthError."""
         await self._service.linearize()
         table = self._table
         if not table.enabled:
@@ -149,7 +149,7 @@ class AuthService:
         return await self.change(m.RoleGrantPermission(name, permission))
 
     async def _hashing(self, work: Callable[..., T], password: str, *more: bytes) -> T:
-        """In a thread: it would hold up the loop. Few at a time; who tries passwords waits in line."""
+        """Run a password's hash or check in a thread, since it would block the loop. Only a few run at once."""
         if len(password.encode()) > MAX_PASSWORD_BYTES:
             raise e.AuthFailed
         async with self._service.password_checks:

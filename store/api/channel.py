@@ -56,7 +56,7 @@ class ChannelConnection(asyncio.Protocol):
         self._server.remove(self)
 
     def pause_writing(self) -> None:
-        """A client that reads no answers gets no more questions in."""
+        """Stop reading calls from a client that does not read its answers."""
         self._transport.pause_reading()
 
     def resume_writing(self) -> None:
@@ -127,7 +127,7 @@ class ChannelConnection(asyncio.Protocol):
             self.close_when_idle()
 
     def close_when_idle(self) -> None:
-        """The client closes, since only it knows that no call is on its way."""
+        """Ask the client to close the channel, since only it knows that no call is in flight."""
         self._is_parting = True
         self._writer.send(0, frames.GOODBYE)
 

@@ -75,7 +75,7 @@ class ClusterService:
 
 
 def new_member_id(peer_urls: list[str]) -> int:
-    """A new one each time: a member that comes back under its old URLs is another member."""
+    """Return a random member id, so that a member that returns under its old URLs counts as a new one."""
     return member_id(peer_urls, secrets.token_hex(16))
 
 

@@ -32,7 +32,7 @@ class LeaseRenew(Request):
 
 
 class LeaseExpire(Request):
-    """Revoke, if there has been no further renewal."""
+    """A command that revokes a lease unless it has been renewed since."""
 
     id: int
     renewals: int
@@ -63,7 +63,7 @@ class OpenSession(Request):
 
 
 class ExpireSessions(Request):
-    """End those that have not been used since the clock of their table showed this."""
+    """A command that ends the sessions that have not been used since their table's clock showed `since`."""
 
     since: int
 

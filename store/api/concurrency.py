@@ -59,7 +59,7 @@ class Concurrency:
     # -- locks --
 
     async def lock(self, name: bytes, lease: int) -> bytes:
-        """The key of ownership, once it is held. Given up (cancelled) the key is withdrawn."""
+        """Wait for the lock, and return the key that holds it. If the call is cancelled, the key is deleted."""
         leader = await self._contend(name, lease, b"")
         return leader.key
 
@@ -87,7 +87,7 @@ class Concurrency:
         return found
 
     async def observe(self, name: bytes) -> AsyncIterator[Record]:
-        """Each leader, and each value it proclaims, from now on."""
+        """Yield each leader, and each value it proclaims, from now on."""
         prefix, last = name + b"/", 0
         while True:
             changed = self._changes(prefix)
@@ -172,7 +172,7 @@ class Concurrency:
         return (await self._service.txn(TxnRequest([held], [op]))).succeeded
 
     async def _withdraw(self, key: bytes, revision: int) -> None:
-        """Runs during clean-up. If it fails, the lease's expiry removes the key."""
+        """Delete a contender's key during clean-up. If that fails, the lease's expiry removes the key."""
         try:
             op = RequestOp(request_delete_range=DeleteRangeRequest(key))
             await asyncio.shield(self._while_held(LeaderKey(b"", key, revision), op))
@@ -191,7 +191,7 @@ class Changes:
         self._happened = asyncio.Event()
         self._stream = self._hub.open_stream(self._happened.set)
         self._hub.create(self._stream, spec, 0, progress_notify=False)
-        self._stream.take()  # that it was created
+        self._stream.take()  # discard the `created` response
         self._happened.clear()
 
     async def wait(self) -> None:
@@ -202,5 +202,5 @@ class Changes:
 
 
 def _end(prefix: bytes) -> bytes:
-    """The first key after all that begin so; the prefix ends in a slash."""
+    """Return the first key after all keys with this prefix, which ends in a slash."""
     return prefix[:-1] + bytes((prefix[-1] + 1,))

@@ -1,4 +1,4 @@
-"""Whom a command of ours asks, and what it shows: etcdctl's flags and variables."""
+"""The endpoints and certificates that the store's commands use, from etcdctl's flags and variables."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ async def downgrade(service: StoreService, request: DowngradeRequest) -> Downgra
 
 
 def parse(text: str) -> tuple[int, int]:
-    """(major, minor) of a semantic version, whose patch may be missing. Raises WrongVersionFormat."""
+    """Return (major, minor) of a semantic version, whose patch may be missing. Raises WrongVersionFormat."""
     match = _VERSION.fullmatch(text)
     if match is None:
         raise WrongVersionFormat

@@ -1,5 +1,6 @@
-"""How the process of a member ends that the cluster does without: each way has an exit status of its own, so that
-whoever supervises it can tell them from a failure that a restart may fix."""
+"""The exit statuses of a member that the cluster has removed or knows by other data. Each has its own, so that a
+supervisor can tell them from a failure that a restart may fix.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +12,7 @@ _STATUSES: dict[type[StorageError], int] = {Forgotten: EXIT_FORGOTTEN, Removed: 
 
 
 def fatal(error: BaseException | None) -> FatalError:
-    """What the process says, and its exit status."""
+    """Turn the engine's failure into a FatalError with the process's message and exit status."""
     for kind, status in _STATUSES.items():
         if isinstance(error, kind):
             return FatalError(str(error), status=status)

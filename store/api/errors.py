@@ -95,7 +95,7 @@ class DowngradeInProcess(RequestError):
 
 
 class TextError(RequestError):
-    """An error whose words are made at the time."""
+    """An error whose message is given when it is raised."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
@@ -106,7 +106,7 @@ class TextError(RequestError):
 
 
 class MessageTooLarge(TextError):
-    """Before it is read: gRPC's own words, which come before the store's."""
+    """A message is too large to be read. This has gRPC's wording, since gRPC refuses it before the store does."""
 
     code = Code.RESOURCE_EXHAUSTED
 

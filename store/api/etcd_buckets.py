@@ -109,7 +109,7 @@ class EtcdView:
             yield entries
 
     def _sorted_base(self) -> Iterator[list[Record]]:
-        """By revision, without ever sorting all of it in one go."""
+        """Yield the base records sorted by revision, in batches, without ever sorting all of them in one step."""
         runs: list[list[Record]] = []
         for records in self._keys.base():
             runs.append(sorted(records, key=_mod_revision))
@@ -124,7 +124,11 @@ class EtcdView:
 
 
 def _entries(records: Iterable[Record], revision: int, sub: int) -> tuple[list[Entry], int, int]:
-    """The entries of changes in order; the first may go on with the revision of the ones before."""
+    """Convert ordered changes to entries of the key bucket, and return them with the last revision and
+    sub-revision.
+
+    `revision` and `sub` come from the previous call, since one revision may span two calls.
+    """
     entries: list[Entry] = []
     for record in records:
         sub = sub + 1 if record.mod_revision == revision else 0

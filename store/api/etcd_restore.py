@@ -137,7 +137,7 @@ def _records(reader: Reader) -> Iterator[Record]:
 
 
 def _revision(name: bytes) -> tuple[int, bool]:
-    """(the revision, whether it is a deletion)."""
+    """Parse a key of the key bucket into its revision and whether it marks a deletion. Raises Damaged."""
     if len(name) == REVISION.size or (len(name) == REVISION.size + 1 and name[-1:] == TOMBSTONE):
         revision, separator, _ = REVISION.unpack_from(name)
         if separator == b"_" and revision < 2**63:

@@ -249,7 +249,7 @@ def _tuning_flags(parser: Parser) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """Keep what is younger than `period_s`, or the last `revisions`; None of both: no auto-compaction."""
+    """Keep what is younger than `period_s`, or the last `revisions`; if both are None, nothing is compacted."""
 
     period_s: float | None = None
     revisions: int | None = None
@@ -289,7 +289,9 @@ def _address(url: str, flag: str, is_public: bool = False) -> ListenAddress:
 
 
 def initial_cluster(args: argparse.Namespace) -> Mapping[str, Sequence[str]]:
-    """Name → peer URLs; one name may be given several times for several URLs, as in etcd."""
+    """Return the peer URLs of each member by name. One name may be given several times for several URLs, as in
+    etcd.
+    """
     text = args.initial_cluster
     if not text:
         return {args.name: split(args.initial_advertise_peer_urls or args.listen_peer_urls)}
@@ -357,7 +359,7 @@ def has_tls_clients(args: argparse.Namespace) -> bool:
 
 
 def is_alone(args: argparse.Namespace) -> bool:
-    """A store with one member needs no certificates for others."""
+    """Tell whether this is a new store of one member that was given no peer certificates, and so needs none."""
     is_one = args.initial_cluster_state == "new" and len(initial_cluster(args)) == 1
     return is_one and not _has_peer_files(args)
 
@@ -375,7 +377,7 @@ def _has_peer_files(args: argparse.Namespace) -> bool:
 
 
 def joins(args: argparse.Namespace) -> bool:
-    """Is this the first start of a member that was added to a running cluster?"""
+    """Tell whether this is the first start of a member that was added to a running cluster."""
     return args.initial_cluster_state == "existing" and not has_log(data_dir(args), OsDisk())
 
 

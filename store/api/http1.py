@@ -30,7 +30,7 @@ _WRITE_BYTES = 1024 * 1024  # encrypted before others get their turn
 
 
 def head(status: int, content_type: str, length: int | None, keep_alive: bool = True) -> bytes:
-    """The head of a response; without a length the body is chunked."""
+    """Encode the head of a response; without a length the body is chunked."""
     start = _head_start(status, content_type, keep_alive)
     if length is None:
         return start + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -256,7 +256,7 @@ class HttpConnection(asyncio.Protocol):
         self._next()
 
     def _next(self) -> None:
-        """The answer is written; go on with what has come meanwhile."""
+        """Go on with the next request, now that the answer is written."""
         self._task = None
         self._resume()
         if self._parser.in_request:
@@ -330,7 +330,7 @@ class Stream:
         self.lost = asyncio.Event()
 
     def attach(self, on_body: Callable[[bytes], None], on_end: Callable[[], None]) -> None:
-        """Who reads the request's body from now on; what has come already is handed over at once."""
+        """Set the callbacks that receive the request's body, and give them what has arrived already."""
         self._on_body, self._on_end = on_body, on_end
         for data in self._early:
             on_body(data)

@@ -61,7 +61,8 @@ class RequestParser:
         return self._request is not None or bool(self._buffer)
 
     def take_expectation(self) -> bool:
-        """Is the client waiting for leave to send its body? True once per request."""
+        """Tell whether the client waits for `100 Continue` before it sends its body. This is True once per
+        request."""
         request, asked = self._request, self._asked
         self._asked = True
         return (

@@ -22,7 +22,10 @@ PAUSE_S = 0.2
 
 
 async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: Sequence[str]) -> Join:
-    """Raises FatalError when nobody answers, or the cluster does not know the peer URLs."""
+    """Ask a running cluster for its id and members, until it lists a new member at `peer_urls` or time is up.
+
+    Raises FatalError if nobody answers, or if the cluster does not know the peer URLs.
+    """
     loop = asyncio.get_running_loop()
     deadline = loop.time() + stretched(TIMEOUT_S)
     found: Join | None = None
@@ -47,7 +50,7 @@ async def ask_cluster(endpoints: Sequence[str], tls: ssl.SSLContext, peer_urls: 
 
 
 async def _ask(endpoint: str, tls: ssl.SSLContext) -> Join:
-    """One member: the list has to be its own as of the entry that it says to be at."""
+    """Ask one member for both the members and its applied index, so that the list matches that index."""
     async with StoreClient([endpoint], tls, request_timeout_s=stretched(ATTEMPT_TIMEOUT_S)) as client:
         members = [
             Member(each.id, each.name, tuple(each.peer_urls), tuple(each.client_urls), each.is_learner)

@@ -59,7 +59,7 @@ PATHS = {
 
 
 def caller(service: StoreService, tokens: TokenKeeper, headers: Mapping[bytes, bytes]) -> StoreService:
-    """The service in the name of whose token it is."""
+    """Return the service acting for the user whose token is in the headers, if authentication is on."""
     if not service.machine.auth.enabled:
         return service
     token = headers.get(b"authorization") or headers.get(b"grpc-metadata-token")

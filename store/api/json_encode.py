@@ -90,7 +90,7 @@ def encode_range(header: bytes, response: RangeResponse) -> bytes:
 
 
 def range_json(header: bytes, kvs: bytes, response: RangeResponse) -> bytes:
-    """`kvs` is encoded by the caller, who may take its time over a long list."""
+    """Encode a range's response around `kvs`, which the caller has encoded, in slices if the list is long."""
     rest = b',"kvs":[' + kvs + b"]" if kvs else b""
     if response.more:
         rest += b',"more":true'
@@ -126,7 +126,9 @@ def _encode_txn(header: bytes, response: TxnResponse) -> bytes:
 
 
 def inner_header(response: KvResponse) -> bytes:
-    """Inside a transaction only the revision is told, and of nested transactions nothing, as etcd does."""
+    """Encode the header of a response inside a transaction: only the revision, or nothing for a nested transaction,
+    as in etcd.
+    """
     return b"{}" if isinstance(response, TxnResponse) else b'{"revision":"%d"}' % response.revision
 
 
@@ -134,7 +136,7 @@ def inner_header(response: KvResponse) -> bytes:
 
 
 def encode_event(event: Event, prev_kv: bool) -> bytes:
-    """Encoded once, with and without its predecessor, for whoever watches."""
+    """Encode an event, with or without the previous value. Both forms are cached for all watchers."""
     encoded = event.encodings[prev_kv]
     if encoded is None:
         kind = b'"type":"DELETE",' if event.is_delete else b""
@@ -152,7 +154,7 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def encode_watch_lines(header: bytes, response: WatchResponse, fragment_bytes: int) -> list[bytes]:
-    """The lines of a response: one, unless its watcher takes fragments and it is longer than one may be."""
+    """Encode a watch response as one line, or as fragments if it is too long and the watcher accepts them."""
     batch = response.batch
     if batch is None or not response.may_fragment or len(encode_batch(batch)) <= fragment_bytes:
         return [encode_watch(header, response)]
@@ -167,14 +169,14 @@ def watch_line(header: bytes, response: WatchResponse, events: list[bytes], is_f
 
 
 def watch_line_pieces(header: bytes, response: WatchResponse, events: list[bytes]) -> Iterator[bytes]:
-    """Yield the same line without ever copying all of it."""
+    """Yield the line of `watch_line` in pieces, without ever copying all of it."""
     yield _watch_start(header, response) + b',"events":[' + events[0]
     yield from (b"," + each for each in events[1:])
     yield b"]}}\n"
 
 
 def encode_watch(header: bytes, response: WatchResponse) -> bytes:
-    """One line of a watch's stream."""
+    """Encode a response as one line of a watch's stream."""
     line = _watch_start(header, response)
     if response.batch is not None:
         line += b',"events":[' + encode_batch(response.batch) + b"]"

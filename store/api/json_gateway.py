@@ -1,9 +1,9 @@
 """etcd's JSON gateway: which path takes which request, which method of the service answers, how it is
 encoded.
 
-    POST /v3/…    one row of `UNARY`: (request type, handler, encoder) POST /v3/watch,
-    /v3/maintenance/snapshot, /v3/lease/keepalive with more than one line: streams (`json_streams`) GET
-    /version /health /livez /readyz /metrics
+    POST /v3/…            one row of `UNARY`: (request type, handler, encoder)
+    POST /v3/watch, /v3/maintenance/snapshot, /v3/lease/keepalive    streams (`json_streams`)
+    GET /version /health /livez /readyz /metrics
     POST /balsa/1/raft    this member's Raft state (`store.raft.view`); it needs no leader
 
 An error is etcd's body {"error", "code", "message"} with the HTTP status that grpc-gateway gives the code.
@@ -86,7 +86,7 @@ NAMES: dict[bytes, str] = {
     b"/v3/kv/lease/keepalive": full_name("Lease/LeaseKeepAlive"),
     b"/v3/maintenance/snapshot": full_name("Maintenance/Snapshot"),
 }
-"""gRPC's, under which calls are counted."""
+"""The gRPC method of each path, under whose name its calls are counted."""
 for _alias, _path in (
     (b"/v3/kv/lease/revoke", b"/v3/lease/revoke"),
     (b"/v3/kv/lease/timetolive", b"/v3/lease/timetolive"),
@@ -220,7 +220,7 @@ def error_response(error: RequestError) -> Response:
 
 
 def error_line(error: RequestError) -> bytes:
-    """The last line of a stream that failed; with the names of both generations of gateways."""
+    """Encode the last line of a failed stream, with the field names of both generations of grpc-gateway."""
     body = {
         "grpc_code": int(error.code),
         "http_code": HTTP_STATUS[error.code],

@@ -10,8 +10,10 @@ _TOKEN = re.compile(rb'\\.?|["{}]', re.DOTALL)
 
 
 class MessageSplitter:
-    """Bytes in, whole messages out. What stands where an object should begin comes out as a message to the end of
-    its line, so that whoever decodes it says what is wrong with it. Each byte is looked at once."""
+    """A splitter of a byte stream into whole messages. What stands where an object should begin comes out as a
+    message to the end of its line, so that whoever decodes it says what is wrong with it. Each byte is looked at
+    once.
+    """
 
     def __init__(self) -> None:
         self._buffer = b""
@@ -30,12 +32,12 @@ class MessageSplitter:
             self._buffer, self._seen = self._buffer[end:], 0
 
     def flush(self) -> bytes:
-        """What has come of a message that did not end."""
+        """Return and clear the bytes of an incomplete message."""
         rest, self._buffer = self._buffer.strip(), b""
         return rest
 
     def _end_of_message(self) -> int:
-        """0: it has not come whole."""
+        """Return the offset at which the buffer's first message ends, or 0 if it is not complete."""
         if not self._depth:
             self._buffer = self._buffer.lstrip()
             if not self._buffer.startswith(b"{"):
@@ -50,7 +52,7 @@ class MessageSplitter:
         return 0
 
     def _takes(self, token: bytes) -> bool:
-        """True: that was the end."""
+        """Track strings and braces for one token, and return whether it ends the message."""
         if token == b'"':
             self._in_string = not self._in_string
         elif not self._in_string and token in (b"{", b"}"):

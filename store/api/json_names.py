@@ -25,7 +25,7 @@ _decoders: dict[type[Request], msgspec.json.Decoder[Any]] = {}
 
 
 def decode(kind: type[R], body: bytes) -> R:
-    """A request of this kind from JSON. Raises BadRequest."""
+    """Decode a request of this kind from JSON. Raises BadRequest."""
     decoder = _decoders.get(kind)
     if decoder is None:
         decoder = _decoders[kind] = msgspec.json.Decoder(kind, strict=False)
@@ -76,7 +76,7 @@ def _value(hint: Any, value: Any) -> Any:
 
 
 def _bytes(text: str) -> bytes:
-    """Base64, in the standard or the URL alphabet, padded or not, as protojson takes it."""
+    """Decode base64 in the standard or the URL alphabet, padded or not, as protojson takes it."""
     standard = text.replace("-", "+").replace("_", "/").rstrip("=")
     try:
         return base64.b64decode(standard + "=" * (-len(standard) % 4), validate=True)
@@ -86,7 +86,7 @@ def _bytes(text: str) -> bytes:
 
 @cache
 def _fields(kind: type) -> dict[str, tuple[str, Any]]:
-    """Every accepted name of a field → its proto name and type."""
+    """Map every accepted name of a field to its proto name and type."""
     hints = get_type_hints(kind)
     fields: dict[str, tuple[str, Any]] = {}
     for field in msgspec.structs.fields(kind):
@@ -97,7 +97,7 @@ def _fields(kind: type) -> dict[str, tuple[str, Any]]:
 
 
 def _plain(hint: Any) -> Any:
-    """`X | None` → X; bounds of numbers are dropped."""
+    """Reduce the type `X | None` to `X`, and return any other type as it is."""
     if get_origin(hint) in (Union, UnionType):
         options = [each for each in get_args(hint) if each is not NoneType]
         if len(options) == 1:

@@ -52,13 +52,13 @@ class Messages:
         return self._ended and not self._messages
 
     def pop(self) -> bytes | None:
-        """The next message, or None when there is none yet. Raises BadRequest for a flood."""
+        """Return the next message, or None when there is none yet. Raises BadRequest for a flood."""
         if self._failure is not None:
             raise self._failure
         return self._messages.popleft() if self._messages else None
 
     async def next(self) -> bytes | None:
-        """The next message; None at the end."""
+        """Wait for the next message, and return it, or None at the end."""
         while (message := self.pop()) is None:
             if self._ended:
                 return None
@@ -139,12 +139,12 @@ def _wants_leader(request: HttpRequest) -> bool:
 
 
 def _encode_once(event: Event, prev_kv: bool) -> bytes:
-    """Leave no encoding with the event: a million of them would be freed in one go."""
+    """Encode an event without caching the result in it, since a million cached ones would be freed in one step."""
     return encode.encode_event(Event(event.record, event.prev), prev_kv)
 
 
 class JsonWatch(WatchSession):
-    """Goes on when the request's body has ended: over HTTP/1.1 few clients can keep it open."""
+    """A watch over JSON. It outlives the request's body, which few HTTP/1.1 clients can keep open."""
 
     def __init__(self, service: StoreService, request: HttpRequest, stream: Stream) -> None:
         self._incoming = Messages(stream)

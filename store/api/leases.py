@@ -56,7 +56,9 @@ class LeaseKeeper:
             self._clock.take_office(table, now, now - self._led_at + RECONNECT_S)
 
     async def run(self, engine: Engine, table: Callable[[], LeaseTable]) -> None:
-        """End what is due, for ever. `table` is asked each time, since a snapshot replaces it."""
+        """Expire and checkpoint leases while this member leads, for ever. `table` is a function because a snapshot
+        replaces the table.
+        """
         checkpoint_at = self._now() + CHECKPOINT_INTERVAL_S
         while True:
             await tick(EXPIRY_INTERVAL_S if self._is_due_soon() else QUIET_INTERVAL_S)
@@ -74,7 +76,7 @@ class LeaseKeeper:
         return deadline is not None and deadline <= self._now() + QUIET_INTERVAL_S
 
     def due(self, table: LeaseTable) -> list[c.LeaseExpire]:
-        """What to propose now: on the leader, the leases whose time is up."""
+        """Return the commands that expire the leases whose time is up, or none if this member does not lead."""
         if not self._leading:
             return []
         expired = [lease for id in self._clock.expired(self._now()) if (lease := table.find(id)) is not None]
@@ -92,7 +94,7 @@ class LeaseKeeper:
 
 
 async def _propose(engine: Engine, command: c.Command) -> None:
-    """What fails is due again soon; a new leader sees to it if this one is none any more."""
+    """Propose a command, and only log a failure: it falls due again, here or on the next leader."""
     try:
         await engine.propose(c.encode(command))
     except RaftError as error:

@@ -88,7 +88,7 @@ class StoreMachine:
         auth_observer: AuthObserver | None = None,
         scratch: ScratchSpace | None = None,
     ) -> None:
-        """With `scratch`, a large store keeps its values there."""
+        """Create an empty state. With `scratch`, a large store keeps its values in files there."""
         self._scratch = scratch
         self.leases = LeaseTable()
         self.store = MvccStore(self.leases, scratch)
@@ -212,7 +212,10 @@ class StoreMachine:
             return error
 
     def _apply_once(self, named: c.Named) -> Result | Steps[Result]:
-        """An error is kept like any result: a repeat must not succeed after its client was told of a failure."""
+        """Apply a named write, or return its recorded result if it is a repeat.
+
+        Errors are recorded too: a repeat must not succeed after its client was told of a failure.
+        """
         kept = self.sessions.recall(named.session, named.number, named.acknowledged)
         if kept is not None:
             repeated: Result = _decode_result(kept)
@@ -235,7 +238,10 @@ class StoreMachine:
         return result
 
     def _authorized(self, command: c.Command) -> c.Command:
-        """The command itself, if its user may do it. Who proposes in nobody's name may do what members do."""
+        """Unwrap a command and check that its user may issue it. Raises AuthError.
+
+        A command without a user may only do what members do on their own.
+        """
         if not isinstance(command, auth.As):
             if isinstance(command, _NEEDS_USER):
                 raise UserEmpty  # proposed by a member that did not know of authentication yet
@@ -315,7 +321,9 @@ class StoreMachine:
         return LeaseResult((yield from self.store.deleting_keys(listed)), id, 0)
 
     def _set_alarm(self, command: c.SetAlarm) -> AlarmResult:
-        """Deactivating NONE clears all kinds, and member 0 stands for every member, as in etcd."""
+        """Raise or clear alarms. When clearing, NONE stands for every kind and member 0 for every member, as in
+        etcd.
+        """
         if command.active:
             alarms = {(command.member_id, command.alarm)}
             self.alarms |= alarms
@@ -361,7 +369,7 @@ _NEEDS_USER = (
 
 
 def needs_space(command: c.Command) -> bool:
-    """Would it use space? Deletes and compaction must go through when there is none left."""
+    """Tell whether a command uses space. Deletes and compactions do not, so they work when none is left."""
     if isinstance(command, TxnRequest):
         return any(
             op.request_put is not None or (op.request_txn is not None and needs_space(op.request_txn))
@@ -415,7 +423,7 @@ class MachineView:
 
 
 class _Head:
-    """What comes before the keys."""
+    """The parts of a snapshot that come before the keys."""
 
     def __init__(self) -> None:
         self.alarms: list[Alarm] = []

@@ -221,7 +221,7 @@ def _peers(engine: RaftNode) -> Mapping[int, PeerStats]:
 
 
 async def _forever(work: Coroutine[Any, Any, None]) -> None:
-    """Work that may have nothing to do must not end the process by ending."""
+    """Run the work and then wait for ever, because a background task that returns would end the process."""
     await work
     await asyncio.Event().wait()
 
@@ -237,7 +237,7 @@ async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
 
 
 def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Reloader]]:
-    """For clients; None if none of them uses TLS."""
+    """Return the TLS context for clients with its reloader, or None and no reloader if no listener uses TLS."""
     if not flags.has_tls_clients(args):
         return None, []
     try:
@@ -249,7 +249,7 @@ def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Rel
 
 
 def _peer_contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-    """To listen with, and to dial. Raises FatalError."""
+    """Return the TLS contexts for accepting peers and for dialling them. Raises FatalError."""
     cert, key, ca = args.peer_cert_file, args.peer_key_file, args.peer_trusted_ca_file
     try:
         return server_context(cert, key, ca), client_context(ca, cert, key, min_tls13=True)
@@ -298,7 +298,7 @@ def _limits(args: argparse.Namespace) -> Limits:
 
 
 def _listen(args: argparse.Namespace) -> list[tuple[socket.socket, bool]]:
-    """With each, whether its clients use TLS."""
+    """Bind the client sockets, and return each with whether it uses TLS."""
     if args.listen_client_fd is not None:
         return [(socket.socket(fileno=os.dup(args.listen_client_fd)), True)]  # it may be needed again
     addresses = flags.listen_addresses(args.listen_client_urls, "--listen-client-urls")

@@ -83,7 +83,7 @@ class WatchProgressRequest(Request):
 
 
 class WatchRequest(Request):
-    """Exactly one is set."""
+    """One message of a watch stream. Exactly one field is set."""
 
     create_request: WatchCreateRequest | None = None
     cancel_request: WatchCancelRequest | None = None

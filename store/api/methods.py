@@ -24,7 +24,7 @@ YIELD_RECORDS = 500  # a long list is encoded in pieces of this many keys, other
 
 
 def full_name(name: str) -> str:
-    """`Service/Method` with the service's package, as in gRPC's paths."""
+    """Prefix `Service/Method` with the service's package, as in gRPC's paths."""
     return f"{PACKAGES.get(name.split('/')[0], 'etcdserverpb')}.{name}"
 
 

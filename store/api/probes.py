@@ -39,8 +39,9 @@ class Probes:
         return Response(200, orjson.dumps(body))
 
     async def _health(self, query: bytes) -> Response:
-        """etcd's /health: false under an alarm, without a leader, or when a read finds no quorum. `exclude=ALARM`
-        passes over an alarm; `serializable=true` asks this member alone, as a liveness probe does."""
+        """Answer etcd's /health, which is false under an alarm, without a leader, or when a read finds no quorum.
+        `exclude=ALARM` passes over an alarm; `serializable=true` asks this member alone, as a liveness probe does.
+        """
         asked = parse_qs(query.decode("latin-1"))
         reason = await self._unhealthy(set(asked.get("exclude", ())), asked.get("serializable") == ["true"])
         self._service.counters.health_failures += bool(reason)
@@ -67,7 +68,7 @@ class Probes:
         return Response(200, b"ok\n", "text/plain")
 
     async def _ready(self, query: bytes) -> Response:
-        """Ready: a linearizable read is answered. An alarm does not take reads away."""
+        """Report the member as ready if a linearizable read succeeds. Alarms are not checked separately."""
         reason = await self._unreadable()
         return Response(503, f"{reason}\n".encode(), "text/plain") if reason else await self._live(query)
 

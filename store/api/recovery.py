@@ -23,7 +23,10 @@ from store.raft.storage import lock_directory
 
 
 def load(data_dir: Path, up_to_damage: bool = False) -> tuple[StoreMachine, RaftStatus, Corrupted | None]:
-    """The state, whose it is, and the damage before which it ends. Raises StorageError, Damaged."""
+    """Load a stopped member's state, its status, and the damage at which the state ends, if any.
+
+    Raises StorageError, Damaged.
+    """
     with _locked(data_dir):
         remains = offline.read(OsDisk(), data_dir, up_to_damage)
         return *_restore(remains), remains.damage
@@ -83,7 +86,7 @@ def _replay(remains: offline.Remains, machine: StoreMachine) -> tuple[Membership
 
 
 def advice(data_dir: Path) -> str:
-    """What to do about a damaged directory."""
+    """Return the advice for a user whose data directory is damaged."""
     return (
         "At its start a member repairs what the others have intact; if that fails and most of them work, --rejoin, "
         "which `balsa up` sets, replaces it. "

@@ -37,7 +37,8 @@ log = logs.get("store")
 
 
 def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
-    """For the data of a new member. Raises FatalError."""
+    """Remove this member's unused directory, so that it can join as a new member. Raises FatalError if it has
+    data."""
     directory = flags.data_dir(args)
     if not is_unused(directory, OsDisk()):  # there is data, and nobody but the user can know what it is worth
         raise FatalError(str(lost), status=EXIT_FORGOTTEN)
@@ -70,7 +71,7 @@ async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage:
 
 
 async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
-    """Have the cluster expect a new member here. Raises FatalError."""
+    """Have the cluster replace the member at this one's peer URLs with a new learner. Raises FatalError."""
     peer_urls = flags.initial_cluster(args)[args.name]
     try:
         async with asyncio.timeout(stretched(DEADLINE_S)):
@@ -91,7 +92,7 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
 
 
 async def _others(args: argparse.Namespace, tls: ssl.SSLContext) -> list[str]:
-    """Where clients reach them. Raises OSError."""
+    """Return the client URLs of the other members. Raises OSError."""
     if args.join_endpoints:
         return flags.split(args.join_endpoints)
     members = flags.initial_cluster(args)
@@ -108,7 +109,10 @@ async def _at(client: StoreClient, peer_urls: Sequence[str]) -> MemberInfo | Non
 
 
 async def _check_vacant(there: MemberInfo | None, name: str, tls: ssl.SSLContext) -> None:
-    """Nobody who is well is to be removed because another was started in its place. Raises FatalError."""
+    """Raise FatalError if the member at this one's URLs has another name or is still running.
+
+    A healthy member must not be removed because another was started in its place.
+    """
     if there is None or not there.name:
         return
     if there.name != name:
@@ -120,7 +124,8 @@ async def _check_vacant(there: MemberInfo | None, name: str, tls: ssl.SSLContext
 
 
 async def _is_expected(client: StoreClient, peer_urls: Sequence[str]) -> bool:
-    """Whether there is a member at these URLs that never started; take the next step to it."""
+    """Tell whether the cluster has an unstarted member at these URLs. If not, remove the old one or add a
+    learner."""
     own = await _at(client, peer_urls)
     try:
         if own is None:
@@ -135,7 +140,7 @@ async def _is_expected(client: StoreClient, peer_urls: Sequence[str]) -> bool:
 
 
 async def promote_itself(engine: Engine) -> None:
-    """While this member is a learner: ask to be promoted whenever it has caught up."""
+    """Ask for this member's promotion whenever it has caught up, until it is no longer a learner."""
     while engine.status().role is Role.LEARNER:
         try:
             await engine.read_index()

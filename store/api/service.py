@@ -145,7 +145,7 @@ class StoreService:
     # -- who asks --
 
     def on_behalf_of(self, user: str | None) -> StoreService:
-        """The same service, for one caller."""
+        """Return a view of the service that acts in one user's name, or with None as the member itself."""
         view = copy.copy(self)
         view.caller = user
         view.cluster = ClusterService(self.engine, view.auth.require_admin)
@@ -159,13 +159,14 @@ class StoreService:
         return AuthService(self)
 
     def _authorize(self, request: authorize.Operation) -> None:
-        """Called after the read index: what was revoked before a read began does not allow it."""
+        """Check the caller's permissions. Call this after the read index, so that earlier revocations count."""
         if self.caller is not None:
             authorize.check(self.machine.auth, self.caller, request, self.machine.leases.keys_of)
 
     def watch_refusal(self, key: bytes, range_end: bytes) -> str:
-        """Why the caller may not watch this, or nothing. The code is in the text, as Go prints it: clients of
-        etcd tell the reasons of a cancelled watch apart by it."""
+        """Return why the caller may not watch this range, or "" if it may. The code is in the text, as Go prints
+        it: clients of etcd tell the reasons of a cancelled watch apart by it.
+        """
         if not self.machine.auth.enabled:
             return ""
         try:
@@ -178,7 +179,7 @@ class StoreService:
     # -- about this member --
 
     def raft(self) -> RaftStatus:
-        """The engine's status, at most `STATUS_AGE_S` old: gathering it costs as much as a put."""
+        """Return the engine's status, at most `STATUS_AGE_S` old: gathering it costs as much as a put."""
         now = self._now()
         if self._raft_status is None or now - self._raft_status_at > STATUS_AGE_S:
             self._raft_status, self._raft_status_at = self.engine.status(), now
@@ -191,11 +192,14 @@ class StoreService:
 
     @property
     def has_leader(self) -> bool:
-        """A no is never taken from the cache: it would prolong the pause after an election."""
+        """Tell whether a leader is known. A cached "no" is checked again, or it would prolong the pause after an
+        election.
+        """
         return self.raft().leader_id != 0 or self.engine.status().leader_id != 0
 
     def require_leader(self) -> None:
-        """For requests that ask not to wait on a member that is cut off (etcd's `hasleader`)."""
+        """Raise NoLeader if none is known. This serves requests that ask not to wait for one (etcd's
+        `hasleader`)."""
         if not self.has_leader:
             raise NoLeader
 
@@ -277,7 +281,8 @@ class StoreService:
         return result
 
     async def lease_keep_alive(self, id: int) -> LeaseResult:
-        """Goes through the log, so that every member knows of it and a new leader cannot have missed it."""
+        """Renew a lease through the log, so that every member knows of it and a new leader cannot have missed
+        it."""
         if self.machine.auth.enabled and self.caller is not None:
             self.auth.require_user()
             authorize.check_lease(self.machine.auth, self.caller, self.machine.leases.keys_of(id))
@@ -364,7 +369,7 @@ class StoreService:
         return HashResponse(whole, keys.compact_revision, keys.hash_revision)
 
     async def defragment(self) -> None:
-        """There is no file with holes: the same as what is done anyway, at once."""
+        """Free compacted history now instead of in the background. The store has no database file to defragment."""
         self.auth.require_admin()
         await self.release()
 

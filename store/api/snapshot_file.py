@@ -32,7 +32,7 @@ class BadSnapshot(Exception):
 
 
 async def blobs(service: StoreService) -> AsyncIterator[tuple[bytes, int]]:
-    """(piece, bytes that remain) to the end of the file; others get their turn in between."""
+    """Yield the pieces of a snapshot file, each with the bytes that remain. Other tasks run in between."""
     await service.between_entries()
     view = EtcdView(service.machine, service.engine.status())
     try:
@@ -45,7 +45,7 @@ async def blobs(service: StoreService) -> AsyncIterator[tuple[bytes, int]]:
 
 
 def pieces(view: EtcdView) -> Iterator[tuple[bytes, int]]:
-    """The file in small steps, some of which yield nothing."""
+    """Yield the file's pieces, each with the bytes that remain. Some are empty, so that every step is short."""
     digest = hashlib.sha256()
     writer = Writer(view.buckets())
     for _ in writer.plan():
@@ -70,7 +70,7 @@ def pieces(view: EtcdView) -> Iterator[tuple[bytes, int]]:
 
 
 def check(path: Path) -> str:
-    """The checksum in hex, if it is the one of the contents. Raises BadSnapshot."""
+    """Verify a snapshot file's checksum, and return it in hex. Raises BadSnapshot."""
     digest = hashlib.sha256()
     size = path.stat().st_size
     if size % ALIGNMENT_BYTES != digest.digest_size:
@@ -87,7 +87,7 @@ def check(path: Path) -> str:
 
 
 def load(path: Path) -> StoreMachine:
-    """The state in a file that was checked. Raises BadSnapshot."""
+    """Load the state from a file that has passed `check`. Raises BadSnapshot."""
     try:
         with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
             return etcd_restore.restore(reader)
@@ -96,7 +96,7 @@ def load(path: Path) -> StoreMachine:
 
 
 def entries(path: Path) -> int:
-    """In all buckets together, as `etcdctl snapshot status` counts. Raises BadSnapshot."""
+    """Count the entries of all buckets, as `etcdctl snapshot status` does. Raises BadSnapshot."""
     try:
         with Reader(path, path.stat().st_size - DIGEST_BYTES) as reader:
             return sum(1 for bucket in reader.buckets for _ in reader.entries(bucket))

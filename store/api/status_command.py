@@ -158,7 +158,7 @@ def _document(url: str, status: StatusResponse) -> dict[str, object]:
 
 
 def size(size_bytes: int) -> str:
-    """In thousands, two digits at least: 9 B, 1.2 kB, 12 kB."""
+    """Format a size in decimal units, such as 9 B, 1.2 kB or 12 kB."""
     value, unit = float(size_bytes), 0
     while value >= 1000 and unit < len(UNITS) - 1:
         value, unit = value / 1000, unit + 1

@@ -27,7 +27,7 @@ WRITE_BYTES = 256 * 1024  # responses are joined to writes of about this size
 
 class WatchSession(ABC):
     def __init__(self, service: StoreService, wake: asyncio.Event, wants_leader: bool) -> None:
-        """`wake` is set by the transport too, when a message has come or the client has gone."""
+        """Open a stream at the hub. The transport must set `wake` when a message arrives or the client leaves."""
         self._service = service
         self._wake = wake
         self._hub = service.machine.hub
@@ -38,15 +38,15 @@ class WatchSession(ABC):
 
     @abstractmethod
     def ended(self) -> bool:
-        """The client will send nothing more, or has gone."""
+        """Tell whether the client will send nothing more, or has gone."""
 
     @abstractmethod
     def take(self) -> m.WatchRequest | None:
-        """The next message, if one has come."""
+        """Return the client's next message, or None if none has arrived."""
 
     @abstractmethod
     def encode(self, response: WatchResponse) -> Iterable[bytes]:
-        """One message, or several fragments."""
+        """Encode a response as one message or as several fragments."""
 
     def encoding(self, response: WatchResponse, batch: Batch) -> Steps[Iterable[bytes]]:
         """Encode a response with a long batch in slices. Unless a transport knows how, it is one slice."""
@@ -55,7 +55,7 @@ class WatchSession(ABC):
 
     @abstractmethod
     async def write(self, data: bytes) -> None:
-        """Waits while the client is slow."""
+        """Send data, and wait while the client is slow."""
 
     # -- the loop --
 
@@ -141,7 +141,7 @@ class WatchSession(ABC):
 
 
 def fragments(pieces: Iterable[bytes], limit_bytes: int = FRAGMENT_BYTES) -> list[list[bytes]]:
-    """The encoded events of one response in groups below the limit; a single longer one stands alone."""
+    """Split the encoded events of one response into groups below the limit; a single longer one stands alone."""
     groups: list[list[bytes]] = [[]]
     size = 0
     for piece in pieces:

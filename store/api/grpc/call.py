@@ -49,7 +49,7 @@ def is_one_message(data: bytes) -> bool:
 
 
 def wants_leader(head: Head) -> bool:
-    """The client would rather fail than wait on a member that is cut off."""
+    """Tell whether the client would rather fail than wait on a member that has no leader."""
     return head.headers.get(b"hasleader") == b"true"
 
 
@@ -58,7 +58,7 @@ class CallReset(ConnectionError):
 
 
 class MessageError(TextError):
-    """What came is no message; in grpc-go's words and code."""
+    """The received bytes are not a valid message. The wording and the code are grpc-go's."""
 
     code = Code.INTERNAL
 
@@ -122,11 +122,11 @@ class Call:
 
     @property
     def ended(self) -> bool:
-        """The client has sent all it will, and all of it was taken."""
+        """Tell whether the client has ended its side and all its messages have been taken."""
         return self._ended and not self._buffer
 
     def take(self) -> bytes | None:
-        """The next message, if it has come whole. Raises RequestError."""
+        """Return the next message, or None if it is not complete yet. Raises RequestError."""
         buffer = self._buffer
         if len(buffer) < PREFIX_BYTES:
             if self._ended and buffer:
@@ -148,7 +148,7 @@ class Call:
         return message
 
     async def next(self) -> bytes | None:
-        """The next message; None at the end. Raises RequestError or CallReset."""
+        """Wait for the next message, and return it, or None at the end. Raises RequestError or CallReset."""
         while (message := self.take()) is None:
             if self.reset:
                 raise CallReset
@@ -161,13 +161,13 @@ class Call:
     # -- answering --
 
     def answer(self, message: bytes) -> None:
-        """The whole answer of a unary call."""
+        """Send the whole answer of a unary call."""
         start = b"" if self._started else RESPONSE
         self._started = True
         self._connection.answer(self.stream_id, start, framed(message), TRAILERS_OK)
 
     async def send(self, message: bytes) -> None:
-        """One message of a stream; waits while the client is slow. Raises CallReset."""
+        """Send one message of a stream, and wait while the client is slow. Raises CallReset."""
         await self.send_framed(framed(message))
 
     async def _wait(self, queued_bytes: int) -> None:
@@ -178,14 +178,14 @@ class Call:
                 raise CallReset
 
     async def send_framed(self, messages: bytes) -> None:
-        """Like `send`, for messages that `framed` made."""
+        """Send messages that `framed` made, as `send` does."""
         if self.reset:
             raise CallReset
         self.start()
         await self._wait(self._connection.send(self.stream_id, messages))
 
     def start(self) -> None:
-        """The head of the answer, if the client is to have it before the first message."""
+        """Send the response headers unless they are sent already. This may be called before the first message."""
         if not self._started:
             self._started = True
             self._connection.send_headers(self.stream_id, RESPONSE)
@@ -195,7 +195,7 @@ class Call:
         self._connection.end(self.stream_id, TRAILERS_OK)
 
     def fail(self, error: RequestError) -> None:
-        """End with a status; the only block of the answer when nothing was sent."""
+        """End the call with an error status. If nothing was sent yet, headers and trailers form one block."""
         block = trailers(error.code, str(error))
         self._connection.end(self.stream_id, block if self._started else RESPONSE + block)
 

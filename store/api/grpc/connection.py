@@ -87,7 +87,7 @@ class Connection:
     # -- receiving --
 
     def receive(self, data: bytes) -> list[Event]:
-        """Everything that these bytes complete. After a failure there is nothing more."""
+        """Parse received bytes, and return the resulting events. After a failure, input is ignored."""
         if not self.failed:
             try:
                 self._parse(self._buffer + data if self._buffer else data)
@@ -232,14 +232,14 @@ class Connection:
             self.consume(stream_id, size - len(data))
 
     def _take_window(self, size_bytes: int) -> None:
-        """The connection's is given back at half, so no frame is large enough to leave it."""
+        """Charge received bytes to the connection's window. It is refilled at half, so no frame can exceed it."""
         self._window -= size_bytes
         if self._window < CONNECTION_WINDOW_BYTES // 2:
             self._write(f.window_update(0, CONNECTION_WINDOW_BYTES - self._window))
             self._window = CONNECTION_WINDOW_BYTES
 
     def _on_reset(self, stream_id: int, flags: int, payload: bytes) -> None:
-        f.number(payload)  # of the error, which changes nothing
+        f.number(payload)  # checks the error code's length; its value does not matter
         self._refuse_idle(stream_id)
         if self._close(stream_id):
             self._events.append(StreamReset(stream_id))
@@ -299,7 +299,7 @@ class Connection:
     # -- for the application --
 
     def consume(self, stream_id: int, size_bytes: int) -> None:
-        """So much of a stream's data was read; its client may send as much again."""
+        """Record that the application has read bytes of a stream, so that its client may send as many again."""
         stream = self._streams.get(stream_id)
         if stream is None or stream.remote_ended:
             return
@@ -316,12 +316,12 @@ class Connection:
         return bool(sender.queued_bytes or sender.more or sender.drained or sender.ended or self._events)
 
     def flush(self) -> list[Event]:
-        """Go on with what is queued."""
+        """Send queued data as far as the windows allow, and return the resulting events."""
         self.sender.flush()
         return self._take_events()
 
     def _settle(self) -> None:
-        """Streams that the sender brought to an end, or to an empty queue."""
+        """Report the streams whose send queue has drained, and close those whose trailers have been sent."""
         sender = self.sender
         if sender.drained:
             self._events += [Drained(stream_id) for stream_id in sender.drained]
@@ -334,7 +334,8 @@ class Connection:
             sender.ended = []
 
     def answer(self, stream_id: int, start: bytes, data: bytes, trailers: bytes) -> None:
-        """All of an answer, or without `start` the rest of it."""
+        """Send an answer's headers (`start`), data and trailers. `start` is empty if the headers are sent
+        already."""
         stream = self._streams.get(stream_id)
         if start and stream and stream.remote_ended and self.sender.whole(stream_id, start, data, trailers):
             del self._streams[stream_id]
@@ -360,12 +361,12 @@ class Connection:
         self._write(f.frame(f.PING, 0, 0, b"balsa\0\0\0"))
 
     def refuse(self, code: ErrorCode, why: str) -> None:
-        """The client does what it may not: the connection ends."""
+        """End the connection with a GOAWAY, because the client has broken a rule."""
         if not self.failed:
             self._fail(Http2Error(code, why))
 
     def stop(self) -> None:
-        """No new requests; those that run go on."""
+        """Send a GOAWAY and refuse new requests. Running requests go on."""
         if not self._stopping and not self.failed:
             self._stopping = True
             self._write(f.goaway(self._last_id, ErrorCode.NO_ERROR))

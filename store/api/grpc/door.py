@@ -51,7 +51,7 @@ def offer(context: ssl.SSLContext) -> None:
 
 
 class GrpcMethods:
-    """Path → what serves it, in the name of whoever calls."""
+    """The handlers of the gRPC methods by path. Each serves a call in its caller's name."""
 
     def __init__(self, service: StoreService, tokens: TokenKeeper, calls: Calls) -> None:
         self._service = service
@@ -98,7 +98,7 @@ class GrpcMethods:
 
 
 class Door(asyncio.Protocol):
-    """Stands in until the connection says what it speaks."""
+    """A placeholder protocol that hands a connection to HTTP/1.1 or gRPC once it is known which it speaks."""
 
     def __init__(self, server: Server, methods: GrpcMethods) -> None:
         self._server = server

@@ -35,7 +35,7 @@ class PongReceived(msgspec.Struct, gc=False):
 
 
 class PingReceived(msgspec.Struct, gc=False):
-    """It is answered already."""
+    """The client has sent a ping, which the connection has already answered."""
 
 
 class ConnectionFailed(msgspec.Struct, gc=False):

@@ -62,7 +62,8 @@ class HeaderDecoder:
         return head
 
     def skip(self, block: bytes) -> None:
-        """A block whose request is refused still changes the table. Raises BadHeaders."""
+        """Decode and discard a refused request's block, since it still changes the HPACK table. Raises
+        BadHeaders."""
         self._fields(block)
         self._cache.clear()
 
@@ -101,5 +102,5 @@ def trailers(code: int, message: str) -> bytes:
 
 
 def refusal(status: int) -> bytes:
-    """The whole answer to a request that is no gRPC call."""
+    """Return the header block that is the whole answer to a request that is no gRPC call."""
     return literal(b":status", str(status).encode()) + literal(b"content-length", b"0")

@@ -101,7 +101,7 @@ class HpackDecoder:
         self._evict()
 
     def _evict(self) -> None:
-        """The oldest go; a field larger than the table empties it."""
+        """Evict the oldest fields until the table fits its limit. A field larger than the table empties it."""
         while self._size_bytes > self._limit_bytes:
             self._size_bytes -= _entry_bytes(self._entries.pop())
 

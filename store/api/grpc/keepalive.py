@@ -22,7 +22,7 @@ class PingPolicy:
         self.forgiven = False  # the server has sent something since the last ping
 
     def allows(self, now: float, calls: int) -> bool:
-        """Called for each ping."""
+        """Record a ping, and return whether the client is still within its limit. `calls` counts its open calls."""
         since_s, self._last = now - self._last, now
         if self.forgiven:
             self.forgiven = False

@@ -79,7 +79,7 @@ _numbers: dict[type[msgspec.Struct], Mapping[str, int]] = {}
 
 
 def declare(kind: type[msgspec.Struct], numbers: str) -> None:
-    """`numbers` is "name:number …"; the types are the struct's own."""
+    """Register a struct's field numbers, given as "name:number …". The types come from the struct's annotations."""
     _numbers[kind] = {name: int(number) for name, number in (each.split(":") for each in numbers.split())}
 
 
@@ -93,7 +93,7 @@ def _table(kind: type[msgspec.Struct]) -> dict[int, Field]:
 
 
 def read(kind: type[T], data: bytes, depth: int = 0) -> T:
-    """A message of this kind. Raises Malformed."""
+    """Decode a message of this kind. Raises Malformed."""
     if depth > MAX_DEPTH:
         raise Malformed("nested too deeply")
     table = _tables.get(kind) or _table(kind)

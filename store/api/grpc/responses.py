@@ -37,7 +37,7 @@ ALARMS = {"NONE": 0, "NOSPACE": 1, "CORRUPT": 2}
 
 
 def header_field(header: Header) -> bytes:
-    """Every response's field 1."""
+    """Encode the header, which is field 1 of every response."""
     before, after = _around_revision(header.cluster_id, header.member_id, header.raft_term)
     body = before + b"\x18" + varint(header.revision) + after if header.revision else before + after
     return b"\x0a" + varint(len(body)) + body
@@ -61,12 +61,12 @@ def record(record: Record) -> bytes:
 
 
 def records(records: list[Record]) -> bytes:
-    """Field 2 of a range's response, repeated."""
+    """Encode records as the repeated field 2 of a range's response."""
     return b"".join([b"\x12" + varint(len(each)) + each for each in map(record, records)])
 
 
 def previous_records(records: list[Record]) -> bytes:
-    """Field 3 of a deletion's response, repeated."""
+    """Encode records as the repeated field 3 of a deletion's response."""
     return b"".join([message_field(3, record(each)) for each in records])
 
 
@@ -90,7 +90,7 @@ def kv(header: bytes, response: KvResponse) -> bytes:
 
 
 def range_message(header: bytes, kvs: bytes, response: RangeResponse) -> bytes:
-    """`kvs` is encoded by the caller, who may take its time over a long list."""
+    """Encode a range's response around `kvs`, which the caller has encoded, in slices if the list is long."""
     return header + kvs + number_field(3, response.more) + number_field(4, response.count)
 
 
@@ -106,7 +106,9 @@ def _txn(header: bytes, response: TxnResponse) -> bytes:
 
 
 def inner_header(response: KvResponse) -> bytes:
-    """Inside a transaction only the revision is told, and of nested transactions nothing, as etcd does."""
+    """Encode the header of a response inside a transaction: only the revision, or nothing for a nested transaction,
+    as in etcd.
+    """
     inside = b"" if isinstance(response, TxnResponse) else b"\x18" + varint(response.revision)
     return message_field(1, inside)
 
@@ -115,7 +117,7 @@ def inner_header(response: KvResponse) -> bytes:
 
 
 def event(event: Event, prev_kv: bool) -> bytes:
-    """One event as field 11 of a watch's response."""
+    """Encode one event as field 11 of a watch's response."""
     body = b"\x08\x01" if event.is_delete else b""
     body += message_field(2, record(event.record))
     if prev_kv and event.prev is not None:
@@ -124,7 +126,7 @@ def event(event: Event, prev_kv: bool) -> bytes:
 
 
 def watch_start(header: bytes, response: WatchResponse) -> bytes:
-    """A watch's response without its events."""
+    """Encode a watch's response without its events."""
     if response.batch is not None:  # then it is nothing else
         return header + number_field(2, response.watch_id)
     return (
@@ -179,7 +181,7 @@ def _member(member: Member) -> bytes:
 
 
 def members(header: bytes, response: MembersResponse) -> bytes:
-    """MemberList, -Remove, -Update and -Promote."""
+    """Encode the response of MemberList, MemberRemove, MemberUpdate or MemberPromote."""
     return header + b"".join([message_field(2, _member(member)) for member in response.members])
 
 

@@ -57,7 +57,7 @@ class Sender:
             self.output.append(f.frame(f.HEADERS, f.END_HEADERS, stream_id, block))
 
     def data(self, stream_id: int, data: bytes) -> int:
-        """Send or queue; returns how much of the stream is queued."""
+        """Send or queue data, and return how many bytes of the stream are queued."""
         stream = self._streams.get(stream_id)
         if stream is None or not data:
             return 0
@@ -77,7 +77,7 @@ class Sender:
         return stream.queued_bytes
 
     def end(self, stream_id: int, trailers: bytes) -> None:
-        """The last of a stream, after what is queued."""
+        """End a stream with trailers, which follow its queued data."""
         stream = self._streams.get(stream_id)
         if stream is None:
             return
@@ -86,7 +86,9 @@ class Sender:
             self._end(stream, trailers)
 
     def whole(self, stream_id: int, block: bytes, data: bytes, trailers: bytes) -> bool:
-        """Headers, data and trailers of a stream that has sent nothing yet, if they fit now; it is closed then."""
+        """Send the whole answer of a stream that has sent nothing yet, and close it. Return False if it does not
+        fit now.
+        """
         size = len(data)
         if not self.writable or size > min(f.MAX_FRAME_BYTES, self._window, self._streams[stream_id].window):
             return False
@@ -104,14 +106,14 @@ class Sender:
     # -- windows --
 
     def grow(self, stream_id: int, size_bytes: int) -> None:
-        """A window update; stream 0 is the connection. Raises WindowOverflow."""
+        """Apply a window update; stream 0 is the connection. Raises WindowOverflow."""
         if stream_id == 0:
             self._window = _grown(self._window, size_bytes)
         elif (stream := self._streams.get(stream_id)) is not None:
             stream.window = _grown(stream.window, size_bytes)
 
     def resize(self, initial_window: int) -> None:
-        """The peer changed the window that streams begin with. Raises WindowOverflow."""
+        """Apply the peer's new initial window size to all streams. Raises WindowOverflow."""
         change = initial_window - self._initial_window
         for stream in self._streams.values():
             stream.window += change
@@ -122,7 +124,7 @@ class Sender:
     # -- what waits --
 
     def flush(self) -> None:
-        """One turn: send what windows and socket take."""
+        """Send queued data, about `TURN_BYTES` at most, as far as the windows and the socket allow."""
         budget, self.more = TURN_BYTES, False
         progress = True
         while progress and self._waiting and self.writable:

@@ -229,7 +229,7 @@ class GrpcConnection(asyncio.Protocol):
         self._schedule()
 
     def answer(self, stream_id: int, start: bytes, message: bytes, trailers: bytes) -> None:
-        """All of it; at once when there is no other call whose answer could go out with it."""
+        """Send a whole answer. Flush it at once if no other call is running whose answer could share the write."""
         self._http.answer(stream_id, start, message, trailers)
         if self._http.running == 1 and not self._flushing:
             self._flush()
@@ -271,7 +271,7 @@ class GrpcConnection(asyncio.Protocol):
     # -- for the server --
 
     def check_idle(self, now: float) -> None:
-        """A client that is silent is asked whether it is there; gRPC keeps idle connections open."""
+        """Ping a silent client, and abort if it does not answer. Idleness alone closes no gRPC connection."""
         if self._pinged_at is not None:
             if now - self._pinged_at > PONG_TIMEOUT_S:
                 self.abort()
@@ -281,7 +281,7 @@ class GrpcConnection(asyncio.Protocol):
             self._schedule()
 
     def close_when_idle(self) -> None:
-        """No new calls; streams end now, the others when they are answered."""
+        """Refuse new calls and cancel the blocking ones, such as streams. Close once the others are answered."""
         self._http.stop()
         for call in list(self._calls.values()):
             if call.blocking and call.task is not None:

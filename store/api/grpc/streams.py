@@ -36,8 +36,9 @@ async def keep_alive(service: StoreService, call: Call) -> None:
 
 
 async def range_stream(service: StoreService, call: Call) -> None:
-    """A range in pieces (etcd 3.7): the keys in disjoint slices, all else in the last one. A piece
-    with several keys is no larger than a request may be."""
+    """Stream a range in pieces (etcd 3.7): the keys in disjoint slices, all else in the last one. A piece with
+    several keys is no larger than a request may be.
+    """
     request = read_message(kv.RangeRequest, await call.next() or b"")
     response = await service.range(request)
     sent = size_bytes = 0
@@ -70,7 +71,7 @@ async def observe(service: StoreService, call: Call) -> None:
 
 
 async def watch_health(service: StoreService, call: Call) -> None:
-    """Whether this member can serve, and each change of it."""
+    """Stream whether this member can serve: first the current state, then each change."""
     await call.next()
     last = None
     while True:

@@ -55,7 +55,7 @@ async def watch(service: StoreService, call: Call) -> None:
 
 
 def watch_messages(header: bytes, response: WatchResponse) -> list[bytes]:
-    """One message, unless the watcher takes fragments and it is longer than one may be."""
+    """Encode a watch response as one message, or as fragments if it is too long and the watcher accepts them."""
     start, batch = encode.watch_start(header, response), response.batch
     if batch is None:
         return [start]
@@ -68,7 +68,7 @@ def watch_messages(header: bytes, response: WatchResponse) -> list[bytes]:
 
 
 def _events(batch: Batch) -> bytes:
-    """Encoded once for all who watch the same."""
+    """Return a batch's encoded events, which are cached for all watchers that share the batch."""
     if batch.encoded_protobuf is None:
         batch.encoded_protobuf = b"".join([encode.event(each, batch.prev_kv) for each in batch.events])
     return batch.encoded_protobuf
