@@ -26,7 +26,7 @@ _Call = tuple[asyncio.Future[Any], float, float, float]  # its answer; when it i
 
 
 class Overdue(Exception):
-    """The call goes on, and `answer` is its future from now on. This spares calls in time a timer of their own."""
+    """A call is overdue but goes on, and `answer` is its new future. This way punctual calls need no timer."""
 
     def __init__(self, answer: asyncio.Future[Any]) -> None:
         super().__init__()
@@ -35,7 +35,7 @@ class Overdue(Exception):
 
 class Channel(asyncio.Protocol):
     def __init__(self, transport: asyncio.Transport, url: str, on_slow: Callable[[float], None]) -> None:
-        """Takes over a connection whose upgrade the member has accepted."""
+        """Take over a connection whose upgrade the member has accepted."""
         self.retired = False
         self.gone = asyncio.Event()
         self._transport = transport
@@ -54,7 +54,7 @@ class Channel(asyncio.Protocol):
         return len(self._calls) >= MAX_CALLS
 
     def call(self, request: bytes, needs_leader: bool, now: float, deadline: float) -> asyncio.Future[Any]:
-        """The future raises StoreError."""
+        """Send an encoded operation, and return a future for its response. The future raises StoreError."""
         return self.send(frames.CALL_WITH_LEADER if needs_leader else frames.CALL, request, now, deadline)
 
     def send(
@@ -136,6 +136,6 @@ class Channel(asyncio.Protocol):
 
 
 def _retrieve(answer: asyncio.Future[Any]) -> None:
-    """Keep an error out of the log whose caller was cancelled before it saw `Overdue`."""
+    """Retrieve a future's error so that it is not logged, in case its caller was cancelled before `Overdue`."""
     if not answer.cancelled():
         answer.exception()

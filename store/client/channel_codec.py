@@ -56,11 +56,11 @@ decode_error = msgspec.msgpack.Decoder(tuple[int, str]).decode
 
 
 class _OfManyKeys(Exception):
-    """Its answer may be long."""
+    """The operation covers a range of keys, so its answer may be long."""
 
 
 def encode_call(operation: t.Operation) -> bytes | None:
-    """None for what does not belong on a channel: it is large, or its answer may be."""
+    """Encode an operation for a channel, or return None if it is too large or its answer may be."""
     try:
         call = encode(_operation(operation))
     except _OfManyKeys:
@@ -69,7 +69,7 @@ def encode_call(operation: t.Operation) -> bytes | None:
 
 
 def write_op(operation: t.Operation) -> kv.RequestOp | None:
-    """Convert a write for a session. None if its answer may be too long for the store to keep."""
+    """Convert a write for a session. Return None if its answer may be too long for the store to keep."""
     try:
         return _operation(operation)
     except _OfManyKeys:
@@ -77,7 +77,10 @@ def write_op(operation: t.Operation) -> kv.RequestOp | None:
 
 
 def _operation(op: t.Operation) -> kv.RequestOp:
-    """The client's operations have the fields of the store's requests, in the same order."""
+    """Convert an operation to the store's request, which has the same fields in the same order.
+
+    Raises _OfManyKeys if it reads or deletes a range.
+    """
     if isinstance(op, t.PutOp):
         return kv.RequestOp(request_put=kv.PutRequest(*astuple(op)))
     if isinstance(op, t.TxnOp):

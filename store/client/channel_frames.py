@@ -45,7 +45,7 @@ class FrameReader:
         self._needed_bytes = 0
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Those that are complete now. Raises FrameTooLarge."""
+        """Take received bytes, and return the frames that are now complete. Raises FrameTooLarge."""
         if self._rest:
             self._rest += data
             if len(self._rest) < self._needed_bytes:

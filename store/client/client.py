@@ -48,7 +48,8 @@ class StoreClient:
         named_writes: bool = False,
         fence_key: bytes = b"",
     ) -> None:
-        """While calls get no answer within `request_timeout_s`, later ones wait up to `longest_timeout_s`.
+        """Create a client. While calls get no answer within `request_timeout_s`, later ones wait up to
+        `longest_timeout_s`.
 
         With `named_writes`, writes outlive the failure of a member of Balsa's store (see `session`). With
         `fence_key`, guarded transactions do so on any other store too (see `fence`).
@@ -67,7 +68,7 @@ class StoreClient:
 
     @property
     def troubled(self) -> asyncio.Event:
-        """Is set whenever a member is slow or fails."""
+        """Return an event that is set whenever a member is slow or fails."""
         return self._transport.endpoints.troubled
 
     async def __aenter__(self) -> StoreClient:
@@ -117,12 +118,12 @@ class StoreClient:
         success: Sequence[t.Operation] = (),
         failure: Sequence[t.Operation] = (),
     ) -> t.TxnResponse:
-        """If every compare holds do `success`, else `failure`; all of it in one revision."""
+        """Run a transaction: do `success` if every compare holds, and else `failure`, all in one revision."""
         response: t.TxnResponse = await self._transport.operate(t.TxnOp(compares, success, failure))
         return response
 
     async def compact(self, revision: int, physical: bool = False) -> int:
-        """Forget what was before `revision`; returns the store's revision."""
+        """Discard the history before `revision`, and return the store's current revision."""
 
         async def unnamed() -> Done:
             request = {"revision": str(revision), "physical": physical}
@@ -142,7 +143,7 @@ class StoreClient:
         progress_notify: bool = True,
         filters: Sequence[str] = (),
     ) -> Watch:
-        """Every change of the range from `start_revision` (0: from now) on, without loss, duplicate or
+        """Watch every change of the range from `start_revision` (0: from now) on, without loss, duplicate or
         reordering.
 
         The iterator first yields a response with `created`, and survives the failure of members. It raises
@@ -178,7 +179,7 @@ class StoreClient:
         await self._transport.session.write(named, lambda: self._write("/v3/lease/revoke", {"ID": str(id)}))
 
     async def lease_keep_alive(self, id: int) -> int:
-        """Renew once; returns the TTL in seconds. Raises LeaseNotFound."""
+        """Renew a lease once, and return its TTL in seconds. Raises LeaseNotFound."""
         body = await self._read("/v3/lease/keepalive", {"ID": str(id)})
         line = codec.decode(codec.LeaseKeepAliveLine, body.split(b"\n", 1)[0])
         if line.result is None or line.result.TTL <= 0:
@@ -186,7 +187,7 @@ class StoreClient:
         return line.result.TTL
 
     def lease_keeper(self, id: int, ttl_s: int) -> LeaseKeeper:
-        """A task that renews the lease until it is closed; see `LeaseKeeper`."""
+        """Start a task that renews the lease until it is closed; see `LeaseKeeper`."""
         return LeaseKeeper(self.lease_keep_alive, id, ttl_s)
 
     async def lease_time_to_live(self, id: int, keys: bool = False) -> t.LeaseTimeToLiveResponse:
@@ -225,7 +226,7 @@ class StoreClient:
         await self._write("/v3/cluster/member/remove", {"ID": str(id)})
 
     async def move_leader(self, member_id: int) -> None:
-        """Asks every endpoint, since only the leader can hand over."""
+        """Transfer leadership to a member. The endpoints are tried in turn, since only the leader can hand over."""
         failure: StoreError | None = None
         for endpoint in self._transport.endpoints.all:
             try:
@@ -242,7 +243,7 @@ class StoreClient:
         return [endpoint.url for endpoint in self._transport.endpoints.all]
 
     def set_endpoints(self, urls: Sequence[str]) -> None:
-        """Members have come or gone: ask these from now on. Watches go on where they are while they can."""
+        """Replace the endpoints. A running watch stays with its member for as long as that works."""
         self._transport.endpoints.replace(urls)
 
     async def return_to_first(self, timeout_s: float) -> None:
@@ -262,7 +263,7 @@ class StoreClient:
         return self.endpoints
 
     async def status(self, endpoint: str = "", timeout_s: float = 2.0) -> t.StatusResponse:
-        """The status of the named member, or of whichever answers."""
+        """Return the status of the named member, or of whichever answers."""
         failure: StoreError | None = None
         for candidate in self._transport.endpoints.all:
             if endpoint and candidate.url != endpoint:
@@ -282,8 +283,10 @@ class StoreClient:
         raise ValueError(f"{endpoint} is no endpoint of this client")
 
     async def hash_kv(self, endpoint: str, revision: int = 0) -> tuple[int, int]:
-        """(hash, compact revision) of one member's data at `revision`; equal on all members. The gateway of etcd
-        3.4 has no such method: InvalidArgument."""
+        """Return (hash, compact revision) of one member's data at `revision`, which all members should agree on.
+
+        The gateway of etcd 3.4 has no such method, and InvalidArgument is raised.
+        """
         for candidate in self._transport.endpoints.all:
             if candidate.url == endpoint:
                 request = {"revision": str(revision)} if revision else {}
@@ -321,7 +324,9 @@ class StoreClient:
     async def _ask(
         self, endpoint: Endpoint, path: str, request: dict[str, Any], timeout_s: float = REQUEST_TIMEOUT_S
     ) -> bytes:
-        """Ask one member. A login needs a leader, so one is made only if it wants a user, as etcd 3.6 does."""
+        """Post a request to one member. Logging in needs a leader, so that is tried only after a refusal, as by an
+        etcd 3.6 that wants a user.
+        """
         send = partial(self._transport.ask, endpoint, "POST", path, codec.encode(request), timeout_s)
         response = await send()
         log_in = partial(self._transport.authorization, endpoint, timeout_s, is_renewed=True)

@@ -35,7 +35,7 @@ PROBE_TIMEOUT_S, LONGEST_PROBE_S = 1.0, 30.0
 PENALTY_S = 1.0
 CHANNEL_RETRY_S = 1.0
 CHANNEL_REFUSED_RETRY_S = 60.0  # a proxy before the member does not let it through
-_STANDBY_INTERVAL_S = 1.0  # between looks whether every member has a channel
+_STANDBY_INTERVAL_S = 1.0  # between two checks that every member has a channel
 CLOSE_PATIENCE_S = 0.5  # for the other side to say good-bye
 
 
@@ -60,7 +60,7 @@ class Endpoint:
         self._connect_timeout = AdaptiveTimeout(CONNECT_LIMIT_S, LONGEST_CONNECT_S)
         self.probe_timeout = AdaptiveTimeout(PROBE_TIMEOUT_S, LONGEST_PROBE_S)  # for a sign of life
         self.avoid_until = 0.0
-        self.troubled = asyncio.Event()  # that of all endpoints
+        self.troubled = asyncio.Event()  # `Endpoints` replaces it by the event that all endpoints share
         self.last_heard = 0.0
         self.served_at = 0.0  # a member that is cut off is still heard, but serves no call
         self.is_down = False  # a call has lost its connection or got none, and nothing was answered since
@@ -71,7 +71,7 @@ class Endpoint:
         self._upgrade_at = 0.0
 
     def channel(self, now: float) -> Channel | None:
-        """The one that takes a call now."""
+        """Return the channel if it can take a call now, or else None. A missing one is opened in the background."""
         if self._channel is not None and not self._channel.retired:
             return None if self._channel.is_full else self._channel
         if self.offers_channel and self._upgrading is None and now >= self._upgrade_at:
@@ -91,7 +91,10 @@ class Endpoint:
         self._upgrading = None
 
     async def acquire(self, patience_s: float) -> Connection:
-        """Give it back with `release`. Raises ConnectFailed when the member was silent for `patience_s`."""
+        """Return a connection, which the caller must give back with `release`.
+
+        Raises ConnectFailed if connecting fails, or if the member is silent for `patience_s`.
+        """
         while self._idle:
             connection = self._idle.pop()
             if connection.usable:
@@ -108,7 +111,8 @@ class Endpoint:
         return waiter.result()
 
     async def _wait(self, waiter: asyncio.Future[Connection], connect_timeout_s: float) -> None:
-        """A member that answers others is only busy."""
+        """Wait for a connection, or raise ConnectFailed. A member that answers other calls is busy and gets
+        longer."""
         loop = asyncio.get_running_loop()
         limit = loop.time() + max(connect_timeout_s, self._connect_timeout.seconds)
         while not (await asyncio.wait({waiter}, timeout=connect_timeout_s))[0]:
@@ -146,7 +150,7 @@ class Endpoint:
             self._open_more()
 
     async def _open_one(self) -> None:
-        """For whoever waits longest. Where it fails, nobody need wait."""
+        """Open a connection for the caller that has waited longest. If that fails, fail all waiting callers."""
         try:
             connection = await self.open()
         except ConnectFailed as error:
@@ -157,7 +161,7 @@ class Endpoint:
             self.release(connection)
 
     async def open(self) -> Connection:
-        """A connection of its own, for a stream. Raises ConnectFailed."""
+        """Open a new connection outside the pool, as a stream needs. Raises ConnectFailed."""
         try:
             async with self._connect_timeout.applied():
                 connection = Connection(f"{self._host}:{self._port}")
@@ -221,7 +225,7 @@ class Endpoints:
         return self.all[self._preferred]
 
     def pick(self, now: float, but: Collection[Endpoint] = ()) -> Endpoint:
-        """The preferred endpoint, else the next healthy one, else the one that failed longest ago.
+        """Return the preferred endpoint, else the next healthy one, else the one that failed longest ago.
 
         Since every failure makes its endpoint avoided, attempts in a row go round all endpoints.
         """
@@ -259,7 +263,7 @@ class Endpoints:
             moved()
 
     def replace(self, urls: Sequence[str]) -> None:
-        """Other members from now on; those that stay keep their connections."""
+        """Replace the endpoints. Those that stay keep their connections."""
         if not urls:
             raise ValueError("a store client needs at least one endpoint")
         preferred = self.all[self._preferred]

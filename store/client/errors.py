@@ -125,7 +125,7 @@ _REASON = re.compile(r"rpc error: code = (\w+) desc = (.*)", re.DOTALL)
 
 
 def from_reason(reason: str) -> StoreError:
-    """The error for what ended a watch: a gRPC status as text, or words that only say that it has ended."""
+    """Turn a watch's cancel reason into an error. A gRPC status in it is decoded; any other text is Unavailable."""
     found = _REASON.fullmatch(reason)
     if found is None:
         return Unavailable(reason or "the store cancelled the watch")
@@ -134,7 +134,7 @@ def from_reason(reason: str) -> StoreError:
 
 
 def from_status(code: int, message: str) -> StoreError:
-    """The error for an answer of the store: by its text where that says more, else by its code."""
+    """Turn a gRPC status into an error, by its message if that is a known one, and else by its code."""
     if message.endswith("required revision has been compacted"):
         return Compacted(0, message, code)
     if message in _NOT_APPLIED:

@@ -40,7 +40,7 @@ _BRIEF_ATTEMPT_S = 1.0  # of a write whose caller can find out what became of it
 BACKOFF_FIRST_S = 0.01  # between rounds of all endpoints; grows, with jitter
 _BACKOFF_GROWTH = 1.5
 BACKOFF_LIMIT_S = 0.2
-_DOWN_S = 0.01  # of waiting for a member that is probably dead: its listening socket may have outlived it
+_DOWN_S = 0.01  # the wait for a member that is probably dead: its listening socket may have outlived it
 _POLL_S = 0.005  # if this process was the silent one, answers are waiting to be read
 
 T = TypeVar("T")
@@ -197,7 +197,7 @@ class _Race(Generic[T]):
 
     @property
     def _is_in_doubt(self) -> bool:
-        """Whether an attempt of this write may have been applied, or may still be."""
+        """Tell whether an attempt of this write may have been applied, or may still be."""
         return self._is_write and (self._lost is not None or bool(self._open))
 
     @property

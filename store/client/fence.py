@@ -25,7 +25,9 @@ from typing import Any, TypeGuard
 from store.client import types as t
 from store.client.errors import OutcomeUnknown, StoreError, Unavailable
 
-_MAX_HISTORY_REVISIONS = 20_000  # that are searched for one write; beyond, its outcome stays unknown
+_MAX_HISTORY_REVISIONS = (
+    20_000  # the most that are searched for one write; beyond that, its outcome stays unknown
+)
 _READS_PER_TXN = 64
 
 _Send = Callable[[t.Operation], Awaitable[Any]]
@@ -33,7 +35,9 @@ _Send = Callable[[t.Operation], Awaitable[Any]]
 
 class Fence:
     def __init__(self, key: bytes, repeat: _Send, once: _Send) -> None:
-        """`repeat` sends an operation until it is answered. `once` raises OutcomeUnknown instead."""
+        """Create a fence at `key`. `repeat` sends an operation until it is answered. `once` raises OutcomeUnknown
+        instead.
+        """
         self._key = key
         self._repeat, self._once = repeat, once
         self._moved_at = -1  # the fence's mod revision, as last seen; the first write fails and learns it

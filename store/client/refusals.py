@@ -25,7 +25,7 @@ _BY_HTTP = {401: Code.UNAUTHENTICATED, 403: Code.PERMISSION_DENIED, 429: Code.RE
 
 
 def error_of(status: int, body: bytes) -> StoreError:
-    """The error that an answer tells; a body that is no gateway error is quoted, shortened."""
+    """Turn a failed HTTP response into an error. A body that is not a gateway's error is quoted, shortened."""
     if body.startswith(NAMELESS):
         return PermissionDenied(
             "this etcd has authentication enabled, and its JSON gateway does not take a client certificate for a "

@@ -29,8 +29,9 @@ class Session:
         send: Callable[[bytes], Awaitable[Any]],
         is_wanted: bool,
     ) -> None:
-        """`send` repeats an encoded write until it has an outcome, and raises SessionExpired only if no attempt can
-        have been applied."""
+        """Prepare a session, which the first write opens. `send` repeats an encoded write until it has an outcome,
+        and raises SessionExpired only if no attempt can have been applied.
+        """
         self.is_wanted = is_wanted
         self._endpoints = endpoints
         self._open, self._send = open, send

@@ -68,7 +68,7 @@ class Transport:
         return await (self._failover.repeat(attempt) if idempotent else self._failover.once(attempt))
 
     def operate(self, operation: t.Operation, needs_leader: bool = True) -> Awaitable[Any]:
-        """Have whichever member can answer carry it out; the response of its kind."""
+        """Have any member that can answer carry out the operation, and return the matching response."""
         if self.renaming is not None:
             return self._operate_renamed(self.renaming, operation, needs_leader)
         return self._route(operation, needs_leader)
@@ -200,7 +200,7 @@ class Transport:
         now: float,
         limit: float,
     ) -> bytes:
-        """The wait for a turn is not the member's, and does not count against its time."""
+        """Make one attempt at a POST. Time spent waiting for a free slot does not count against the member."""
         headers = (LEADER_HEADERS if needs_leader else HEADERS) + EXTRA_HEADERS.get()
         async with self._slots:
             connect_s = min(self.endpoints.patience_s(number), limit - now)
@@ -248,7 +248,8 @@ class Transport:
     async def ask(
         self, endpoint: Endpoint, method: str, path: str, body: bytes, timeout_s: float
     ) -> Response:
-        """One exchange with exactly this endpoint, without fail-over."""
+        """Send one request to exactly this endpoint, without failover, and return the response. Raises
+        Unavailable."""
         token = (self._token and self._token.header) or b""
         try:
             connection = await endpoint.acquire(timeout_s)
@@ -272,6 +273,8 @@ class Transport:
 
 
 def is_duplex(response: Response) -> bool:
-    """Balsa's gateway takes further messages on an open watch over HTTP/1.1; etcd's would wait for the
-    body's end."""
+    """Tell whether the server is Balsa's gateway, which takes further messages on an open HTTP/1.1 watch.
+
+    etcd's gateway would wait for the end of the body.
+    """
     return response.headers.get(b"server", b"").lower().startswith(b"balsa")

@@ -198,8 +198,9 @@ class Op:
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The `range_end` that makes a range cover every key with `prefix` (b"\\0" means: to the end of all
-    keys)."""
+    """Return the `range_end` that makes a range cover every key with `prefix` (b"\\0" means: to the end of all
+    keys).
+    """
     stripped = prefix.rstrip(b"\xff")
     if not stripped:
         return b"\x00"

@@ -146,8 +146,10 @@ class Watch:
         return request
 
     async def _receive(self) -> WatchResponse | None:
-        """The next response worth telling; None for one that is not. Raises Unavailable when the stream is
-        over."""
+        """Read one message, and return its response, or None if the caller need not see it.
+
+        Raises Unavailable when the stream has ended.
+        """
         if self._stream is None:
             return None
         line = await self._read_line(self._stream)
@@ -169,7 +171,7 @@ class Watch:
             raise
 
     def _refusal(self, error: StoreError) -> StoreError:
-        """What will be refused again is the caller's; everything else is a reason to ask another member."""
+        """Return a permanent error as it is. Turn any other into Unavailable, so that another member is tried."""
         if isinstance(error, InvalidArgument | PermissionDenied | Compacted):
             return error
         return Unavailable(error.message, error.code)
@@ -209,7 +211,7 @@ class Watch:
         self._endpoint.last_heard = asyncio.get_running_loop().time()
 
     async def _ask_version(self, endpoint: Endpoint, least_s: float = 0.0) -> Response:
-        """A member that was too slow for this gets more time when its turn comes again."""
+        """Probe a member with GET /version. One that was too slow gets more time for its next probe."""
         clock = asyncio.get_running_loop().time
         began, timeout_s = clock(), max(least_s, endpoint.probe_timeout.seconds)
         try:
