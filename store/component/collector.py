@@ -17,7 +17,7 @@ _MIDDLE_GENERATION = 1
 
 class Freezer:
     def __init__(self, blocks: Callable[[], int]) -> None:
-        """`blocks` counts the blocks of Python's allocator that are in use."""
+        """Create a freezer. `blocks` counts the blocks of Python's allocator that are in use."""
         self._blocks = blocks
         self._has_frozen = False
 

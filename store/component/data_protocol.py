@@ -13,7 +13,7 @@ BUFFER_BYTES = 256 * 1024
 
 
 class _Buffer(threading.local):
-    """One for all connections of a thread, so of a loop: what it holds is taken out before the loop goes on."""
+    """The receive buffer that all connections of a thread share. It is copied out before the loop goes on."""
 
     def __init__(self) -> None:
         self.view = memoryview(bytearray(BUFFER_BYTES))

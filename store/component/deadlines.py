@@ -23,7 +23,7 @@ class Alarm:
         self._timer: asyncio.TimerHandle | None = None
 
     def set(self, at: float) -> None:
-        """`at` is a time of the running loop."""
+        """Make the alarm ring no later than `at`, which is a time of the running loop."""
         if at < self._at:
             self.cancel()
             self._at = at

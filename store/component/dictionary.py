@@ -18,10 +18,13 @@ LIKE = 10  # a value that shrinks to less than a tenth is like the dictionary
 
 
 class Compressor:
-    """`pack` each value. When a new dictionary `is_due`, `renew` makes the one for what is packed next."""
+    """A compressor whose dictionary follows the values. Call `pack` for each, and `renew` when a dictionary
+    `is_due`.
+    """
 
     def __init__(self, cost_per_byte: float) -> None:
-        """`cost_per_byte`: how many bytes it takes to keep a byte of a dictionary."""
+        """Start without a dictionary. `cost_per_byte` is how many bytes it takes to keep one byte of a
+        dictionary."""
         self._cost_per_byte = cost_per_byte
         self._samples: OrderedDict[Hashable, bytes] = OrderedDict()
         self._size = 0
@@ -30,7 +33,11 @@ class Compressor:
         self._compressor = zstandard.ZstdCompressor(level=LEVEL)
 
     def pack(self, name: Hashable, value: bytes, *, secret: bool = False) -> bytes:
-        """`name` is that of the object; a newer state of it takes the place of an older one among the samples."""
+        """Compress a value. If it compresses badly and is not `secret`, keep it as a sample for the next
+        dictionary.
+
+        `name` identifies the object, so that a newer state of it replaces an older one among the samples.
+        """
         packed = self._compressor.compress(value)
         if len(packed) * LIKE > len(value) and not secret and len(value) <= DICTIONARY_BYTES // 4:
             self._wasted += len(packed) - len(value) // LIKE
@@ -53,7 +60,7 @@ class Compressor:
 
 
 def decompressor(dictionary: bytes | None = None) -> zstandard.ZstdDecompressor:
-    """Make the reader of what was packed after this dictionary; None: after none."""
+    """Return a decompressor for values packed with this dictionary, or with None for those packed without one."""
     return zstandard.ZstdDecompressor(dict_data=None if dictionary is None else _dictionary(dictionary))
 
 

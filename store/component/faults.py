@@ -25,9 +25,10 @@ CUT_INTERVAL_S = 0.05
 
 
 class Faults:
-    """`deaf`: nothing arrives. `mute`: nothing leaves. `delay_s`: what arrives is so late. `dns`: "fail" or
-    "silent". `full_disk`: the kernel refuses every write to a file. `cut_peers`: the members of the store with
-    which this one exchanges no messages."""
+    """The faults injected into this process. `deaf`: nothing arrives. `mute`: nothing leaves. `delay_s`: what
+    arrives is so late. `dns`: "fail" or "silent". `full_disk`: the kernel refuses every write to a file.
+    `cut_peers`: the members of the store with which this one exchanges no messages.
+    """
 
     def __init__(
         self,
@@ -64,7 +65,10 @@ _true_s, _true_ns = time.time, time.time_ns
 
 
 def tell(path: Path, pid: int, wanted: dict[str, Any]) -> None:
-    """For whoever starts the process: `wanted` are arguments of `Faults`. `pid` is 0 while it does not run."""
+    """Write a process's fault file, and signal the process to read it.
+
+    `wanted` holds arguments of `Faults`. `pid` is 0 while the process does not run.
+    """
     if wanted:
         draft = path.with_suffix(".new")
         draft.write_text(json.dumps(wanted))
@@ -76,7 +80,10 @@ def tell(path: Path, pid: int, wanted: dict[str, Any]) -> None:
 
 
 def listen() -> None:
-    """The variable is taken out of the environment, because nobody would tell our children that a fault is over."""
+    """Read the fault file that BALSA_FAULTS names, now and at each signal.
+
+    The variable is removed from the environment, because nobody would tell child processes that a fault is over.
+    """
     if name := os.environ.pop(VARIABLE, ""):
         asyncio.get_running_loop().add_signal_handler(SIGNAL, _read, Path(name))
         _read(Path(name))
@@ -93,8 +100,11 @@ def _read(path: Path) -> None:
 
 
 def _limit_files(is_full: bool) -> None:
-    """With a size limit of 0, every write to a regular file fails with EFBIG, whichever code makes it. Any user may
-    set that, and it fills no disk that others need."""
+    """Simulate a full disk by a file size limit of 0, or lift that limit.
+
+    Every write to a regular file then fails with EFBIG, whichever code makes it. Any user may set the limit, and it
+    fills no disk that others need.
+    """
     hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
     resource.setrlimit(resource.RLIMIT_FSIZE, (0 if is_full else hard, hard))
 
@@ -106,7 +116,7 @@ def obey(wanted: Faults) -> None:
 
 
 def wall_s() -> float:
-    """`time.time` for those who keep the function, and so would not see that it is replaced."""
+    """Return the wall time with the injected skew, for callers that would keep a reference to `time.time`."""
     return _true_s() + now.clock_ahead_s
 
 

@@ -75,7 +75,9 @@ class FreePages:
         self._mapped_bytes = usage().virtual_bytes
 
     def follow_growth(self) -> None:
-        """Call often, from any thread. If more memory has been mapped, let Python use released pages again."""
+        """Let Python use some released pages again if more memory has been mapped. Call this often, from any
+        thread.
+        """
         if self._held and (before_bytes := self._mapped_bytes):
             self._mapped_bytes = usage().virtual_bytes
             if self._mapped_bytes > before_bytes:

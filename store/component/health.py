@@ -38,7 +38,7 @@ class Slis:
 def report(
     path: str, checks: Mapping[str, Check], verbose: bool, slis: Slis | None = None
 ) -> tuple[int, str]:
-    """Status and body for `path` ("/readyz", "/readyz/store")."""
+    """Run the checks for a path such as "/readyz" or "/readyz/store", and return the HTTP status and body."""
     endpoint, _, only = path.strip("/").partition("/")
     if only and only not in checks:
         return 404, "404 page not found\n"
@@ -55,7 +55,7 @@ def report(
 
 
 def metrics(request: web.BaseRequest, registry: CollectorRegistry = REGISTRY) -> web.Response:
-    """All of them, or those that `?name[]=` asks for."""
+    """Respond with all metrics, or with those that `?name[]=` asks for."""
     names = request.query.getall("name[]", [])
     body = generate_latest(registry.restricted_registry(names) if names else registry)
     return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})

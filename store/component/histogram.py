@@ -36,5 +36,5 @@ class Histogram:
 
 
 def exponential(start_s: float, factor: float, count: int) -> list[float]:
-    """Bounds, each `factor` times the one before."""
+    """Return `count` bucket bounds from `start_s` on, each `factor` times the one before."""
     return [round(start_s * factor**number, 12) for number in range(count)]

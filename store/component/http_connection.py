@@ -42,8 +42,9 @@ class Response:
 
 
 class Connection(asyncio.Protocol):
-    """`request` for one exchange; `open_stream` turns the connection into a stream for the rest of its
-    life."""
+    """An HTTP/1.1 client connection. `request` makes one exchange, and `open_stream` turns the connection into a
+    stream for the rest of its life.
+    """
 
     def __init__(self, host_header: str) -> None:
         self._prefix = f" HTTP/1.1\r\nHost: {host_header}\r\n".encode()
@@ -60,11 +61,13 @@ class Connection(asyncio.Protocol):
 
     @property
     def usable(self) -> bool:
-        """Open, idle and able to take a request."""
+        """Tell whether the connection is open and idle, and so can take a request."""
         return self._transport is not None and self._waiter is None and self._stream is None
 
     async def request(self, method: str, path: str, body: bytes, headers: bytes = b"") -> Response:
-        """One exchange. Cancelling it closes the connection: its answer would come too late for anybody."""
+        """Send a request and return its response. Cancelling closes the connection, since nobody would read the
+        answer.
+        """
         if faults.now.network:
             await self._cross()
         self._send_head(method, path, headers, f"Content-Length: {len(body)}\r\n\r\n".encode(), body)
@@ -84,8 +87,10 @@ class Connection(asyncio.Protocol):
             raise
 
     async def upgrade(self, path: str, protocol: bytes) -> asyncio.Transport | None:
-        """The socket, for a protocol in which the client speaks first. None when the server does not know that one;
-        the connection is closed then."""
+        """Upgrade to a protocol in which the client speaks first, and return the transport.
+
+        If the server refuses, close the connection and return None.
+        """
         answer = await self.request("GET", path, b"", b"Connection: Upgrade\r\nUpgrade: %b\r\n" % protocol)
         if answer.status != 101:
             self.abort()
@@ -106,7 +111,7 @@ class Connection(asyncio.Protocol):
         return stream
 
     def open_body(self, method: str, path: str, headers: bytes) -> BodyStream:
-        """A request without a body, whose answer is read as it comes."""
+        """Send a request without a body, and return a stream from which its answer is read as it arrives."""
         self._send_head(method, path, headers, b"\r\n", b"")
         self._stream = BodyStream(self)
         return self._stream
@@ -277,7 +282,7 @@ class BodyStream:
 
 
 class LineStream(BodyStream):
-    """Each piece is a line."""
+    """A response body that is read line by line."""
 
     def __init__(self, connection: Connection) -> None:
         super().__init__(connection)

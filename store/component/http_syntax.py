@@ -234,7 +234,7 @@ class Counted:
 
 @dataclass(slots=True)
 class Endless:
-    """Ends with its connection."""
+    """A body without a length, which ends when its connection closes."""
 
     done: bool = False
 

@@ -39,7 +39,7 @@ class Logger:
         self._log(logging.ERROR, message, pairs)
 
     def exception(self, message: str, **pairs: Any) -> None:
-        """Call it in an `except`: the traceback follows the line."""
+        """Log an error with the current traceback. Call this in an `except` block."""
         if self._logger.isEnabledFor(logging.ERROR):
             self._logger.error(message, extra={"pairs": pairs}, exc_info=True)
 

@@ -13,7 +13,10 @@ _CLONE_NEWNET = 0x40000000
 
 
 def made_in(namespace: str, make: Callable[[], socket.socket]) -> socket.socket:
-    """Call `make` there, in a thread that then ends: without privileges it could not come back. Raises OSError."""
+    """Call `make` in a network namespace, and return its socket. Raises OSError.
+
+    It runs in a thread that then ends, because without privileges a thread could not switch back.
+    """
 
     def visit() -> socket.socket:
         with Path(namespace).open("rb") as place:

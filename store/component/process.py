@@ -67,7 +67,11 @@ Main = Callable[[argparse.Namespace, Lifecycle], Coroutine[None, None, None]]
 def run(
     component: str, parser: Parser, argv: Sequence[str], main: Main, *, works_in_batches: bool = False
 ) -> int:
-    """`works_in_batches`: it gets long time slices while it is busy. Not for a process that starts others."""
+    """Parse the flags, run `main` in an event loop, and return the process's exit status.
+
+    With `works_in_batches` the process gets long time slices while it is busy. That is not for a process that
+    starts others.
+    """
     args = parser.parse(argv)
     logs.setup(args.v, args.log_format)
     log = logs.get(component)
@@ -92,8 +96,11 @@ def _status_after(error: Exception, usual: int, is_supervised: bool) -> int:
 
 
 def allow_open_files() -> None:
-    """Each watch and each connection takes one or two, and shells often start programs with 1,024. Not more
-    than needed: pods inherit it, and some programs go through all numbers up to their limit."""
+    """Raise the soft limit of open files to `OPEN_FILES`, as far as the system allows.
+
+    Each watch and each connection takes one or two, and shells often start programs with 1,024. The limit goes no
+    higher than needed: pods inherit it, and some programs go through all numbers up to their limit.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = OPEN_FILES if hard == resource.RLIM_INFINITY else min(OPEN_FILES, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
@@ -134,7 +141,9 @@ async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bo
 
 
 def _unhandled(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """uvloop calls it a fatal error when a TLS connection has data left to read at the moment it is lost. Whoever
-    uses the connection is told of the loss anyway, and a process that was frozen loses many at once."""
+    """Log the loop's unhandled errors, except uvloop's about a TLS connection that is lost with data left to read.
+
+    The connection's user is told of the loss anyway, and a process that was frozen loses many at once.
+    """
     if not str(context.get("exception")).endswith(CLOSED):
         loop.default_exception_handler(context)

@@ -38,7 +38,7 @@ class Buckets:
         self.total += value
 
     def cumulative(self) -> list[tuple[str, float]]:
-        """As Prometheus writes it: upper bound and how many are not above it."""
+        """Return each bucket's upper bound with the number of values at or below it, as Prometheus writes them."""
         so_far = 0
         found: list[tuple[str, float]] = []
         for bound, count in zip((*self.bounds, None), self.counts, strict=True):

@@ -40,7 +40,10 @@ def health_server(
     live: Mapping[str, Check] | None = None,
     ready: Mapping[str, Check] | None = None,
 ) -> HealthServer | None:
-    """None without a port or certificate: nothing is ever served in the clear. Raises FatalError."""
+    """Bind the server of health and metrics that the flags describe. Raises FatalError.
+
+    Return None if there is no port or no certificate, since nothing is ever served without TLS.
+    """
     if not args.secure_port or not args.tls_cert_file:
         return None
     context = server_context(args.tls_cert_file, args.tls_private_key_file, args.client_ca_file or None)

@@ -45,7 +45,8 @@ def _look(was_busy: bool, since_s: float, cpu_s: float) -> None:
 
 
 def _set_policy(is_busy: bool) -> bool:
-    """Return whether the kernel allows it."""
+    """Set this thread's scheduling policy for a busy or an idle process, and return whether the kernel allowed
+    it."""
     policy, slice_ns = (os.SCHED_BATCH, _SLICE_NS) if is_busy else (os.SCHED_OTHER, 0)
     attributes = _SCHED_ATTR.pack(_SCHED_ATTR.size, policy, _RESET_ON_FORK, os.nice(0), 0, slice_ns, 0, 0)
     return bool(ctypes.CDLL(None).syscall(_SCHED_SETATTR[platform.machine()], 0, attributes, 0) == 0)

@@ -26,7 +26,8 @@ class AdaptiveTimeout:
         self._most_s = max(least_s, most_s)
 
     def expired(self, waited_s: float) -> None:
-        """Grow from what that wait was given, so that many waits that expire together count as one."""
+        """Grow the timeout after a wait expired. It doubles `waited_s`, so waits that expire together count as
+        one."""
         doubled_s = 2 * min(waited_s, overload.stretched(self.least_s))
         self.seconds = min(max(self.seconds, doubled_s), self._most_s)
 

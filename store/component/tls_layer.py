@@ -30,15 +30,18 @@ def accepting(
     context: ssl.SSLContext | None,
     handshake_timeout_s: float = HANDSHAKE_TIMEOUT_S,
 ) -> Callable[[], asyncio.Protocol]:
-    """For `loop.create_server`. The protocol hears of a connection once its handshake has succeeded. Without a
-    context there is no TLS."""
+    """Return a protocol factory for `loop.create_server` that adds TLS, unless `context` is None.
+
+    The inner protocol hears of a connection once its handshake has succeeded.
+    """
     if context is None:
         return protocol
     return lambda: TlsLayer(protocol(), context, None, handshake_timeout_s)
 
 
 async def connect(protocol: P, host: str, port: int, context: ssl.SSLContext | None) -> P:
-    """Without a context there is no TLS. Raises OSError, of which TLS's errors are a kind."""
+    """Connect a protocol to a server, by TLS unless `context` is None. Raises OSError, which includes TLS
+    errors."""
     loop = asyncio.get_running_loop()
     if context is None:
         await loop.create_connection(lambda: protocol, host, port)
@@ -143,8 +146,10 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
             self._flush()
 
     def close(self) -> None:
-        """The socket stays open until the peer has said good-bye too. To close it while data still arrives would
-        reset the connection, and the peer might lose the last answer."""
+        """Send TLS's close_notify, and keep the socket open until the peer has sent its own.
+
+        Closing it while data still arrives would reset the connection, and the peer might lose the last answer.
+        """
         if not self._has_opened or self._is_closing or self._below is None:
             self._is_closing = True
             return
@@ -188,7 +193,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
     # -- between them --
 
     def _shake_hands(self) -> bool:
-        """Says whether the handshake is complete."""
+        """Continue the handshake, and return whether it is complete."""
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
@@ -206,7 +211,7 @@ class TlsLayer(asyncio.Protocol, asyncio.Transport):
         return True
 
     def _decrypt(self) -> tuple[list[bytes], bool]:
-        """All whole records, and whether nothing will follow them."""
+        """Decrypt all complete records, and return them with whether the TLS stream has ended."""
         pieces: list[bytes] = []
         try:
             while self._incoming.pending:

@@ -33,13 +33,16 @@ def _find(variable: str, usual: str, environment: Mapping[str, str]) -> Path:
 
 
 def _can_be_written(path: Path) -> bool:
-    """Or made."""
+    """Tell whether the path is a writable directory, or can be created as one."""
     nearest = next(each for each in (path, *path.parents) if os.access(each, os.F_OK))
     return nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)
 
 
 def _temporary(variable: str) -> Path:
-    """In a user namespace several users have the same number, so the first that is our own counts."""
+    """Return a private directory among the temporary files. Raises PermissionError.
+
+    Users in different user namespaces may have the same UID, so names are tried until one belongs to this user.
+    """
     for number in range(MAX_NAMES):
         own = Path(tempfile.gettempdir(), f"balsa-{os.geteuid()}-{number}")
         with contextlib.suppress(FileExistsError):

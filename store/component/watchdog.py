@@ -15,7 +15,10 @@ _INTERVAL_S = 4.0
 
 
 def start() -> None:
-    """The variable is taken out of the environment, since our children do not have the descriptor."""
+    """Start signalling the eventfd that BALSA_WATCHDOG names, if any.
+
+    The variable is removed from the environment, since child processes do not have the descriptor.
+    """
     if number := os.environ.pop(VARIABLE, ""):
         os.set_inheritable(int(number), False)
         _beat(int(number))
