@@ -45,7 +45,7 @@ class KeyPair:
     key_pem: bytes
 
     def write(self, cert_path: Path, key_path: Path) -> None:
-        """Key first: a reader that finds the new certificate finds its key."""
+        """Write the key and then the certificate, so that a reader that finds the new certificate finds its key."""
         write_atomic(key_path, self.key_pem)
         write_atomic(cert_path, self.cert_pem, PUBLIC_MODE)
 
@@ -109,13 +109,15 @@ class CertificateAuthority:
         KeyPair(self.cert_pem, private_pem(self._key)).write(cert_path, key_path)
 
     def issue_server(self, common_name: str, sans: Sequence[str]) -> KeyPair:
-        """`sans`: DNS names and IP addresses, told apart by their form."""
+        """Issue a server's key and certificate. `sans` holds DNS names and IP addresses, told apart by their
+        form."""
         return self._issue(common_name, (), sans, (SERVER,))
 
     def issue_client(
         self, common_name: str, organizations: Sequence[str] = (), lifetime: datetime.timedelta | None = None
     ) -> KeyPair:
-        """The common name is the user, the organizations are the groups."""
+        """Issue a client's key and certificate. The common name is the user, and the organizations are the
+        groups."""
         return self._issue(common_name, organizations, (), (CLIENT,), lifetime)
 
     def issue_peer(
@@ -125,7 +127,9 @@ class CertificateAuthority:
         organizations: Sequence[str] = (),
         lifetime: datetime.timedelta | None = None,
     ) -> KeyPair:
-        """For a process that both serves and dials: a store member, a node agent."""
+        """Issue a key and a certificate for a process that is both server and client, such as a store member or a
+        node agent.
+        """
         return self._issue(common_name, organizations, sans, (SERVER, CLIENT), lifetime)
 
     def sign_request(

@@ -24,8 +24,8 @@ _let_through = openssl.Verify(lambda store, argument: 1)  # OpenSSL keeps its ad
 def request_client_certificates(context: ssl.SSLContext, ca_files: Sequence[str | os.PathLike[str]]) -> bool:
     """Ask every client of this server for a certificate of one of these authorities, and let all of them through.
 
-    False where this interpreter hides its OpenSSL: then a certificate of another authority ends the handshake. The
-    files are readable authorities.
+    Return False if this interpreter hides its OpenSSL: then a certificate of another authority ends the handshake.
+    The files must be readable CA certificates.
     """
     context.verify_mode = ssl.CERT_OPTIONAL
     # A session that is resumed from a ticket has lost the certificates between the client's and its authority.
@@ -44,7 +44,7 @@ def request_client_certificates(context: ssl.SSLContext, ca_files: Sequence[str 
 
 
 def shown_by_client(tls: ssl.SSLObject) -> tuple[bytes, ...]:
-    """The certificates of a handshake, DER, unverified: the client's own, and those that it sent with it."""
+    """Return the peer's unverified certificates as DER: its own first, then those that it sent with it."""
     own = tls.getpeercert(binary_form=True)
     if own is None:
         return ()

@@ -17,7 +17,10 @@ _SET_GROUPS_LIST = 92
 
 
 def choose_curves(context: ssl.SSLContext, curves: bytes = CURVES) -> None:
-    """Where this interpreter hides its OpenSSL, handshakes only take longer."""
+    """Limit a context's key exchange to elliptic curves, on OpenSSL before 3.5.
+
+    If this interpreter hides its OpenSSL, nothing is changed, and handshakes only take longer.
+    """
     if ssl.OPENSSL_VERSION_INFO[:2] >= WITH_BETTER_DEFAULTS:
         return
     if found := openssl.of(context):

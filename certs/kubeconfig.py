@@ -1,5 +1,6 @@
-"""kubeconfig files: one cluster, one user, one context is all a component needs; reading takes what kubectl
-writes, certificates inline or by file."""
+"""Read and write kubeconfig files. A written one has one cluster, one user and one context, which is all that a
+component needs. Reading accepts what kubectl writes, with certificates inline or in files.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +33,7 @@ class KubeConfig:
     token: str = ""
     token_file: str = ""
     namespace: str = "default"
-    server_name: str = ""  # that the server's certificate is for, where it is not the host's
+    server_name: str = ""  # the name in the server's certificate, if that is not the host's
     insecure: bool = False  # trust whoever answers
     plugin: dict[str, Any] | None = field(
         default=None, compare=False
@@ -83,8 +84,9 @@ class KubeConfig:
         }
 
     def ssl_context(self) -> ssl.SSLContext:
-        """A client context, which trusts this machine's authorities where the file names none. OpenSSL takes the
-        key from a file only, so it passes through a private one. Raises Unreadable."""
+        """Build a client's TLS context, which trusts this machine's authorities where the file names none. OpenSSL
+        takes the key from a file only, so it passes through a private one. Raises Unreadable.
+        """
         context = tls.client_context_of(self.ca_data)
         if self.insecure:
             context.check_hostname = False

@@ -18,13 +18,15 @@ from certs import yaml_text
 from certs.errors import Unreadable
 from certs.kubeconfig import KubeConfig
 
-NO_LIMIT = 1 << 30  # of a line's width: long values are not folded
+NO_LIMIT = 1 << 30  # as a line width, it keeps long values from being folded
 _COMMENT = re.compile(r"^\s*#|\s#", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class FormerNames:
-    """Under which the same cluster was known: the context goes on working, the others where they are."""
+    """The names under which the cluster was known before. That context keeps working, and the cluster and user
+    entries are updated if they exist.
+    """
 
     cluster: str
     user: str
@@ -40,8 +42,9 @@ def merge(
     former: FormerNames | None = None,
     servers: Mapping[str, str] | None = None,
 ) -> str:
-    """The file's new text, with a cluster, a user and a context called `name`; the same text when nothing is to be
-    changed. Each of `servers`, which are URLs by name, gets the context NAME@SERVER. Raises Unreadable."""
+    """Return the kubeconfig's text with a cluster, a user and a context called `name`; the same text when nothing
+    is to be changed. Each of `servers`, which are URLs by name, gets the context NAME@SERVER. Raises Unreadable.
+    """
     root = _root(text)
     document = config.document(name, name)
     cluster, user, context = (document[kind][0] for kind in ("clusters", "users", "contexts"))
@@ -60,7 +63,7 @@ def merge(
 
 
 def remove(text: str, name: str) -> str:
-    """Without the cluster, user and context `name`. Raises Unreadable."""
+    """Return the kubeconfig's text without the entries called `name` or NAME@SERVER. Raises Unreadable."""
     root = _root(text)
     return _text(root) if _drop(root, lambda each: each.partition("@")[0] == name) else text
 
@@ -114,7 +117,7 @@ def _text(root: MappingNode) -> str:
 
 
 def _put(root: MappingNode, kind: str, entry: dict[str, Any]) -> bool:
-    """In the place of the entry with its name, else at the end; False: it is there already."""
+    """Replace the entry that has the same name, or else append it. Return whether anything changed."""
     entries, wanted = _entries(root, kind), _node(entry)
     for index, each in enumerate(entries.value):
         if _scalar(each, "name") == entry["name"]:
@@ -132,7 +135,7 @@ def _refresh(root: MappingNode, kind: str, entry: dict[str, Any]) -> bool:
 
 
 def _put_context(root: MappingNode, name: str, context: dict[str, str], previous: str) -> bool:
-    """The namespace that the user has chosen stays."""
+    """Add or replace a context, keeping the namespace that the user has chosen. Return whether it changed."""
     known = {_scalar(each, "name"): _get(each, "context") for each in _entries(root, "contexts").value}
     namespace = _scalar(known.get(name, known.get(previous)), "namespace")
     chosen = {"namespace": namespace} if namespace else {}
@@ -177,7 +180,7 @@ def _node(value: Any) -> Any:
 
 
 def _plain(node: Node) -> Any:
-    """To compare by: without styles."""
+    """Convert a YAML node to dicts, lists and strings, so that nodes can be compared regardless of style."""
     if isinstance(node, MappingNode):
         return {str(name.value): _plain(value) for name, value in node.value}
     if isinstance(node, SequenceNode):

@@ -12,8 +12,9 @@ _KNOWN = (x509.DNSName, x509.RFC822Name, x509.UniformResourceIdentifier, x509.IP
 
 
 def permits(constraints: x509.NameConstraints, certificate: x509.Certificate) -> bool:
-    """Whether the subject and all alternative names lie within the constraints. Kinds of names that cannot be
-    compared here are not permitted."""
+    """Tell whether the subject and all alternative names lie within the constraints. Kinds of names that cannot be
+    compared here are not permitted.
+    """
     permitted, excluded = constraints.permitted_subtrees or [], constraints.excluded_subtrees or []
     if not all(isinstance(each, _KNOWN) for each in (*permitted, *excluded)):
         return False
@@ -36,7 +37,7 @@ def names_of(certificate: x509.Certificate) -> Sequence[x509.GeneralName]:
 
 
 def _covers(subtree: x509.GeneralName, name: x509.GeneralName) -> bool:
-    """Both are of one kind."""
+    """Tell whether a constraint's subtree contains a name. Both must be of the same kind."""
     if isinstance(subtree, x509.IPAddress) and isinstance(name, x509.IPAddress):
         network, address = subtree.value, name.value
         return network.version == address.version and address in network  # type: ignore[operator]
@@ -54,8 +55,11 @@ def _covers(subtree: x509.GeneralName, name: x509.GeneralName) -> bool:
 
 
 def _within(host: str, domain: str, exact: bool) -> bool:
-    """A domain that begins with a dot covers the hosts below it; another one itself, and unless `exact` those
-    too."""
+    """Tell whether a host lies within a domain.
+
+    A domain with a leading dot covers only the hosts below it. Any other covers itself and, unless `exact`, the
+    hosts below it too.
+    """
     if not domain or host == domain:
         return True
     if domain.startswith("."):
@@ -64,7 +68,7 @@ def _within(host: str, domain: str, exact: bool) -> bool:
 
 
 def _parts(name: x509.Name) -> list[frozenset[tuple[str, str]]]:
-    """What is compared of a name: neither case nor spaces count."""
+    """Normalize a distinguished name for comparison, ignoring case and extra spaces."""
     return [
         frozenset((each.oid.dotted_string, " ".join(str(each.value).lower().split())) for each in part)
         for part in name.rdns

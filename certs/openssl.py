@@ -1,6 +1,6 @@
 """The OpenSSL that Python's `ssl` uses, for what `ssl` has no function for.
 
-Not every interpreter shows it. Who asks here says what happens without it.
+Not every interpreter shows it. Each caller documents what happens without it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Verify = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)
 
 
 def of(context: ssl.SSLContext) -> tuple[ctypes.CDLL, int] | None:
-    """The library, and the address at which it has this context."""
+    """Return the OpenSSL library and the address of this context's SSL_CTX, or None if they cannot be reached."""
     library = _library()
     address = ctypes.c_void_p.from_address(id(context) + object.__basicsize__).value if library else None
     if library is None or not address or library.SSL_CTX_get_options(address) != context.options:

@@ -26,7 +26,9 @@ _CIPHERS = "@SECLEVEL=1:ECDH+AESGCM:ECDH+CHACHA20:ECDH+AES:!aNULL:!eNULL:!aDSS:!
 
 
 def context_for(ca_pem: bytes) -> ssl.SSLContext:
-    """Trust the authorities of a text alone; without one, those of this machine. Raises Unreadable."""
+    """Build a client context that trusts only the CAs in `ca_pem`, or the system's if it is empty. Raises
+    Unreadable.
+    """
     if not ca_pem:
         return tls.client_context_of()
     context = _Context(ssl.PROTOCOL_TLS_CLIENT)
@@ -83,7 +85,9 @@ class _Connection(ssl.SSLObject):
         self._is_verified = True
 
     def write(self, data: Any) -> int:
-        """Send nothing unverified: OpenSSL would make a handshake that nobody has asked for by itself."""
+        """Write data only after the server is verified. OpenSSL would otherwise do an unchecked handshake by
+        itself.
+        """
         if not self._is_verified:
             self.do_handshake()
         return super().write(data)

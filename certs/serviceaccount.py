@@ -35,7 +35,7 @@ def create_key(private_path: Path, public_path: Path) -> None:
 
 
 def load_private_key(path: Path) -> PrivateKey:
-    """The first key of a file that can sign tokens. Raises Unreadable."""
+    """Load the first key of a file that can sign tokens. Raises Unreadable."""
     for kind, block in _blocks(path):
         if kind.endswith("PRIVATE KEY") and (key := _private(block)) is not None:
             return key
@@ -43,7 +43,8 @@ def load_private_key(path: Path) -> PrivateKey:
 
 
 def load_public_keys(path: Path) -> list[PublicKey]:
-    """Every key of a file, by itself or as part of a private key or a certificate. Raises Unreadable."""
+    """Load every public key of a file, by itself or as part of a private key or a certificate. Raises
+    Unreadable."""
     found = [key for kind, block in _blocks(path) if (key := _public(kind, block)) is not None]
     if not found:
         raise Unreadable(f"{path} does not hold any RSA or ECDSA public keys (P-256, P-384 or P-521)")
@@ -51,13 +52,13 @@ def load_public_keys(path: Path) -> list[PublicKey]:
 
 
 def key_id(key: PublicKey) -> str:
-    """As kube-apiserver derives it: unpadded base64url of the SHA-256 of the DER public key."""
+    """Compute a key's ID as kube-apiserver does: the unpadded base64url of the SHA-256 of the DER public key."""
     der = key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     return base64.urlsafe_b64encode(hashlib.sha256(der).digest()).rstrip(b"=").decode()
 
 
 def algorithm(key: PublicKey) -> str:
-    """What the tokens of this key are signed with, by its name in RFC 7518."""
+    """Return the RFC 7518 name of the algorithm with which this key's tokens are signed."""
     return "RS256" if isinstance(key, rsa.RSAPublicKey) else _BY_CURVE[key.curve.name]
 
 
@@ -71,7 +72,7 @@ def _blocks(path: Path) -> Iterator[tuple[str, bytes]]:
 
 
 def _private(block: bytes) -> PrivateKey | None:
-    """None for one that cannot be read, is encrypted, or signs no tokens."""
+    """Parse a PEM private key, or return None if it is unreadable, encrypted, or of a kind that signs no tokens."""
     try:
         key = serialization.load_pem_private_key(block, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
@@ -82,7 +83,7 @@ def _private(block: bytes) -> PrivateKey | None:
 
 
 def _public(kind: str, block: bytes) -> PublicKey | None:
-    """Likewise."""
+    """Return the public key in a PEM key or certificate, or None if it is unreadable or cannot verify tokens."""
     if kind.endswith("PRIVATE KEY"):
         private = _private(block)
         return private.public_key() if private is not None else None

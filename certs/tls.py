@@ -42,8 +42,9 @@ def server_context(
     require_client_cert: bool = True,
     min_tls13: bool = True,
 ) -> ssl.SSLContext:
-    """A server's context. With a client CA, a client must have a certificate of it, or with
-    `require_client_cert=False` is asked for one (`ask_clients`). Raises Unreadable."""
+    """Build a server's TLS context. With a client CA, a client must have a certificate of it, or with
+    `require_client_cert=False` is asked for one (`ask_clients`). Raises Unreadable.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     choose_curves(context)
     context.minimum_version = ssl.TLSVersion.TLSv1_3 if min_tls13 else ssl.TLSVersion.TLSv1_2
@@ -58,9 +59,12 @@ def server_context(
 
 
 def ask_clients(context: ssl.SSLContext, ca_files: Sequence[StrPath]) -> bool:
-    """Have a server ask for certificates of these authorities, and let everybody through: who has none, or another
-    one, authenticates otherwise or not at all. What a certificate says counts only once `certs.verification` has
-    verified it. False where this Python cannot do so, and the handshake verifies it. Raises Unreadable."""
+    """Have a server request certificates of these CAs, but accept every client. Raises Unreadable.
+
+    A client with no certificate, or another one, authenticates otherwise or not at all. A certificate counts only
+    once `certs.verification` has verified it. Return False if this Python cannot do that, so that the handshake
+    verifies certificates itself.
+    """
     for path in ca_files:
         _load_ca(context, path)
     return not ca_files or request_client_certificates(context, ca_files)
@@ -72,7 +76,7 @@ def client_context(
     key_file: StrPath | None = None,
     min_tls13: bool = False,
 ) -> ssl.SSLContext:
-    """A client's context: trusts `ca_file` alone, checks the server's name. Raises Unreadable."""
+    """Build a client's TLS context that trusts only `ca_file` and checks the server's name. Raises Unreadable."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     choose_curves(context)
     context.minimum_version = ssl.TLSVersion.TLSv1_3 if min_tls13 else ssl.TLSVersion.TLSv1_2
@@ -83,8 +87,10 @@ def client_context(
 
 
 def client_context_of(ca_pem: str | bytes = b"") -> ssl.SSLContext:
-    """A client's context that trusts the authorities of a text alone; without one, those of this machine. Raises
-    Unreadable."""
+    """Build a client's TLS context that trusts only the CAs in `ca_pem`, or the system's if it is empty.
+
+    Raises Unreadable.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     choose_curves(context)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
@@ -107,7 +113,7 @@ def trust_bundle(context: ssl.SSLContext, ca_pem: str | bytes) -> list[str]:
 
 
 def _trust(context: ssl.SSLContext, block: str) -> bool:
-    """Like Go, pass over a block that cannot be read."""
+    """Trust one PEM certificate, and return whether it could be read. An unreadable one is skipped, as in Go."""
     try:
         context.load_verify_locations(cadata=block.encode("ascii", "ignore").decode())
     except (ssl.SSLError, ValueError):
@@ -166,8 +172,10 @@ def _load_ca(context: ssl.SSLContext, ca_file: StrPath) -> None:
 
 
 def _send_no_root(context: ssl.SSLContext) -> None:
-    """OpenSSL completes its own chain from the authorities that it trusts. A peer has no use for a root, and
-    reading it takes a quarter of a handshake. An intermediate may be needed."""
+    """Stop OpenSSL from adding trusted CAs to the chain that it sends, if they are all roots.
+
+    A peer has no use for a root, and reading it takes a quarter of a handshake. An intermediate may be needed.
+    """
     if found := openssl.of(context):
         library, address = found
         try:

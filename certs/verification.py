@@ -44,14 +44,16 @@ T = TypeVar("T", bound=x509.ExtensionType)
 
 
 class ClientAuthorities:
-    """Those whose certificates name users, or front proxies."""
+    """The CAs whose certificates identify users or front proxies."""
 
     def __init__(self, anchors: Sequence[x509.Certificate]) -> None:
         self._anchors = tuple(anchors)
 
     def verify(self, shown: Sequence[x509.Certificate], now_s: float) -> float:
-        """Until when (seconds since the epoch) the first of the certificates that a client has shown is good; the
-        others may lead to an authority. Raises Untrusted."""
+        """Verify a client's certificate, and return when its chain expires, in seconds since the epoch.
+
+        The first of `shown` is the client's own, and the others may be intermediates. Raises Untrusted.
+        """
         chain = _chain(self._anchors, shown, now_s, ExtendedKeyUsageOID.CLIENT_AUTH)
         return min(each.not_valid_after_utc for each in chain).timestamp()
 
@@ -77,7 +79,10 @@ def verify_server(
 
 
 def _check_dns_name(names: Sequence[str], host: str) -> None:
-    """A common name names no server, and a wildcard stands for the whole first label. Raises Untrusted."""
+    """Raise Untrusted unless a DNS name matches the host.
+
+    The common name does not count, and a wildcard stands for the whole first label.
+    """
     if not names:
         raise Untrusted(f"x509: certificate is not valid for any names, but wanted to match {host}; use SANs")
     wanted = host.lower().removesuffix(".")
@@ -104,7 +109,7 @@ def _chain(
 
 
 class _Search:
-    """For a chain from one peer's certificate to an anchor."""
+    """A search for a chain from one peer's certificate to an anchor."""
 
     def __init__(
         self,
@@ -120,7 +125,9 @@ class _Search:
         self._signatures_left = MAX_SIGNATURES
 
     def upwards(self, chain: tuple[x509.Certificate, ...]) -> tuple[x509.Certificate, ...]:
-        """Raises Untrusted for what is wrong with the last certificate, or above it."""
+        """Extend a chain to an anchor, and return it. Raises Untrusted if its last certificate or those above it
+        fail.
+        """
         last = chain[-1]
         _check(last, self._now, self._usage)
         if last in self._anchors:
@@ -137,7 +144,7 @@ class _Search:
         raise why
 
     def _check_authority(self, issuer: x509.Certificate, below: Sequence[x509.Certificate]) -> None:
-        """Whether it may vouch for those below it. Raises Untrusted, ValueError."""
+        """Check that an issuer may sign the certificates below it. Raises Untrusted, ValueError."""
         if issuer.version is x509.Version.v1 and issuer in self._anchors:
             return  # older than the extensions that would say so
         basic = _extension(issuer, x509.BasicConstraints)
@@ -166,7 +173,7 @@ class _Search:
 
 
 def _check(certificate: x509.Certificate, now: datetime, usage: x509.ObjectIdentifier) -> None:
-    """What every certificate of a chain must be. Raises Untrusted, ValueError."""
+    """Check a certificate's dates, critical extensions, usage and key size. Raises Untrusted, ValueError."""
     if now > certificate.not_valid_after_utc:
         raise Untrusted("x509: certificate has expired or is not yet valid: it has expired")
     if now < certificate.not_valid_before_utc:
