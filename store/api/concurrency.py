@@ -44,7 +44,7 @@ class SessionExpired(TextError):
 
 
 class LeaderKey(msgspec.Struct):
-    """What a winner shows to proclaim or resign."""
+    """The proof of leadership that the winner of an election presents to proclaim or resign."""
 
     name: bytes = b""
     key: bytes = b""

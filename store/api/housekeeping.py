@@ -32,7 +32,9 @@ SWEEP_INTERVAL_S = 4.0
 FREEZE_INTERVAL_S = 0.25
 IDLE_INTERVAL_S = 2.0  # while nothing is new
 COLLECT_AFTER = (500, 20, 50)  # new objects, and collections of the younger generation
-FREEZE_KEYS = 100_000  # new ones; a thousand stand in one object of the index
+FREEZE_KEYS = (
+    100_000  # the number of new keys that triggers a freeze; the index holds a thousand in one object
+)
 REVISION_MODE_INTERVAL_S = 300.0  # etcd's
 SAMPLES_PER_PERIOD = 10
 

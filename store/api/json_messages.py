@@ -17,7 +17,9 @@ class MessageSplitter:
 
     def __init__(self) -> None:
         self._buffer = b""
-        self._seen = 0  # of the buffer, whose first message has these open braces and perhaps an open string
+        self._seen = (
+            0  # the bytes of the buffer scanned so far; `_depth` and `_in_string` are the state there
+        )
         self._depth = 0
         self._in_string = False
 

@@ -1,4 +1,4 @@
-"""What is asked by GET: version, health and metrics, under etcd's paths and names."""
+"""The GET endpoints for version, health and metrics, under etcd's paths and names."""
 
 from __future__ import annotations
 
@@ -68,7 +68,9 @@ class Probes:
         return Response(200, b"ok\n", "text/plain")
 
     async def _ready(self, query: bytes) -> Response:
-        """Report the member as ready if a linearizable read succeeds. Alarms are not checked separately."""
+        """Report the member as ready if a linearizable read succeeds. That works under NOSPACE, but not under
+        CORRUPT.
+        """
         reason = await self._unreadable()
         return Response(503, f"{reason}\n".encode(), "text/plain") if reason else await self._live(query)
 

@@ -1,10 +1,10 @@
 """With `--rejoin`, a member whose data is gone, or beyond repair, comes back by itself as a new one in its own
 place.
 
-What it promised is forgotten, so it cannot go on under its old identity (see `store.raft.identity`). The cluster is
-asked to remove that and to add a learner at the same URLs, which gets everything from the others and is promoted
-once it has caught up. Each step looks at what is there, so one that was interrupted is taken up again. All of it
-needs a leader: if most members are gone, or have lost their data, nothing is changed.
+Its votes and acknowledgements are lost, so it cannot go on under its old identity (see `store.raft.identity`). The
+cluster is asked to remove that and to add a learner at the same URLs, which gets everything from the others and is
+promoted once it has caught up. Each step looks at what is there, so one that was interrupted is taken up again. All
+of it needs a leader: if most members are gone, or have lost their data, nothing is changed.
 """
 
 from __future__ import annotations

@@ -9,8 +9,8 @@ A range is read in slices, as of the moment of the first (see `paced`).
 
 A write with a `name` is applied once (see `sessions`). If the state machine refuses it, the result is a `Refusal`.
 
-While authentication is on, a request is allowed what its `caller` is: a transport serves it by
-`on_behalf_of(user)`. Nobody is the caller of the service itself; the member's own work is `as_member()`.
+While authentication is on, a request has the permissions of its `caller`, which a transport sets with
+`on_behalf_of(user)`. The service itself has an anonymous caller; the member's own work uses `as_member()`.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ class Session(msgspec.Struct, array_like=True):
 class SessionTable:
     def __init__(self, clock: int = 0, pieces: Iterable[Session] = ()) -> None:
         """Make an empty table, or load the `pieces` of a dumped one."""
-        self.clock = clock  # counts uses: all members must agree on it
+        self.clock = clock  # a logical clock that counts uses, so that all members agree on it
         self.size_bytes = 0
         self._sessions: dict[int, Session] = {}
         for piece in pieces:

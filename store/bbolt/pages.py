@@ -42,7 +42,7 @@ class Meta:
 
     @classmethod
     def unpack(cls, data: bytes) -> Meta:
-        """From a page that may hold one. Raises BadFile."""
+        """Parse and check a meta page. Raises BadFile."""
         if len(data) < META_BYTES:
             raise BadFile("a meta page is cut off")
         body = data[PAGE.size : PAGE.size + _META.size]
@@ -59,7 +59,7 @@ class Meta:
 
 
 def _fnv64(data: bytes) -> int:
-    """FNV-1a."""
+    """Compute the 64-bit FNV-1a hash."""
     value = _FNV_OFFSET
     for byte in data:
         value = (value ^ byte) * _FNV_PRIME & 0xFFFFFFFFFFFFFFFF

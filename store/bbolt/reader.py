@@ -30,7 +30,7 @@ PAGE_SIZES = (4096, 8192, 16384, 32768, 65536)  # where the second meta page may
 
 class Reader:
     def __init__(self, path: Path, size_bytes: int | None = None) -> None:
-        """`size_bytes` leaves out what follows the file proper. Raises BadFile, OSError."""
+        """Open a bbolt file, ignoring anything after its first `size_bytes`. Raises BadFile, OSError."""
         with path.open("rb") as file:
             try:
                 self._data = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
@@ -59,7 +59,10 @@ class Reader:
         return list(self._buckets)
 
     def entries(self, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """(key, value) in key order, one bucket at a time; nothing when there is no such bucket. Raises BadFile."""
+        """Yield a bucket's (key, value) pairs in key order, or nothing if there is no such bucket. Raises BadFile.
+
+        Read only one bucket at a time.
+        """
         value = self._buckets.get(bucket)
         if value is None:
             return
@@ -70,13 +73,16 @@ class Reader:
 
     @property
     def data(self) -> mmap.mmap:
-        """The whole file. What is read of it is fetched from the disk then."""
+        """Return the memory map of the whole file. Its pages are fetched from the disk as they are read."""
         return self._data
 
     def leaves(self, bucket: bytes) -> Iterator[tuple[int, int]]:
-        """(position in `data` of the first LEAF_ELEMENT, number of them) of each leaf, in key order: for who goes
-        through millions of entries and copies only few. None of a bucket that is so small that it has no page of
-        its own. Raises BadFile."""
+        """Yield, for each leaf of a bucket in key order, the offset in `data` of its first element and their
+        number.
+
+        This is for callers that scan millions of entries and copy only a few. A bucket that is too small to have a
+        page of its own yields nothing. Raises BadFile.
+        """
         value = self._buckets.get(bucket, b"")
         root = BUCKET_HEAD.unpack_from(value)[0] if len(value) >= BUCKET_HEAD.size else 0
         self._walked = 0
@@ -98,7 +104,7 @@ class Reader:
             raise BadFile(f"page {page} is neither branch nor leaf")
 
     def _find_meta(self) -> Meta:
-        """The newer of the two that is sound."""
+        """Return the newer of the file's two meta pages, skipping a damaged one. Raises BadFile."""
         found: list[Meta] = []
         failure = BadFile("not a bbolt file")
         for offset in (0, *PAGE_SIZES):
@@ -147,7 +153,7 @@ class Reader:
             raise BadFile("a tree is too deep, or runs in a circle")
 
     def _extent(self, page: int) -> tuple[int, int]:
-        """Where it begins and ends, with the pages over which it goes on."""
+        """Return the offsets at which a page begins and ends, including its overflow pages. Raises BadFile."""
         size = self._meta.page_bytes
         if not 2 <= page < self._meta.end or (page + 1) * size > self._size:
             raise BadFile(f"there is no page {page}")
@@ -176,7 +182,7 @@ def _children(data: bytes) -> Iterator[int]:
 
 
 def _elements(data: bytes, element: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
-    """(its position, its numbers) of each element of a page."""
+    """Yield the offset and the unpacked fields of each element of a page."""
     if len(data) < PAGE.size:
         raise BadFile("a page is cut off")
     count = PAGE.unpack_from(data)[2]

@@ -64,11 +64,11 @@ class Writer:
 
     @property
     def size_bytes(self) -> int:
-        """The size of the whole file, once it is planned."""
+        """Return the size of the whole file, once it is planned."""
         return self._end * PAGE_BYTES
 
     def plan(self) -> Iterator[None]:
-        """The first pass; each step looks at one piece of the entries."""
+        """Lay out the file's pages, one piece of the entries at each step. This is the first pass."""
         for name, source in self._sources.items():
             tree = self._trees[name] = _Tree()
             nodes = _Packer(LEAF_ELEMENT.size)
@@ -97,7 +97,7 @@ class Writer:
         self._end = page
 
     def pages(self) -> Iterator[bytes]:
-        """The second pass: the file, a node at a time."""
+        """Yield the file's bytes, a node at a time. This is the second pass, after `plan`."""
         assert self._end, "not planned"
         for page_id in (0, 1):
             yield Meta(PAGE_BYTES, ROOT_PAGE, FREELIST_PAGE, self._end, page_id).pack(page_id)

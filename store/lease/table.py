@@ -29,7 +29,8 @@ class Lease(msgspec.Struct):
 class LeaseTable:
     def __init__(self) -> None:
         self._leases: dict[int, Lease] = {}
-        self._dumped: set[int] = set()  # whose `Lease` a dump shares: copied before it is changed
+        # the ids of the leases that a dump shares; each is copied before it is changed
+        self._dumped: set[int] = set()
 
     def __len__(self) -> int:
         return len(self._leases)

@@ -16,13 +16,16 @@ import msgspec
 from store.component.dictionary import Compressor, decompressor
 from store.mvcc.messages import CompressedRecord, Record
 
-SMALL_STORE_BYTES = 4 * 1024 * 1024  # up to which the dictionaries would cost more than they save
+SMALL_STORE_BYTES = 4 * 1024 * 1024  # up to this size, the dictionaries would cost more than they save
 SMALL_VALUE_BYTES = 512
-DICTIONARY_COST = 8  # for each of its bytes: it has a decompressor of its own, and should earn more than that
-MOST_SHARE = 0.75  # of its size; a value that compresses less, such as an encrypted one, stays as it is
-MAX_SKIPPED = 64  # values that are not even tried after a series of those
+# the cost of each byte of a dictionary: it needs its own decompressor, and should save more than that
+DICTIONARY_COST = 8
+# a value that does not shrink to this share of its size, such as an encrypted one, stays as it is
+MOST_SHARE = 0.75
+MAX_SKIPPED = 64  # the most values that are not even tried after a series that did not compress
 _READER_BYTES = 256 * 1024  # about what a dictionary and its decompressor take
-_MOST_READERS_SHARE = 1 / 3  # of the plain values; without compaction `DICTIONARY_COST` keeps it lower
+# the dictionaries' largest share of the plain values' size; without compaction `DICTIONARY_COST` keeps it lower
+_MOST_READERS_SHARE = 1 / 3
 
 
 class Compression:

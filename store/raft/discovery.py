@@ -1,4 +1,4 @@
-"""A member that joins a running cluster asks the others who is there, before it has a log of its own.
+"""A member that joins a running cluster asks the others for the list of members, before it has a log of its own.
 
 It was added before (`add_member`); the answer holds the cluster's id and its own, without which nobody would greet
 it. A member that lags may not know of the addition yet, and know another under its name: then another is asked, and

@@ -79,9 +79,9 @@ class Disk(Protocol):
 
 
 BULK_BYTES = 1024 * 1024
-"""What is synced in such portions is a stream that nobody reads soon. The system need not keep it in memory, and
-its next portion goes into the pages that the last one left, which are in the processor's caches: to copy it takes
-a fraction of the time."""
+"""A file that is synced in portions of this size is a stream that nobody reads soon, so it is dropped from the page
+cache. The next portion then reuses those pages, which are in the CPU's caches, and is copied much faster.
+"""
 
 
 class OsFile:

@@ -1,12 +1,12 @@
 """`RaftNode`: a replica driven by asyncio, with real connections, a real clock and a real disk.
 
-`turns` runs it in the event loop, `background` writes and installs its snapshots; here is its life from start to
-stop, and what may be asked of it.
+`turns` runs the replica in the event loop, and `background` writes and installs its snapshots. This module starts
+and stops it, and has its public methods.
 
 An error in a turn or in the background (the disk failed, an invariant broke, the state machine raised) ends the
-member: who waits is told, and `wait_stopped` returns the error for the process to exit with. Nothing is retried:
-after a failed sync nobody knows what is on the disk. A member that is removed from the cluster ends likewise, for
-its clients at once; its peers hear it until those who stay can do without it.
+member: waiting callers get an error, and `wait_stopped` returns the error for the process to exit with. Nothing is
+retried: after a failed sync nobody knows what is on the disk. A member that is removed from the cluster ends
+likewise, for its clients at once; its peers hear it until those who stay can do without it.
 """
 
 from __future__ import annotations
@@ -72,7 +72,9 @@ class RaftNode:
         block_files: BlockFiles | None = None,
         answer_hash: AnswerHash | None = None,
     ) -> None:
-        """`version` tells the version of the protocol that the state machine's data needs."""
+        """Prepare a member, which `start` runs. `version` returns the version of the protocol that the state
+        machine's data needs.
+        """
         self._version = version
         self._block_files = block_files
         self._answer_hash = answer_hash

@@ -1,8 +1,8 @@
-"""Who may speak to whom: what two members tell each other before anything else, and what they make of it.
+"""The handshake between two members, which decides whether they may exchange Raft messages.
 
-Each says hello, with the number of its data, and hears the other's verdict. Messages pass once both verdicts are
-KNOWN and both members take part. Whoever is not heard neither votes nor acknowledges, so this is where a member
-that forgot what it promised is kept out:
+Each sends a hello with its data id (see `identity`), and gets the other's verdict. Messages pass once both verdicts
+are KNOWN and both members take part. A member that is not heard can neither vote nor acknowledge, so this keeps out
+one that has lost its votes and acknowledged entries:
 
 * The cluster's members are replicated with the numbers of their data (`membership`): each publishes its own when it
   starts. An added member counts for nothing before; so whoever counts it knows its data.
@@ -11,8 +11,8 @@ that forgot what it promised is kept out:
 * While a member has promised nothing itself, it may note new data of another; later an empty directory under a
   known id is FORGOTTEN, whoever else is there to ask.
 
-A member that is told so, or that it is REMOVED, ends. One that lags behind the entry as of which the other says
-to be a member cannot tell, and says LATER.
+A member that is told FORGOTTEN or REMOVED ends. A member that has not yet applied the entry as of which the other
+claims to be a member cannot decide, and answers LATER.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which data a member has: a number drawn when its directory is made, kept beside the log.
+"""A member's data id: a random number that is drawn when its directory is made, and kept beside the log.
 
 Raft counts on what members promised: their votes, and the entries that they acknowledged. A member whose
 directory was emptied has forgotten all of it, under an id that still counts. So the others know the data of each
@@ -33,11 +33,11 @@ class Identity:
     joined: bool
     """Whether the member was added to a running cluster; else it is one of the first."""
     since: int
-    """An entry as of which it was a member."""
+    """The index of an entry as of which it was a member."""
     founded: bool
-    """Whether the others know of this data: its word counts from then on."""
+    """Whether the other members know this data id. Its votes and acknowledgements count from then on."""
     met: dict[int, int]
-    """The data of the other first members, as they told before the cluster began."""
+    """The data ids of the other initial members, as they reported them before the cluster began."""
     disk: Disk
     directory: Path
 

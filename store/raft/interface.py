@@ -78,7 +78,7 @@ class Member:
     client_urls: tuple[str, ...]
     is_learner: bool = False
     data_id: int = 0
-    """Names the data that its promises are in (see `identity`); 0 until it has published it."""
+    """Identifies the data directory that holds its votes and entries (see `identity`); 0 until it is published."""
 
     @property
     def started(self) -> bool:

@@ -1,8 +1,9 @@
-"""Leadership of one member, as time goes by: taking office, losing it, handing it over, and who is told.
+"""One member's leadership: gaining it, losing it, handing it over, and notifying the store.
 
-A handover puts new entries on hold, waits until the heir has the whole log, asks it to stand for election at once,
-and ends with leadership, the heir's connection or the caller's timeout. The store is told that this member leads
-once its first own entry is applied, for only then does it know everything that earlier leaders promised.
+A handover puts new entries on hold, waits until the successor has the whole log, asks it to stand for election at
+once, and ends with leadership, the successor's connection or the caller's timeout. The store is told that this
+member leads once its first own entry is applied, for only then does it know everything that earlier leaders
+promised.
 """
 
 from __future__ import annotations

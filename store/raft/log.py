@@ -32,7 +32,7 @@ class RaftLog:
         self.vote = state.vote if self.term == state.term else None
         self.commit = min(max(state.commit, state.entries[0][1]), state.entries[-1][1])
         self.appended_bytes = 0  # since the snapshot that the process began with; triggers the next one
-        self.synced_index = self.last_index  # what a crash cannot take
+        self.synced_index = self.last_index  # the last entry that survives a crash
         self.promised = False  # the hard state changed and is not synced: nothing may be sent
         # These are the entries that a snapshot replaced. Freeing them takes a while, so `Compaction` does it.
         self.replaced: list[_Held] = []
@@ -53,7 +53,7 @@ class RaftLog:
 
     @property
     def has_lost_entries(self) -> bool:
-        """Whether the disk lost synced entries that no leader has replaced yet."""
+        """Tell whether the disk lost synced entries that no leader has replaced yet."""
         return self.wal.floor > self.end
 
     def term_at(self, index: int) -> int | None:

@@ -80,7 +80,7 @@ class Membership:
 
     @property
     def cluster_id(self) -> int:
-        """The ID of a cluster whose first members these are."""
+        """Return the id of a cluster that begins with these members."""
         return cluster_id(self.members)
 
     @property

@@ -1,4 +1,4 @@
-"""What a turn wants to send, held back until its sync; only what promises nothing of this member goes early."""
+"""The messages of a turn, held back until its sync. Only those that promise nothing of this member leave early."""
 
 from __future__ import annotations
 

@@ -12,8 +12,10 @@ import math
 from store.component.ticks import until_tick
 
 IDLE_HEARTBEATS_PER_ELECTION = 2.5
-FOLLOWER_SLACK = 1.5  # of the idle interval: the next heartbeat comes before a follower's own timer
-ALERT_S = 20.0  # after a late turn
+FOLLOWER_SLACK = (
+    1.5  # a follower sleeps this many idle intervals, so the next heartbeat comes before its timer
+)
+ALERT_S = 20.0  # how long the usual interval applies after a late turn
 
 
 class Pace:

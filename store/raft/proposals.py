@@ -62,7 +62,7 @@ class Proposals:
 
     @property
     def queued(self) -> bool:
-        """Whether `take` may have something."""
+        """Tell whether any proposal waits to be sent or resent."""
         return bool(self._queued or self._to_resend)
 
     def submit(self, command: bytes, deadline: float, done: Done, change: Change | None = None) -> None:

@@ -46,9 +46,10 @@ from store.raft.storage import Storage
 from store.raft.view import view_of
 
 SWEEP_S = 0.05
-"""How often deadlines are looked at."""
+"""The interval at which the deadlines of requests are checked."""
 STALL_HEARTBEATS = 2
-"""A turn that comes so many heartbeats late tells that this process did not run, not that the others did not."""
+"""A turn that is this many heartbeats late shows that this process stalled, so the others' silence proves nothing.
+"""
 SESSION_BITS = 63
 
 _log = logs.get("store.raft")
@@ -264,7 +265,7 @@ class Replica:
 
     @property
     def has_more(self) -> bool:
-        """Whether another turn should follow at once."""
+        """Tell whether another turn should follow at once."""
         core = self.core
         alone = core.is_leader and core.commit < self._log.last_index and self._electorate.quorum == 1
         return bool(self._inbox) or core.applied < core.commit or alone
@@ -415,7 +416,7 @@ class Replica:
             self._heartbeat_at = now
 
     def _is_level(self, peer: int) -> bool:
-        """Whether a follower has every entry, and has answered since the last heartbeat."""
+        """Tell whether a follower has every entry, and has answered since the last heartbeat."""
         core = self.core
         return core.match(peer) == self._log.last_index and core.heard_from(peer) >= self._heartbeat_at
 

@@ -183,8 +183,10 @@ class Replication:
         return now - self._grown_at[0] < BURST_S
 
     def _is_spare(self, peer: int, connected: Container[int]) -> bool:
-        """Whether a majority of better placed voters is in reach. Of equals the one with the lower id is needed,
-        since it is the first to stand for election."""
+        """Tell whether a majority can be reached without this follower, from connected voters that rank higher.
+
+        Among equals the one with the lower id ranks higher, since it is the first to stand for election.
+        """
         own = self._place(peer)
         better = [
             each

@@ -41,7 +41,9 @@ class Requests:
         send: Send,
         is_heard: Callable[[int], bool] = bool,
     ) -> None:
-        """`is_heard` tells whether a peer has answered lately: a paused process keeps its connection."""
+        """Start with no requests. `is_heard` tells whether a peer has answered lately, which its connection does
+        not show: a paused process keeps it open.
+        """
         self.proposals = proposals
         self.reads = reads
         self.rounds = Rounds()
@@ -72,8 +74,9 @@ class Requests:
 
     @property
     def has_settled_members(self) -> bool:
-        """Whether this leader has applied every change of members in its log. A new one has to commit an entry of
-        its own first: only then does it know whether an earlier change holds."""
+        """Tell whether this leader has applied every change of members in its log. A new one has to commit an entry
+        of its own first: only then does it know whether an earlier change holds.
+        """
         return self._core.applied >= max(self._change_index, self._core.noop_index)
 
     def _forget_forwarded(self) -> None:
@@ -220,8 +223,10 @@ class Requests:
     # Reads
 
     def read(self, now: float, leader_connected: bool, vouched: int) -> bool:
-        """Ask for the index of the reads that wait; says whether messages must go out for a round. Up to `vouched`
-        a follower may have answered its clients already."""
+        """Request a read index for the waiting reads, and return whether a round has begun that needs messages.
+
+        A leader's read index is at least `vouched`, since a follower may have answered its clients up to there.
+        """
         core = self._core
         if core.is_leader:
             number = self.reads.ask(now)

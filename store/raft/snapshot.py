@@ -46,7 +46,9 @@ MAX_FRAME_BYTES = 64 * 1024 * 1024
 MAX_META_BYTES = 1024 * 1024
 SYNC_EVERY_BYTES = 2 * 1024 * 1024
 CUT_BYTES = 32 * 1024 * 1024
-"""A file is deleted so much at a time: while a file system frees a gigabyte at once, every sync waits for it."""
+"""A file is deleted this many bytes at a time: while a file system frees a gigabyte at once, every sync waits for
+it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +95,7 @@ class SnapshotStore:
 
     @property
     def size_bytes(self) -> int:
-        """The size of the newest snapshot without compression; 0 without one."""
+        """Return the uncompressed size of the newest snapshot, or 0 if there is none."""
         return self._size_bytes
 
     def file_bytes(self) -> int:
@@ -227,7 +229,9 @@ class SnapshotWriter:
     def __init__(
         self, disk: Disk, path: Path, meta: SnapshotMeta, compressed: Callable[[int], None] | None = None
     ) -> None:
-        """With `compressed` it writes version 2, and tells that function the plain size at the end."""
+        """Begin a snapshot file. If `compressed` is given, write version 2, and call it with the plain size at the
+        end.
+        """
         self._disk = disk
         self.path = path
         self._aside = path.with_suffix(WRITING_SUFFIX)

@@ -200,7 +200,7 @@ def _own_id(config: RaftConfig, membership: Membership) -> int:
 
 
 def has_log(data_dir: Path, disk: Disk) -> bool:
-    """Whether a member has been started on this directory."""
+    """Tell whether a member has been started on this directory."""
     return Wal.exists(disk, data_dir / "member" / "wal")
 
 

@@ -11,9 +11,9 @@ before what is committed is applied. Answers to clients need the loop, so it run
 A leader whose disk becomes slower than the election timeout gives way. The timeout itself grows where every
 member is slow (`stretch`).
 
-Who must touch the replica between turns asks `between`. An error in a turn (the disk failed, an invariant broke,
-the state machine raised) is the last thing that happens here: `failed` is told, and ends the turns; nothing is
-retried.
+Code that must touch the replica between turns calls `between`. An error in a turn (the disk failed, an invariant
+broke, the state machine raised) is the last thing that happens here: `failed` is told, and ends the turns; nothing
+is retried.
 """
 
 from __future__ import annotations

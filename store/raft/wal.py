@@ -170,7 +170,7 @@ class Wal:
 
     @property
     def dirty(self) -> bool:
-        """Whether something was appended that must be durable before the next message leaves."""
+        """Tell whether something was appended that must be durable before the next message leaves."""
         return self._must_sync
 
     def append(self, entry: Entry) -> None:

@@ -34,8 +34,8 @@ from store.watch.stream import (
     make_batch,
 )
 
-SYNC_CHANGES = 2000  # looked at for one watcher in one go
-SYNC_TURN_CHANGES = 8000  # looked at in one turn, for all watchers of a stream
+SYNC_CHANGES = 2000  # the changes fetched for one watcher in one step
+SYNC_TURN_CHANGES = 8000  # the changes scanned in one turn, for all watchers of a stream
 MAX_WATCHERS_PER_STREAM = 10_000
 
 BROADCAST_ID = -1  # a progress response about all watchers of a stream

@@ -37,8 +37,9 @@ class Spec(msgspec.Struct, frozen=True):
 
 
 class Batch(msgspec.Struct, gc=False):
-    """Changes for one group, in order. `encoded…` are the transports', filled when the first watcher is written
-    to."""
+    """The changes for one group of watchers, in order. The transports fill the `encoded…` fields when they write to
+    the first watcher.
+    """
 
     events: list[Event]
     prev_kv: bool

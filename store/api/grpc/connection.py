@@ -311,7 +311,7 @@ class Connection:
 
     @property
     def has_work(self) -> bool:
-        """Whether `flush` would do or tell anything."""
+        """Tell whether `flush` would send data or return events."""
         sender = self.sender
         return bool(sender.queued_bytes or sender.more or sender.drained or sender.ended or self._events)
 

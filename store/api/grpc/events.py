@@ -1,4 +1,4 @@
-"""What a client's bytes mean, and what became of those for it: the events of a `Connection`."""
+"""The events that a `Connection` reports: what the client has sent, and what became of the data queued for it."""
 
 from __future__ import annotations
 
