@@ -47,7 +47,7 @@ def controller_manager(side: Harness) -> AbstractContextManager[None]:
     ]
     if isinstance(side, Kubernetes):
         flags += [f"--flex-volume-plugin-dir={side.directory}/plugins", "--pvclaimbinder-sync-period=2s"]
-        flags += ["--kube-api-qps=200", "--kube-api-burst=400"]
+        flags += ["--kube-api-qps=200", "--kube-api-burst=400", "--resource-quota-sync-period=10s"]
     return _component(side, "controller-manager", flags)
 
 

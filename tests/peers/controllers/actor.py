@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from contextlib import suppress
@@ -20,10 +21,11 @@ Object = dict[str, Any]
 
 _CLUSTER_WIDE = ("Node", "PersistentVolume")
 _VOLUMES = 5
+_WOKEN, _wakes = "woken", itertools.count()
 _SUFFIX = re.compile(r"(?<=-)([bcdfghjklmnpqrstvwxz2456789]{5}|[0-9a-f]{8})\b")
 _ADDRESS = re.compile(r"\b(10\.96|192\.0)\.\d+\.\d+")
 _NOT_SHOWN = ("Node", "ServiceAccount", "ConfigMap", "Event")
-_BY_CHANCE = ("managedFields", "generateName", "volumeMounts", "volumes", "observedGeneration")
+_BY_CHANCE = ("managedFields", "generateName", "volumeMounts", "volumes", "observedGeneration", _WOKEN)
 
 
 class Actor:
@@ -58,6 +60,15 @@ class Actor:
             for each in self._objects(kind):
                 self._api(kind).delete(meta.name_of(each))
 
+    def wake(self) -> None:
+        """Make the controllers of budgets and DaemonSets look again, by a change that the picture leaves out."""
+        for kind in ("PodDisruptionBudget", "DaemonSet"):
+            for each in self._objects(kind):
+                with suppress(ApiError):
+                    self.patch(
+                        kind, meta.name_of(each), {"metadata": {"labels": {_WOKEN: str(next(_wakes))}}}
+                    )
+
     # A user's steps
 
     def create(self, kind: str, name: str, fields: Object) -> Object:
@@ -71,6 +82,8 @@ class Actor:
 
     def workload(self, kind: str, name: str, spec: Object) -> None:
         template = self._template(restartPolicy="Never" if kind == "Job" else "Always")
+        if kind == "DaemonSet":
+            del template["spec"]["nodeSelector"]["node"]
         selector = LABELS if kind == "ReplicationController" else {"matchLabels": LABELS}
         spec = spec | {"template": template} | ({} if kind == "Job" else {"selector": selector})
         if claims := spec.get("volumeClaimTemplates"):
@@ -158,7 +171,10 @@ class Actor:
     def picture(self) -> Object:
         """Return the objects and the kinds of events, without what each side draws by chance."""
         found: Object = {"answer": self.answer}
-        objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in _NOT_SHOWN]
+        # Kubernetes makes revisions again that the garbage collector takes from a StatefulSet that is being deleted.
+        is_ending = any(each["metadata"].get("deletionTimestamp") for each in self._objects("StatefulSet"))
+        hidden = (*_NOT_SHOWN, "ControllerRevision") if is_ending else _NOT_SHOWN
+        objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in hidden]
         for obj in map(self._plain, self._sorted(objects)):
             key = f"{obj['kind']}/{meta.name_of(obj)}"
             while key in found:
@@ -204,13 +220,18 @@ class Actor:
         return [pods[place % len(pods)]] if pods else []
 
     def _template(self, **fields: Any) -> Object:
-        spec = {"containers": CONTAINERS, "nodeSelector": {"scenario": self.namespace}, **fields}
+        """Return a pod for the first node: among several, the scheduler draws lots."""
+        spec = {"containers": CONTAINERS, "nodeSelector": {"scenario": self.namespace, "node": "0"}, **fields}
         return {"metadata": {"labels": LABELS}, "spec": spec}
 
     def _add_node(self, name: str) -> None:
         ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": meta.now_rfc3339()}
         status = {"conditions": [ready], "allocatable": {"pods": "110"}, "capacity": {"pods": "110"}}
-        self.create("Node", name, {"metadata": {"labels": {"scenario": self.namespace}}, "status": status})
+        self.create(
+            "Node",
+            name,
+            {"metadata": {"labels": {"scenario": self.namespace, "node": name[-1]}}, "status": status},
+        )
         self.patch("Node", name, {"spec": {"taints": None}})
 
 

@@ -7,8 +7,11 @@ from collections.abc import Iterable
 
 from tests.peers.api import known
 
-OF_VERSION: dict[str, str] = {}
-ON_PURPOSE: dict[str, str] = {}
+OF_VERSION: dict[str, str] = {
+    r"^\.Job/\S+\.status\.startTime: <time> ≠ absent$": (
+        "pkg/controller/job/job_controller.go: a Job that is suspended loses its start time"
+    ),
+}
 BY_CHANCE: dict[str, str] = {
     r"\.annotations\b.*endpoints\.kubernetes\.io/last-change-trigger-time": (
         "the annotation is there only if the change had a later second than the one before"
@@ -17,5 +20,5 @@ BY_CHANCE: dict[str, str] = {
 
 
 def unexplained(lines: Iterable[str]) -> list[str]:
-    patterns = OF_VERSION | ON_PURPOSE | BY_CHANCE
+    patterns = OF_VERSION | BY_CHANCE
     return [line for line in known.unexplained(lines) if not any(re.search(each, line) for each in patterns)]

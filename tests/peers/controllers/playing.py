@@ -22,6 +22,9 @@ CAREFUL_QUIET_S = 1.5
 """Likewise in a replay. Some of Kubernetes' controllers gather changes for a second."""
 AGREE_TIMEOUT_S = 14.0
 """The sides may differ for so long. A Job waits 10 s after a failed pod."""
+WAKE_AFTER_S = 2.0
+"""Kubernetes leaves some statuses stale until its next resync, such as a budget's after its workload is scaled. So
+its controllers are woken when the sides have differed for so long. Balsa's never are."""
 REPLAYS = 2
 MAX_SHRINKING_TRIES = 8
 
@@ -65,7 +68,7 @@ class Players(NamedTuple):
     def play(self, steps: list[Step], quiet_s: float) -> Difference | None:
         """Return the first difference that lasts."""
         namespace = f"scenario{next(_numbers):05}"
-        nodes = 2 if any("DaemonSet" in step for step in steps) else 1  # among more, the scheduler draws lots
+        nodes = 2 if any("DaemonSet" in step for step in steps) else 1
         with client_of(self.sides.real) as real, client_of(self.sides.ours) as ours:
             actors = [Actor(*each, namespace, nodes) for each in zip((real, ours), self.mirrors, strict=True)]
             try:
@@ -93,6 +96,12 @@ def _lasting(actors: list[Actor], quiet_s: float) -> list[str]:
             > quiet_s
         )
 
-    with suppress(AssertionError):
-        until(lambda: is_at_rest() and not look(), timeout_s=AGREE_TIMEOUT_S)
+    def agree_within(timeout_s: float) -> bool:
+        with suppress(AssertionError):
+            return until(lambda: is_at_rest() and not look(), timeout_s=timeout_s)
+        return False
+
+    if not agree_within(quiet_s + WAKE_AFTER_S):
+        actors[0].wake()
+        agree_within(AGREE_TIMEOUT_S)
     return look()
