@@ -171,7 +171,7 @@ class Actor:
     def picture(self) -> Object:
         """Return the objects and the kinds of events, without what each side draws by chance."""
         found: Object = {"answer": self.answer}
-        # Kubernetes makes revisions again that the garbage collector takes from a StatefulSet that is being deleted.
+        # While a StatefulSet is being deleted, Kubernetes makes its collected revisions again.
         is_ending = any(each["metadata"].get("deletionTimestamp") for each in self._objects("StatefulSet"))
         hidden = (*_NOT_SHOWN, "ControllerRevision") if is_ending else _NOT_SHOWN
         objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in hidden]
