@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from control_plane.api.quantity import parse_or_zero
+
 Object = dict[str, Any]
 
 POD_SCOPES = frozenset(
@@ -88,12 +90,12 @@ def is_terminating(spec: Object) -> bool:
 
 
 def is_best_effort(spec: Object) -> bool:
-    """No container asks for cpu or memory."""
+    """Tell whether a pod asks for no cpu and no memory; a quantity of zero asks for none."""
     holders = [spec, *(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     for holder in holders:
         resources = holder.get("resources") or {}
-        for kind in ("requests", "limits"):
-            if {"cpu", "memory"} & (resources.get(kind) or {}).keys():
+        for amounts in (resources.get("requests") or {}, resources.get("limits") or {}):
+            if not all(parse_or_zero(amounts.get(name)).is_zero for name in ("cpu", "memory")):
                 return False
     return True
 

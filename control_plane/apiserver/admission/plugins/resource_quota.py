@@ -3,7 +3,8 @@
 The charge is a compare-and-swap on the quota's status in the store, so that two requests on two replicas
 never both get the last place. Within a replica the charges of a namespace queue up behind one lock instead of
 competing. When a swap loses the quota is read again, a bounded number of times. A request that is charged
-and then fails leaves the charge; the quota controller's recount corrects it, as it does deletions.
+and then fails leaves the charge; the quota controller's recount corrects it, as it does deletions. What a claim's
+status reports has happened already, so it is charged even beyond the limit.
 """
 
 from __future__ import annotations
@@ -44,7 +45,10 @@ class ResourceQuota(Plugin):
             raise forbidden(request, f"quota usage is negative for resource(s): {names}")
         lock = self._locks.setdefault(request.namespace, asyncio.Lock())
         async with lock:
-            for quota in self._quotas(request.namespace):
+            quotas = self._quotas(request.namespace)
+            for quota in quotas if len(quotas) > 1 else ():
+                self._charged(request, quota, new, now_s)  # what one refuses is charged to none
+            for quota in quotas:
                 await self._charge(request, quota, new, now_s)
 
     def _quotas(self, namespace: str) -> list[Object]:
@@ -94,8 +98,9 @@ class ResourceQuota(Plugin):
             if missing:
                 raise forbidden(request, f"failed quota: {meta.name_of(quota)}: must specify {missing}")
         books = quota if ledger.is_counted(quota) else self._recounted(quota, now_s)
+        delta = self._delta(request, quota, new, now_s)
         try:
-            charged = ledger.charge(books, self._delta(request, quota, new, now_s))
+            charged = ledger.charge(books, delta, enforce=request.subresource != "status")
         except ledger.Exceeded as error:
             raise forbidden(request, str(error)) from error
         if charged is None and books is not quota:
@@ -143,7 +148,7 @@ def _concerns(request: AdmissionRequest) -> bool:
             (Operation.UPDATE, "resize"),
         )
     if request.subresource:
-        return False
+        return kind == ("", "persistentvolumeclaims") and request.subresource == "status"
     if request.operation is Operation.UPDATE:
         return kind in (("", "services"), ("", "persistentvolumeclaims"))
     return request.operation is Operation.CREATE

@@ -210,6 +210,7 @@ def in_class(operator: str, *values: str) -> Object:
     [
         ({"scopes": ["BestEffort"]}, pod(container()), True),
         ({"scopes": ["BestEffort"]}, pod(container("c", {"cpu": "1"})), False),
+        ({"scopes": ["BestEffort"]}, pod(container("c", {"cpu": "0"})), True),
         ({"scopes": ["NotBestEffort"]}, pod(container("c", None, {"memory": "1"})), True),
         ({"scopes": ["Terminating"]}, pod(activeDeadlineSeconds=5), True),
         ({"scopes": ["NotTerminating"]}, pod(activeDeadlineSeconds=5), False),
@@ -286,6 +287,27 @@ class TestResourceQuota:
             "limited: requests.cpu=2"
         )
         assert world.writer.writes == 0
+
+    async def test_a_request_that_one_quota_refuses_is_charged_to_no_other(self) -> None:
+        world = World(quota({"pods": "2"}, name="a"), quota({"pods": "0"}, name="b"))
+        with pytest.raises(StatusError, match="exceeded quota: b"):
+            await world.create("pods", pod(container()))
+        assert world.used("a") == {"pods": "0"}
+
+    async def test_storage_that_a_claims_status_reports_is_charged_and_never_refused(self) -> None:
+        world = World(quota({"requests.storage": "2Gi"}, {"requests.storage": "1Gi"}))
+        before = obj("x", spec={"resources": {"requests": {"storage": "1Gi"}}})
+        after = {**before, "status": {"allocatedResources": {"storage": "3Gi"}}}
+        for old in (before, after):
+            await world.create("persistentvolumeclaims/status", after, operation=UPDATE, old=old)
+            assert world.used() == {"requests.storage": "3Gi"}
+
+    async def test_a_claims_status_moves_it_into_the_scope_of_an_attributes_class(self) -> None:
+        term = {"scopeName": "VolumeAttributesClass", "operator": "In", "values": ["gold"]}
+        world = World(quota({"persistentvolumeclaims": "0"}, scopeSelector={"matchExpressions": [term]}))
+        after = obj("x", status={"currentVolumeAttributesClassName": "gold"})
+        await world.create("persistentvolumeclaims/status", after, operation=UPDATE, old=obj("x"))
+        assert world.used() == {"persistentvolumeclaims": "1"}
 
     async def test_a_deadline_moves_a_pod_into_the_terminating_scope(self) -> None:
         world = World(quota({"pods": "2"}, scopes=["Terminating"]))
