@@ -56,8 +56,8 @@ class NamespaceController(Controller):
         self._counted: dict[str, dict[str, int]] = {}  # what the last look at a namespace has left
 
     async def reconcile(self, key: str) -> float | None:
-        namespace = named(self.namespaces, key)
-        if namespace is None or not meta.is_deleting(namespace):
+        namespace = await self._terminating(key)
+        if namespace is None:
             self._counted.pop(key, None)
             return None
         remaining = await self._empty(meta.name_of(namespace))
@@ -75,6 +75,14 @@ class NamespaceController(Controller):
             return _LOOK_AGAIN_FOR_APIS_S
         least_s = LOOK_AGAIN_FOR_PODS_S if "pods." in remaining.counts else LOOK_AGAIN_S
         return max(least_s, sum(remaining.counts.values()) / _LISTED_A_SECOND)
+
+    async def _terminating(self, key: str) -> Object | None:
+        """Read a namespace that is being deleted from the API: a new one may have taken its name meanwhile."""
+        cached = named(self.namespaces, key)
+        if cached is None or not meta.is_deleting(cached):
+            return None
+        live = await self.client.find(NAMESPACES, meta.name_of(cached))
+        return live if live is not None and meta.is_deleting(live) else None
 
     async def _empty(self, namespace: str) -> Remaining:
         remaining = Remaining()

@@ -132,3 +132,15 @@ async def test_a_kind_that_has_just_gone_is_no_failure() -> None:
         add_namespace(loop)
         loop.refuse("GET", "secrets", "NotFound")
         assert await loop.step("default") is None
+
+
+async def test_a_new_namespace_is_not_emptied_in_place_of_the_last_one_of_its_name() -> None:
+    async with Stepper(NamespaceController) as loop:
+        add_namespace(loop)
+        await loop.woken()
+        loop.hold(NAMESPACES)
+        loop.edit(NAMESPACES, "default", metadata={"finalizers": None}, spec={"finalizers": None})
+        loop.drop(NAMESPACES, "default")
+        loop.add(NAMESPACES, object_named("default", metadata={"uid": "newer"}))
+        loop.add(SECRETS, object_named("s", "default"))
+        assert (await loop.step("default"), loop.writes) == (None, [])

@@ -108,8 +108,8 @@ async def test_a_namespace_stays_while_its_content_cannot_be_seen() -> None:
             0.5,
             ["Failed to delete all resource types, 1 remaining: no"],
         )
-        del loop.documents["/api"]
-        loop.refuse("GET", "/api")
+        del loop.documents["/apis"]
+        loop.refuse("GET", "/apis")
         assert (await loop.step("default"), complaints(loop)) == (
             0.5,
             ["no"],
