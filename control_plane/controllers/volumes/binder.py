@@ -189,7 +189,11 @@ class PersistentVolumeBinder(Controller):
             volume = await self._get_volume(name)  # the claim may be seen before its volume
         if volume is not None:
             reference = volume["spec"].get("claimRef")
-            if reference is None or reference.get("uid") in (None, "", meta.uid_of(claim)):
+            if (
+                reference is None
+                or reference.get("uid") == meta.uid_of(claim)
+                or claims.refers_to(volume, claim)
+            ):
                 await self._bind(volume, claim)
                 return
             why, text = (
@@ -245,11 +249,11 @@ class PersistentVolumeBinder(Controller):
     # ---- what wakes us
 
     def _volume_of(self, claim: Object) -> None:
+        """Wake a claim's volume and those that are reserved for it, which it may have passed over."""
         if name := claim["spec"].get("volumeName"):
             self.queue.add(name)
-        else:  # one may be reserved for it
-            for volume in self._reserved_for(claim):
-                self.enqueue(volume)
+        for volume in self._reserved_for(claim):
+            self.enqueue(volume)
 
     def _volume_added(self, volume: Object) -> None:
         """Wake the claims that name a volume: they may have lost it, or may have it back."""

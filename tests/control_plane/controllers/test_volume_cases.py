@@ -13,6 +13,7 @@ from control_plane.controllers.volumes.expander import PersistentVolumeExpander
 from tests.control_plane.controllers.objects import Obj, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 from tests.control_plane.controllers.test_volume_steps import (
+    BOUND,
     CLAIMS,
     EPHEMERAL,
     USES,
@@ -161,3 +162,21 @@ async def test_a_claim_waits_for_a_resizer_even_if_its_class_is_gone() -> None:
         )
         await loop.step()
         assert loop.event_reasons == ["ExternalExpanding"]
+
+
+async def test_a_claim_that_was_bound_does_not_take_a_volume_that_is_reserved_for_another() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(VOLUMES, reserved("", "other"))
+        loop.add(CLAIMS, changed(claim(volumeName="v"), metadata=BOUND))
+        await loop.step()
+        assert (phase(loop), loop.event_reasons) == ("Lost", ["ClaimMisbound"])
+        assert loop.one(VOLUMES, "v")["spec"]["claimRef"]["name"] == "other"
+
+
+async def test_a_volume_hears_that_its_claim_has_taken_another() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(VOLUMES, reserved())
+        loop.add(CLAIMS, claim())
+        await loop.woken()
+        loop.edit(CLAIMS, spec={"volumeName": "another"})
+        assert "v" in await loop.woken()
