@@ -116,6 +116,7 @@ class EndpointsController(ServiceFollower):
         self.endpoints.add_handler(on_add=self._endpoints_seen, on_delete=self.enqueue)
         self._deleted: set[str] = set()  # keys of services, until their Endpoints have followed them
         self.services.add_handler(on_delete=lambda service: self._deleted.add(meta.key_of(service)))
+        self._replaced: dict[str, str] = {}  # by key of a service: the version that was last written over
         self.changes = trigger_times.TriggerTimes()
 
     async def reconcile(self, key: str) -> None:
@@ -123,6 +124,7 @@ class EndpointsController(ServiceFollower):
         current = named(self.endpoints, key)
         if service is None:
             self.changes.forget(key)
+            self._replaced.pop(key, None)
             await self._remove(key, current)
             return
         self._deleted.discard(key)
@@ -133,7 +135,8 @@ class EndpointsController(ServiceFollower):
         backends = service_backends.backends(service, candidates, family)
         wanted = plan(service, backends, current)
         changed_at = self.changes.observe(key, service, [each.pod for each in backends])
-        if wanted == current:
+        # A version that we have replaced proves nothing: writing it fails, until the informer has caught up.
+        if wanted == current and meta.resource_version_of(wanted) != self._replaced.get(key):
             return
         trigger_times.annotate(wanted, changed_at)
         if current is None:
@@ -141,6 +144,7 @@ class EndpointsController(ServiceFollower):
         else:
             with self._reporting(wanted, "FailedToUpdateEndpoint", "Failed to update endpoint"):
                 await self.writer.update(ENDPOINTS, wanted)
+            self._replaced[key] = meta.resource_version_of(current)
 
     def _endpoints_seen(self, found: Object) -> None:
         """Look at Endpoints of ours whose service may have gone while this loop did not run."""
@@ -154,9 +158,12 @@ class EndpointsController(ServiceFollower):
 
     async def _remove(self, key: str, current: Object | None) -> None:
         """Delete the Endpoints of a service that is gone. Others' may have been written ahead of their service."""
+        namespace, name = meta.split_key(key)
+        if current is None and key in self._deleted:  # ours may not have been seen yet
+            live = await self.client.find(ENDPOINTS, name, namespace)
+            current = live if live is not None and _is_ours(live) else None
         if current is not None and (key in self._deleted or _is_ours(current)):
             with missing_is_fine():
-                namespace, name = meta.split_key(key)
                 await self.client.delete(ENDPOINTS, name, namespace, uid=meta.uid_of(current))
         self._deleted.discard(key)
 

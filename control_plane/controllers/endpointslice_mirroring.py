@@ -90,7 +90,9 @@ def _merged(endpoints: Object) -> list[Object]:
 
 
 def _addresses(subsets: list[Object], which: str) -> dict[tuple[str, str], Object]:
-    found = (each for subset in subsets for each in subset.get(which) or ())
+    """Collect addresses by IP and target. Endpoints take any spelling of an IPv6 address, slices only one."""
+    written = (each for subset in subsets for each in subset.get(which) or ())
+    found = ({**each, "ip": str(ipaddress.ip_address(each["ip"]))} for each in written)
     return {(each["ip"], meta.nested(each, "targetRef", "uid", default="")): each for each in found}
 
 
@@ -166,7 +168,7 @@ class EndpointSliceMirroringController(Controller):
         self.slices.add_index(BY_ENDPOINTS, _endpoints_key)
         self.reconcile_each(self.endpoints)
         self.reconcile_each(self.services)
-        self.slices.add_handler(on_update=self._slice_changed, on_delete=self._slice_changed)
+        self.slices.add_handler(self._slice_changed, self._slice_changed, self._slice_changed)
 
     async def reconcile(self, key: str) -> float | None:
         endpoints, service = named(self.endpoints, key), named(self.services, key)

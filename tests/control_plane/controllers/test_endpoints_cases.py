@@ -10,6 +10,7 @@ from control_plane.controllers import endpoints, topology_hints
 from control_plane.controllers.endpoints import EndpointsController
 from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, EndpointSliceController
 from control_plane.controllers.endpointslice_mirroring import EndpointSliceMirroringController
+from control_plane.controllers.service_backends import NOT_READY_TOO
 from tests.control_plane.controllers.objects import Obj, node, pod
 from tests.control_plane.controllers.running import World
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
@@ -160,3 +161,58 @@ async def test_a_service_hears_why_it_has_no_hints() -> None:
         await told()
         loop.edit(SERVICES, metadata={"annotations": None})
         assert (await told(), await told()) == (["Topology Aware Hints has been disabled"], [])
+
+
+async def test_endpoints_that_have_not_been_seen_yet_go_with_their_service() -> None:
+    async with Stepper(EndpointsController) as loop:
+        loop.hold(ENDPOINTS)
+        loop.add(SERVICES, service())
+        await loop.step()
+        loop.drop(SERVICES)
+        assert (await loop.step(), loop.names(ENDPOINTS)) == (None, [])
+
+
+async def test_a_change_that_is_undone_before_its_write_is_seen_is_undone_in_the_endpoints() -> None:
+    async with Stepper(EndpointsController) as loop:
+        loop.add(SERVICES, service())
+        await loop.step()
+        await loop.woken()
+        loop.hold(ENDPOINTS)
+        loop.add(PODS, pod("a", ready=True, ip="10.0.0.1"))
+        await loop.step()
+        loop.drop(PODS, "a")
+        assert await loop.step() == "Conflict"
+        loop.let_go()
+        await loop.step()
+        assert "subsets" not in loop.one(ENDPOINTS)
+        assert (await loop.step(), loop.writes) == (None, [])
+
+
+async def test_the_alpha_annotation_still_publishes_unready_pods() -> None:
+    async with Stepper(EndpointSliceController) as loop:
+        loop.add(SERVICES, changed(service(), metadata={"annotations": {NOT_READY_TOO: "true"}}))
+        loop.add(PODS, pod("a", ip="10.0.0.1"))
+        await loop.step()
+        assert loop.list(ENDPOINT_SLICES)[0]["endpoints"][0]["conditions"]["ready"]
+
+
+async def test_a_mirror_that_is_seen_only_after_its_service_went_is_deleted() -> None:
+    async with Stepper(EndpointSliceMirroringController) as loop:
+        loop.hold(ENDPOINT_SLICES)
+        loop.add(SERVICES, service(selector=None))
+        loop.add(ENDPOINTS, by_hand(1))
+        await loop.step()
+        loop.drop(SERVICES)
+        await loop.woken()
+        loop.let_go()
+        assert await loop.woken() == WEB
+        assert (await loop.step(), addresses(loop)) == (None, [])
+
+
+async def test_a_mirror_has_addresses_in_the_one_spelling_that_slices_accept() -> None:
+    async with Stepper(EndpointSliceMirroringController) as loop:
+        loop.add(SERVICES, service(selector=None))
+        spellings = [{"ip": "2001:0DB8:0:0::1"}, {"ip": "2001:db8::1"}]
+        loop.add(ENDPOINTS, changed(by_hand(0), subsets=[{"addresses": spellings}]))
+        await loop.step()
+        assert addresses(loop) == [["2001:db8::1"]]
