@@ -228,9 +228,9 @@ class NodeLifecycleController(Controller):
         return await self.client.update(NODES, {**node, "status": status}, "status")
 
     async def _taint(self, node: Object, now: float) -> None:
-        healthy = meta.condition_is_true(node, "Ready")
+        is_down = (meta.condition(node, "Ready") or {}).get("status") in CONDITION_TAINTS["Ready"]
         marked = evicting(node) and not self.zones.all_disrupted
-        evict = not healthy and (marked or self.zones.may_evict(node, now))
+        evict = is_down and (marked or self.zones.may_evict(node, now))
         taints = wanted_taints(node, now, evict)
         labels = _wanted_labels(node)
         if taints != list(meta.nested(node, "spec", "taints", default=())) or labels != meta.labels(node):

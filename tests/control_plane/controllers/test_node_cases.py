@@ -83,3 +83,11 @@ async def test_the_first_toleration_that_matches_decides() -> None:
         loop.add(NODES, node("n1", taints=[TAINT]))
         loop.add(PODS, tolerant(None, 0))
         assert (await loop.step(), loop.writes) == (None, [])
+
+
+async def test_a_node_that_has_yet_to_report_does_not_take_a_dead_ones_turn() -> None:
+    async with Stepper(NodeLifecycleController) as loop:
+        loop.add(NODES, object_named("new", spec={}), node("n1", ready="False"), node("a"), node("b"))
+        await loop.step("new")
+        await loop.step("n1")
+        assert node_lifecycle.evicting(loop.one(NODES, "n1"))
