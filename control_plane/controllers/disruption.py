@@ -118,7 +118,7 @@ def _conditions(old: Object, reason: str, message: str, generation: int, now: fl
         **({"observedGeneration": generation} if generation else {}),
         "lastTransitionTime": since,
     }
-    return [*(each for each in before if each["type"] != "DisruptionAllowed"), made]
+    return [made if each is current else each for each in before] if current else [*before, made]
 
 
 def _marked_at(pod: Object) -> float | None:

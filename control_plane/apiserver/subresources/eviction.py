@@ -25,6 +25,7 @@ from control_plane.apiserver.storage.objects import Stored
 EVICTION_GVK = ("policy", "v1", "Eviction")
 MAX_DISRUPTED_PODS = 2000
 RETRY_AFTER_S = 10
+_UNSAFE = "ignoreStoreReadErrorWithClusterBreakingPotential"
 _MAX_CHECKS = 20  # of a pod that keeps changing
 
 Object = dict[str, Any]
@@ -37,6 +38,7 @@ async def create(ctx: Context) -> Response:
     name = eviction["metadata"].get("name", "")
     if name != ctx.info.name:
         raise errors.bad_request("name in URL does not match name in Eviction object")
+    _refuse_unsafe(eviction)
     options = delete_options(ctx.request, eviction.get("deleteOptions") or {})
     options = replace(options, dry_run=options.dry_run or query.dry_run)
     request = write.admission_request(ctx, Operation.CREATE, eviction, None, options.dry_run)
@@ -46,6 +48,14 @@ async def create(ctx: Context) -> Response:
         if await _evict(ctx, options):
             return respond.plain_object(ctx, errors.success() | {"code": 201}, 201)
     raise errors.conflict("", "pods", name, "the pod keeps changing; please try again")
+
+
+def _refuse_unsafe(eviction: Object) -> None:
+    """Refuse the option that deletes unreadable objects: a budget cannot be checked for such a pod."""
+    if meta.nested(eviction, "deleteOptions", _UNSAFE):
+        detail = "can not be set for pod eviction, try after removing the option"
+        problem = errors.invalid_value(f"deleteOptions.{_UNSAFE}", True, detail)
+        raise errors.invalid("policy", "Eviction", meta.name_of(eviction), [problem])
 
 
 async def _evict(ctx: Context, options: DeleteOptions) -> bool:

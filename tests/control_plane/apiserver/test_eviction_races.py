@@ -44,3 +44,12 @@ def test_a_pod_that_changes_meanwhile_is_checked_again(
         monkeypatch.setattr(eviction, "_mark", change_and_mark)
         assert api.request("POST", PODS + "/p/eviction", {"metadata": {"name": "p"}}).status == code
         assert ("deletionTimestamp" in api.get(PODS + "/p")["metadata"]) == (code == 201)
+
+
+def test_an_eviction_cannot_ask_for_an_unsafe_deletion(tmp_path: Path) -> None:
+    with Local(tmp_path, "--disable-admission-plugins=ServiceAccount") as api:
+        api.create(PODS, {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}})
+        options = {"ignoreStoreReadErrorWithClusterBreakingPotential": True}
+        body = {"metadata": {"name": "p"}, "deleteOptions": options}
+        assert api.request("POST", PODS + "/p/eviction", body).status == 422
+        assert "deletionTimestamp" not in api.get(PODS + "/p")["metadata"]

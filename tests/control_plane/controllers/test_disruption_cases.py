@@ -121,3 +121,12 @@ async def test_a_pod_that_outlives_its_disruption_loses_the_mark(
         loop.elapsed_s = 100
         await loop.step("pod:default/web")
         assert meta.condition_is_true(loop.one(PODS), "DisruptionTarget") != is_stale
+
+
+async def test_a_budgets_conditions_keep_their_order() -> None:
+    async with Stepper(DisruptionController) as loop:
+        types = ["DisruptionAllowed", "Theirs"]
+        conditions = [{"type": each, "status": "True", "lastTransitionTime": at(0)} for each in types]
+        loop.add(BUDGETS, changed(budget(minAvailable=1), status={"conditions": conditions}))
+        await loop.step()
+        assert [each["type"] for each in loop.one(BUDGETS)["status"]["conditions"]] == types
