@@ -29,6 +29,7 @@ class Counted:
     uncounted: dict[str, list[str]]
     release: list[Object] = field(default_factory=list)  # pods whose finalizer may go once this is written
     failed_indexes: set[int] = field(default_factory=set)
+    held_failures: int = 0  # of pods that are kept for their replacements; the status shows them later
 
 
 def completions(job: Object) -> int | None:
@@ -96,20 +97,31 @@ def _add_finished(job: Object, owned: Sequence[Object], counted: Counted) -> Non
     """Count what has ended. A job that is ending or being deleted lets go of its other pods too."""
     known = {*counted.uncounted["succeeded"], *counted.uncounted["failed"]}
     is_last_count = is_ending(job) or meta.is_deleting(job)
-    for pod in owned:
-        if FINALIZER not in meta.finalizers(pod):
-            continue
-        if len(known) >= UNCOUNTED_LIMIT and meta.uid_of(pod) not in known:
-            break
-        if is_last_count or has_succeeded(pod) or has_failed(job, pod):
+    due = [
+        pod
+        for pod in owned
+        if FINALIZER in meta.finalizers(pod) and (is_last_count or has_succeeded(pod) or has_failed(job, pod))
+    ]
+    held = set() if is_last_count else _held(job, owned, due, counted)
+    for pod in due:
+        uid = meta.uid_of(pod)
+        if uid in held:
+            counted.held_failures += uid not in known and failure_policy.action(job, pod) != IGNORE
+        elif len(known) < UNCOUNTED_LIMIT or uid in known:
             _add_pod(job, pod, counted, known)
             counted.release.append(pod)
     if is_indexed(job):
         counted.succeeded = len(counted.completed)
     counted.failed_indexes -= counted.completed
-    if counted.release and per_index.limit(job) is not None and not is_last_count:
-        kept = per_index.still_needed(job, owned, counted.completed | counted.failed_indexes)
-        counted.release = [pod for pod in counted.release if meta.uid_of(pod) not in kept]
+
+
+def _held(job: Object, owned: Sequence[Object], due: Sequence[Object], counted: Counted) -> set[str]:
+    """Return the uids of the pods that keep the failures of their indexes until they are replaced."""
+    if not due or per_index.limit(job) is None:
+        return set()
+    last = (per_index.index_of(pod) for pod in due if has_succeeded(pod) or per_index.is_exhausted(job, pod))
+    ended = counted.completed | counted.failed_indexes | {index for index in last if index is not None}
+    return per_index.still_needed(job, owned, ended)
 
 
 def _add_pod(job: Object, pod: Object, counted: Counted, known: set[str]) -> None:

@@ -85,8 +85,6 @@ class JobController(Controller):
         ending = status.announced(job)
         if ending is not None:
             return Plan(delete=[pod for pod in owned if pods.is_active(pod)], over=ending)
-        if meta.is_deleting(job):
-            return Plan()
         if not self.expectations.satisfied(key, owned):
             return Plan(wait_s=LOOK_AGAIN_S)
         planned = planning.plan(job, owned, counted, now, streak)

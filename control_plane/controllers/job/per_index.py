@@ -18,6 +18,7 @@ FINALIZER = "batch.kubernetes.io/job-tracking"
 INDEX = "batch.kubernetes.io/job-completion-index"
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED = "batch.kubernetes.io/job-index-ignored-failure-count"
+_MAX_COUNT = 2**31 - 1
 
 
 def limit(job: Object) -> int | None:
@@ -38,7 +39,7 @@ def valid_index(job: Object, pod: Object) -> int | None:
 
 def _number(pod: Object, key: str) -> int:
     text = meta.annotations(pod).get(key, "0")
-    return int(text) if text.isdigit() else 0
+    return int(text) if text.isdecimal() and float(text) <= _MAX_COUNT else 0
 
 
 def is_exhausted(job: Object, pod: Object) -> bool:

@@ -40,16 +40,16 @@ def plan(
 ) -> Plan:
     """Decide the next step. Without `streak`, the backoff is what the pods show."""
     active = [pod for pod in owned if pods.is_active(pod)]
-    failure = _failure(job, owned, active, counted)
-    if failure is not None:
-        return Plan(delete=active, over=condition("Failed", *failure, now))
-    success = _success(job, active, counted)
-    if success is not None:
-        return Plan(delete=active, over=condition("Complete", *success, now))
     left_s = deadline_in_s(job, now)
-    if left_s is not None and left_s <= 0:
-        text = "Job was active longer than specified deadline"
-        return Plan(delete=active, over=condition("Failed", TOO_LATE, text, now))
+    if failure := _failure(job, owned, counted):
+        return Plan(delete=active, over=condition("Failed", *failure, now))
+    over = _outcome(job, active, counted, now)
+    if left_s is not None and left_s <= 0 and (over is None or _any_ended_after(owned, now + left_s)):
+        over = condition("Failed", TOO_LATE, "Job was active longer than specified deadline", now)
+    if over is not None:
+        return Plan(delete=active, over=over)
+    if meta.is_deleting(job):
+        return Plan()
     if job["spec"].get("suspend"):
         return Plan(delete=active)
     planned = _keep_going(job, owned, active, counted, now, streak or backoff.Streak(job, owned))
@@ -60,17 +60,32 @@ def plan(
 # ---- ends
 
 
-def _failure(
-    job: Object, owned: Sequence[Object], active: Sequence[Object], counted: Counted
-) -> tuple[str, str] | None:
-    """(reason, message)."""
+def _failure(job: Object, owned: Sequence[Object], counted: Counted) -> tuple[str, str] | None:
+    """Return the reason and the message of a failure that comes before the deadline's."""
     if why := failure_policy.fatal(job, owned):
         return "PodFailurePolicy", why
     limit = int(job["spec"].get("backoffLimit", 6))
-    failed = total(counted, "failed")
+    failed = total(counted, "failed") + counted.held_failures
     restarts = sum(_restarts(pod) for pod in owned) if _restarts_in_place(job) else 0
     if failed > limit or restarts >= max(limit, 1):
         return "BackoffLimitExceeded", "Job has reached the specified backoff limit"
+    return None
+
+
+def _outcome(job: Object, active: Sequence[Object], counted: Counted, now: float) -> Object | None:
+    """Return the condition of a job whose pods have decided it."""
+    if failure := _failure_of_indexes(job, counted):
+        return condition("Failed", *failure, now)
+    success = _success(job, active, counted)
+    return condition("Complete", *success, now) if success else None
+
+
+def _any_ended_after(owned: Sequence[Object], deadline: float) -> bool:
+    """Judge by the pods' own times, so that a job does not fail merely because the loop looked late."""
+    return any(pods.is_finished(pod) and backoff.ended_at(pod) > deadline for pod in owned)
+
+
+def _failure_of_indexes(job: Object, counted: Counted) -> tuple[str, str] | None:
     most = job["spec"].get("maxFailedIndexes")
     if most is not None and len(counted.failed_indexes) > int(most):
         text = "Job has exceeded the specified maximal number of failed indexes"
@@ -130,8 +145,8 @@ def _keep_going(
     if wanted is None:
         target = len(active) if succeeded else parallelism
     else:
-        target = min(parallelism, wanted - succeeded - len(counted.failed_indexes))
-    surplus = _surplus(job, active, counted, target)
+        target = min(parallelism, wanted - succeeded)
+    surplus = _surplus(job, active, target)
     if surplus:
         return Plan(delete=surplus)
     missing = target - len(active)
@@ -144,30 +159,30 @@ def _keep_going(
     return _make_indexes(job, owned, counted, missing, now) if is_indexed(job) else Plan([None] * missing)
 
 
-def _surplus(job: Object, active: Sequence[Object], counted: Counted, target: int) -> list[Object]:
-    ended = counted.completed | counted.failed_indexes
-    useless = _useless(job, active, ended) if is_indexed(job) else []
+def _surplus(job: Object, active: Sequence[Object], target: int) -> list[Object]:
+    useless = _useless(job, active) if is_indexed(job) else []
     if useless or len(active) <= target:
         return useless
     return pods.by_progress(active)[: len(active) - target]
 
 
-def _useless(job: Object, active: Sequence[Object], ended: set[int]) -> list[Object]:
-    """Return the pods whose index is not one of the job's, is done, or has a pod that has come further."""
+def _useless(job: Object, active: Sequence[Object]) -> list[Object]:
+    """Return the pods whose index is not one of the job's, or has a pod that has come further."""
     by_index: dict[int | None, list[Object]] = {}
     for pod in active:
-        index = per_index.valid_index(job, pod)
-        by_index.setdefault(None if index in ended else index, []).append(pod)
+        by_index.setdefault(per_index.valid_index(job, pod), []).append(pod)
     found = by_index.pop(None, [])
     return found + [pod for same in by_index.values() if len(same) > 1 for pod in pods.by_progress(same)[:-1]]
 
 
 def _make_indexes(job: Object, owned: Sequence[Object], counted: Counted, missing: int, now: float) -> Plan:
+    """Plan pods for the lowest free indexes. One that is in its backoff keeps its turn."""
     busy = {index for pod in owned if (index := index_of(pod)) is not None and _occupies(job, pod)}
     waits = {} if per_index.limit(job) is None else _index_waits(job, owned, now)
-    taken = busy | counted.completed | counted.failed_indexes | set(waits)
+    taken = busy | counted.completed | counted.failed_indexes
     free = indexes.first_free(taken, completions(job) or 0, missing)
-    return Plan(list(free), wait_s=min(waits.values(), default=None))
+    wait_s = min((waits[index] for index in free if index in waits), default=None)
+    return Plan([index for index in free if index not in waits], wait_s=wait_s)
 
 
 def _occupies(job: Object, pod: Object) -> bool:

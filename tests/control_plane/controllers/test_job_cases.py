@@ -207,3 +207,68 @@ async def test_a_job_whose_pods_are_refused_is_looked_at_when_its_deadline_comes
         await loop.woken()
         await loop.clock.advance(10)
         assert await loop.woken() == ["default/web"]
+
+
+def _ended(name: str, index: int, phase: str, offset_s: float) -> Obj:
+    statuses = [{"name": "c", "state": {"terminated": {"finishedAt": at(offset_s)}}}]
+    return changed(tracked(name, index, phase=phase), status={"containerStatuses": statuses})
+
+
+@pytest.mark.parametrize(
+    ("phase", "offset_s", "reason"),
+    [
+        ("Succeeded", -10, "CompletionsReached"),
+        ("Succeeded", -9, "DeadlineExceeded"),
+        ("Failed", -10, "FailedIndexes"),
+        ("Failed", -9, "DeadlineExceeded"),
+    ],
+)
+def test_a_deadline_wins_over_a_pod_that_ended_after_it(phase: str, offset_s: int, reason: str) -> None:
+    made = job(activeDeadlineSeconds=10, backoffLimitPerIndex=0, **INDEXED)
+    made = changed(made, status={"startTime": at(-20), "completedIndexes": "0"})
+    assert planned(made, _ended("a", 1, phase, offset_s)).over["reason"] == reason
+
+
+def test_a_failure_of_an_index_shows_once_its_pod_is_replaced() -> None:
+    made, failed = job(backoffLimitPerIndex=1, **INDEXED), tracked("a", 0, phase="Failed")
+    assert counting.count(made, [failed]).uncounted["failed"] == []
+    assert counting.count(made, [failed, tracked("b", 0)]).uncounted["failed"] == ["uid-a"]
+
+
+def test_failures_that_do_not_show_yet_count_against_the_backoff_limit() -> None:
+    made = job(backoffLimit=1, backoffLimitPerIndex=1, **INDEXED)
+    failed = tracked("a", 0, phase="Failed"), tracked("b", 1, phase="Failed")
+    assert planned(made, *failed).over["reason"] == "BackoffLimitExceeded"
+
+
+def test_many_indexes_in_backoff_do_not_keep_a_success_from_being_counted() -> None:
+    many = counting.UNCOUNTED_LIMIT
+    made = job(backoffLimitPerIndex=1, **{**INDEXED, "completions": many + 1})
+    failed = [tracked(f"p{index}", index, phase="Failed") for index in range(many)]
+    assert counting.count(made, [*failed, tracked("good", many, phase="Succeeded")]).completed == {many}
+
+
+def test_an_index_keeps_its_turn_during_its_backoff() -> None:
+    made = job(backoffLimitPerIndex=1, **{**INDEXED, "completions": 4})
+    found = planned(made, _ended("a", 0, "Failed", -4))
+    assert (found.create, found.wait_s) == ([1], 6)
+
+
+def test_a_pod_of_an_index_that_has_ended_runs_on() -> None:
+    made = job(backoffLimitPerIndex=0, **{**INDEXED, "completions": 3})
+    made = changed(made, status={"completedIndexes": "0", "failedIndexes": "1"})
+    assert planned(made, tracked("a", 0), tracked("b", 2)).delete == []
+
+
+@pytest.mark.parametrize("text", ["-1", "x", "²", str(2**31)])
+def test_a_count_of_failures_that_cannot_be_read_is_zero(text: str) -> None:
+    assert per_index.failures(pod("a", annotations={per_index.FAILURES: text})) == 0
+
+
+async def test_a_job_that_is_being_deleted_still_ends() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, changed(job(backoffLimit=0), metadata=DELETING))
+        loop.add(PODS, tracked("a", phase="Failed"))
+        await loop.step()
+        await loop.step()
+        assert conditions(loop) == ["FailureTarget", "Failed"]

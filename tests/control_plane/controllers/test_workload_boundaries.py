@@ -209,7 +209,7 @@ IN_PLACE = {"template": {"spec": {"restartPolicy": "OnFailure"}}}
         ({}, {}, [pod("a", phase="Failed", ready_s=9)], {"wait_s": 1}),
         (INDEXED, {}, [indexed(0, phase="Failed", ready_s=9)], {"wait_s": 1}),
         (INDEXED, {}, [indexed(0, phase="Failed", ready_s=10)], {"create": [0]}),
-        (PER_INDEX, {}, [indexed(0, phase="Failed", ready_s=9)], {"create": [1], "wait_s": 1}),
+        (PER_INDEX, {}, [indexed(0, phase="Failed", ready_s=9)], {"wait_s": 1}),
         (PER_INDEX, {}, [indexed(0, phase="Failed", ready_s=10)], {"create": [0]}),
         ({**INDEXED, "parallelism": 2}, {}, [indexed(each) for each in range(5)], {"delete": 3}),
         (
