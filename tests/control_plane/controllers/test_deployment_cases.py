@@ -10,7 +10,7 @@ from control_plane.client.gvr import DEPLOYMENTS, PODS, REPLICA_SETS
 from control_plane.controllers.deployment import revision, rolling
 from control_plane.controllers.deployment.loop import DeploymentController
 from tests.control_plane.controllers.objects import Obj, pod, replica_set, with_image
-from tests.control_plane.controllers.stepping import Stepper, at, changed
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed
 from tests.control_plane.controllers.test_deployment_steps import RECREATE, deployment, owned_set, sizes
 
 ROLLBACK = "deprecated.deployment.rollback.to"
@@ -150,3 +150,12 @@ async def test_an_annotation_asks_for_a_rollback(asked: str, image: str, cause: 
         after = loop.one(DEPLOYMENTS)
         assert (after["spec"]["template"], loop.event_reasons) == (with_image(image), [reason])
         assert meta.annotations(after) == {revision.CHANGE_CAUSE: cause}
+
+
+async def test_a_deployment_that_is_being_deleted_does_not_wait_for_its_deadline() -> None:
+    async with Stepper(DeploymentController) as loop:
+        loop.add(DEPLOYMENTS, deployment(progressDeadlineSeconds=60))
+        assert await loop.step() == 60
+        loop.edit(DEPLOYMENTS, metadata=DELETING)
+        loop.elapsed_s = 61
+        assert await loop.step() is None
