@@ -60,15 +60,32 @@ def make_pod(stateful_set: Object, template: Object, number: int, revision: str)
         spec["subdomain"] = service
     else:
         spec.pop("subdomain", None)
-    claimed = {
-        meta.name_of(each): {"persistentVolumeClaim": {"claimName": claim_name(stateful_set, each, number)}}
-        for each in claim_templates(stateful_set)
-    }
-    others = [each for each in spec.get("volumes") or () if each["name"] not in claimed]
-    volumes = [*({"name": key, **source} for key, source in claimed.items()), *others]
-    if volumes:
+    if volumes := volumes_with_claims(stateful_set, pod, number):
         spec["volumes"] = volumes
     return pod
+
+
+def volumes_with_claims(stateful_set: Object, pod: Object, number: int) -> list[Object]:
+    """Return the volumes that a pod should have: the claims of its ordinal, then its others."""
+    claimed = _claims_by_volume(stateful_set, number)
+    others = [each for each in pod["spec"].get("volumes") or () if each["name"] not in claimed]
+    ours = [{"name": key, "persistentVolumeClaim": {"claimName": claim}} for key, claim in claimed.items()]
+    return [*ours, *others]
+
+
+def lacks_a_claim(stateful_set: Object, pod: Object, number: int) -> bool:
+    """Tell whether a claim template has no volume in the pod, as after the set was made again with one more."""
+    used = {
+        each["name"]: meta.nested(each, "persistentVolumeClaim", "claimName")
+        for each in pod["spec"].get("volumes") or ()
+    }
+    return any(used.get(key) != claim for key, claim in _claims_by_volume(stateful_set, number).items())
+
+
+def _claims_by_volume(stateful_set: Object, number: int) -> dict[str, str]:
+    return {
+        meta.name_of(each): claim_name(stateful_set, each, number) for each in claim_templates(stateful_set)
+    }
 
 
 def make_claims(stateful_set: Object, number: int) -> list[Object]:

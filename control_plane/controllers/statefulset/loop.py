@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from control_plane.api import meta, selectors
 from control_plane.api.errors import StatusError, is_already_exists
@@ -116,6 +117,13 @@ class StatefulSetController(Controller):
         _, error = await batch.slow_start(len(planned.create), create)
         if error is not None:
             raise error
+        for number, pod in planned.lack_claims:
+            await self._ensure_claims(stateful_set, number)
+            volumes = identity.volumes_with_claims(stateful_set, pod, number)
+            patch = {"metadata": {"uid": meta.uid_of(pod)}, "spec": {"volumes": volumes}}
+            with self._reporting_update(stateful_set, pod):
+                changed = await self.client.patch(PODS, meta.name_of(pod), patch, meta.namespace_of(pod))
+            self.expectations.wrote(key, changed)
 
     async def _create(self, key: str, stateful_set: Object, number: int, revision: Object) -> None:
         """Create a pod and its claims, unless one of those is about to go. Its going wakes the loop."""
@@ -168,15 +176,21 @@ class StatefulSetController(Controller):
                 or pod in planned.delete
             ):
                 continue
-            what = f"Update Pod {name} in StatefulSet {meta.name_of(stateful_set)}"
-            try:
+            with self._reporting_update(stateful_set, pod):
                 await self.pod_control.label(
                     key, pod, {identity.POD_NAME_LABEL: name, identity.POD_INDEX_LABEL: str(number)}
                 )
-            except StatusError as error:
-                self.record(stateful_set, WARNING, "FailedUpdate", f"{what} failed error: {error}")
-                raise
-            self.record(stateful_set, NORMAL, "SuccessfulUpdate", f"{what} successful")
+
+    @contextmanager
+    def _reporting_update(self, stateful_set: Object, pod: Object) -> Iterator[None]:
+        """Record an event that says how the update of a pod went."""
+        what = f"Update Pod {meta.name_of(pod)} in StatefulSet {meta.name_of(stateful_set)}"
+        try:
+            yield
+        except StatusError as error:
+            self.record(stateful_set, WARNING, "FailedUpdate", f"{what} failed error: {error}")
+            raise
+        self.record(stateful_set, NORMAL, "SuccessfulUpdate", f"{what} successful")
 
     async def _keep_claims(self, stateful_set: Object, owned: Sequence[Object]) -> None:
         """Before a pod goes its claims say whether they go along; one that waits for a lost claim gets another."""

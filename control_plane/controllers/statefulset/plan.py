@@ -3,6 +3,9 @@
 Ordered (OrderedReady): pods come up one after another, each only when all before it are running, ready and
 available; they go, and are updated, one after another from the highest ordinal down. Parallel: nothing waits.
 In both a pod that is being deleted is left to go first, and one that has failed is recreated.
+
+A pod that lacks a claim of the set holds up scaling down and updates, and in an ordered set all pods after it.
+As in Kubernetes, the loop tries to add the volume, which the API server refuses, until somebody deletes the pod.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from control_plane.controllers.statefulset import identity
 class Plan:
     create: list[tuple[int, bool]] = field(default_factory=list)  # ordinal, of the newest revision
     delete: list[Object] = field(default_factory=list)
+    lack_claims: list[tuple[int, Object]] = field(default_factory=list)  # ordinal, pod
 
 
 def is_ordered(stateful_set: Object) -> bool:
@@ -61,11 +65,13 @@ def _bring_up(
             planned.create.append((number, newest == current or number >= first_updated))
         elif pods.is_finished(pod) and not meta.is_deleting(pod):
             planned.delete.append(pod)
-        elif _is_healthy(stateful_set, pod, now):
-            continue
+        elif _is_healthy(stateful_set, pod, now) if ordered else pods.is_active(pod):
+            if not identity.lacks_a_claim(stateful_set, pod, number):
+                continue
+            planned.lack_claims.append((number, pod))
         if ordered:
             return planned
-    return planned if planned.create or planned.delete else None
+    return planned if planned.create or planned.delete or planned.lack_claims else None
 
 
 def _held_back(stateful_set: Object, by_ordinal: dict[int, Object], current: str) -> int:

@@ -165,3 +165,18 @@ async def test_a_condition_of_somebody_else_is_no_reason_to_write_the_status() -
         await loop.step()
         loop.edit(STATEFUL_SETS, status={"conditions": [{"type": "Audited", "status": "True"}]})
         assert (await loop.step(), loop.writes) == (None, [])
+
+
+@pytest.mark.parametrize("policy", ["OrderedReady", "Parallel"])
+async def test_a_pod_that_lacks_a_claim_holds_up_the_set_until_it_is_deleted(policy: str) -> None:
+    async with Stepper(StatefulSetController) as loop:
+        made = loop.create(STATEFUL_SETS, web(volumeClaimTemplates=DATA, podManagementPolicy=policy))
+        loop.add(PODS, member(0, "old", owner=made), member(1, "old", owner=made))
+        loop.refuse("PATCH", "pods/web-0", "Invalid")
+        assert await loop.step() == "Invalid"
+        assert (loop.names(PODS), loop.names(CLAIMS)) == (["web-0", "web-1"], ["data-web-0"])
+        assert loop.event_reasons == ["SuccessfulCreate", "FailedUpdate"]
+        loop.drop(PODS, "web-0")
+        await loop.step()
+        (volume,) = loop.one(PODS, "web-0")["spec"]["volumes"]
+        assert volume["persistentVolumeClaim"] == {"claimName": "data-web-0"}
