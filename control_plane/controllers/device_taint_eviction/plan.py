@@ -78,9 +78,11 @@ def eviction(claims: Sequence[Object], taints_of: Taints, now: float) -> Evictio
 
 
 def _evict_at(tolerations: Sequence[Object], taint: Object, now: float) -> float | None:
-    """Return when a taint evicts. A toleration without a limit outweighs those with one."""
-    unlimited = [each for each in tolerations if each.get("tolerationSeconds") is None]
-    return None if evict_at(unlimited, [taint], now) is None else evict_at(tolerations, [taint], now)
+    """Return when a taint evicts. Only a toleration that names NoExecute counts, and one without a limit outweighs
+    those with one."""
+    named = [each for each in tolerations if each.get("effect") == NO_EXECUTE]
+    unlimited = [each for each in named if each.get("tolerationSeconds") is None]
+    return None if evict_at(unlimited, [taint], now) is None else evict_at(named, [taint], now)
 
 
 def rule_taints(rules: Iterable[Object], device: DeviceId) -> list[Source]:

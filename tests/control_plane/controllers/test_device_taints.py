@@ -29,7 +29,7 @@ from tests.control_plane.virtual_clock import VirtualClock, settle
 RESULT = {"request": "r", "driver": "d.io", "pool": "p", "device": "d1"}
 DEVICE = ("d.io", "p", "d1")
 TAINT = {"key": "k", "effect": "NoExecute", "timeAdded": meta.rfc3339(NOW)}
-EXISTS = {"key": "k", "operator": "Exists"}
+EXISTS = {"key": "k", "operator": "Exists", "effect": "NoExecute"}
 
 
 def claim(*tolerations: Obj, name: str = "c") -> Obj:
@@ -81,6 +81,7 @@ def test_what_a_rule_selects(selector: Obj | None, expected: bool) -> None:
         ([], [Source({**TAINT, "effect": "None"})], None),
         ([EXISTS], [Source(TAINT)], None),
         ([{**EXISTS, "tolerationSeconds": 9}], [Source(TAINT)], Eviction(NOW + 9)),
+        ([{"key": "k", "operator": "Exists"}], [Source(TAINT)], Eviction(NOW)),
         ([], [], None),
         ([], [Source(TAINT, "r1"), Source(TAINT)], Eviction(NOW, frozenset({"r1"}))),
         (
@@ -91,7 +92,8 @@ def test_what_a_rule_selects(selector: Obj | None, expected: bool) -> None:
         ([EXISTS], [Source(TAINT, "r1"), Source({**TAINT, "key": "x"}, "r2")], Eviction(NOW, frozenset({"r2"}))),
     ],
     ids=[
-        "tainted", "not to be evicted", "no effect", "tolerated", "for a while", "no taint",
+        "tainted", "not to be evicted", "no effect", "tolerated", "for a while",
+        "a toleration without an effect", "no taint",
         "by a rule and the driver", "by two rules, the first to end counts", "a rule that is tolerated has no part",
     ],
 )  # fmt: skip
