@@ -227,7 +227,9 @@ def _cannot_provision(storage: Storage, claim: Obj, node: NodeInfo) -> str | Non
 
 def _in_topology(term: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
     expressions = term.get("matchLabelExpressions") or ()
-    return all(labels.get(each["key"]) in (each.get("values") or ()) for each in expressions)
+    return bool(expressions) and all(
+        labels.get(each["key"]) in (each.get("values") or ()) for each in expressions
+    )
 
 
 def _has_room(capacity: Obj, claim: Obj, node: NodeInfo) -> bool:

@@ -23,6 +23,7 @@ from tests.control_plane.scheduler.test_volumes import (
     SPACE,
     bind,
     claim,
+    storage_class,
     using,
     volume,
     world,
@@ -57,6 +58,12 @@ def test_where_a_claim_finds_a_volume(wanted: Obj, volumes: tuple[Obj, ...], exp
 def test_capacity_without_a_topology_is_on_no_node() -> None:
     made = world(claim("a"), others=(DRIVER, {**CAPACITY, "nodeTopology": None}))
     assert list(made.feasible("VolumeBinding", using("a")).values()) == [SPACE, SPACE]
+
+
+def test_an_empty_term_of_allowed_topologies_selects_no_node() -> None:
+    nowhere = storage_class("nowhere", "WaitForFirstConsumer", allowedTopologies=[{}])
+    made = world(claim("a", "nowhere"), others=(nowhere,))
+    assert list(made.feasible("VolumeBinding", using("a")).values()) == [NONE, NONE]
 
 
 def test_the_missing_volume_of_a_bound_claim_is_named() -> None:
