@@ -7,6 +7,7 @@ already what it should is not written.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any
@@ -38,6 +39,8 @@ class Reporter:
         self._slots = asyncio.Semaphore(MAX_WRITES_AT_ONCE)
         self._tasks: dict[str, asyncio.Task[None]] = {}  # by what they are about: the last word counts
         self._announced: set[str] = set()  # uids of pods whose binding is under way: at most as many as those
+        self._victims_left: Counter[str] = Counter()  # by the preemptor's uid, while their tasks run
+        self._after_victims: dict[str, Callable[[], None]] = {}  # for some of those preemptors
 
     async def announce(self, pod: PodInfo, node_name: str) -> None:
         """Before what may take long, so that others (an autoscaler) see where the pod will go. Not vital."""
@@ -79,7 +82,16 @@ class Reporter:
     ) -> None:
         """Mark and delete the victims. `on_failure` is called for each that stays."""
         for victim in victims:
-            self._spawn(f"preempt {victim.uid}", self._preempt(preemptor, node_name, victim), on_failure)
+            work = self._preempt(preemptor, node_name, victim)
+            self._victims_left[preemptor.uid] += 1
+            task = self._spawn(f"preempt {victim.uid}", work, on_failure)
+            task.add_done_callback(lambda _: self._victim_done(preemptor.uid))
+
+    def after_victims(self, pod: PodInfo, then: Callable[[], None]) -> bool:
+        """Tell whether one of the pod's victims is yet to be deleted. If so, call `then` after the last one."""
+        if pod.uid in self._victims_left:
+            self._after_victims[pod.uid] = then
+        return pod.uid in self._victims_left
 
     def called_back(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
         """Tell a victim that it lost its place before it was bound."""
@@ -112,6 +124,13 @@ class Reporter:
         text = f"Preempted by pod {preemptor.uid} on node {node_name}"
         self._recorder(preemptor).event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
 
+    def _victim_done(self, uid: str) -> None:
+        self._victims_left[uid] -= 1
+        if not self._victims_left[uid]:
+            del self._victims_left[uid]
+            if then := self._after_victims.pop(uid, None):
+                then()
+
     def _recorder(self, pod: PodInfo) -> EventRecorder:
         return self._by_profile.get(pod.scheduler_name, self._events)
 
@@ -131,11 +150,12 @@ class Reporter:
 
     def _spawn(
         self, about: str, work: Coroutine[Any, Any, Any], on_failure: Callable[[], None] = lambda: None
-    ) -> None:
+    ) -> asyncio.Task[None]:
         before = self._tasks.get(about)
         task = asyncio.get_running_loop().create_task(self._guarded(before, work, on_failure), name=about)
         self._tasks[about] = task
         task.add_done_callback(lambda done: self._ended(about, done))
+        return task
 
     def _ended(self, about: str, task: asyncio.Task[None]) -> None:
         if self._tasks.get(about) is task:

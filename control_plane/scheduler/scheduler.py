@@ -169,6 +169,9 @@ class Scheduler:
                 bound.append(victim)
         self._reporter.preempted(pod, node_name, bound, lambda: self.queue.back_off(pod.uid))
 
+    def awaits_preemption(self, pod: PodInfo) -> bool:
+        return self._reporter.after_victims(pod, lambda: self.queue.activate([pod.uid]))
+
     def record(self, pod: PodInfo, reason: str, message: str) -> None:
         self._events[pod.scheduler_name].event(pod.pod, NORMAL, reason, message, action="Scheduling")
 

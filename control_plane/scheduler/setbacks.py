@@ -84,7 +84,7 @@ class Setbacks:
     def broken(self, profile: Profile, queued: QueuedPod, failure: Exception) -> None:
         log.error("scheduling failed", pod=queued.pod.key, error=repr(failure))
         self.nominator.forget(queued.pod.uid)
-        self._again(profile, queued, str(failure), "")
+        self._again(profile, queued, str(failure))
 
     def binding_failed(
         self, profile: Profile, queued: QueuedPod, pod: PodInfo, placement: Placement, status: Status
@@ -92,7 +92,7 @@ class Setbacks:
         log.info("not bound", pod=pod.key, node=placement.node_name, why=status.message)
         self.undo(profile, pod, placement)
         self.nominator.forget(pod.uid)
-        self._again(profile, queued, status.message, "")
+        self._again(profile, queued, status.message)
 
     # ---- inside
 
@@ -123,11 +123,11 @@ class Setbacks:
             self.queue.update(latest)  # a change since it was taken may help
             self.reporter.failed(queued.pod, "Unschedulable", message, nominated)
 
-    def _again(self, profile: Profile, queued: QueuedPod, message: str, nominated: str | None = None) -> None:
+    def _again(self, profile: Profile, queued: QueuedPod, message: str) -> None:
         self.metrics.attempted(names.ERROR, profile.scheduler_name)
         if not self._gave_up(queued):
             self.queue.requeue(queued)
-            self.reporter.failed(queued.pod, "SchedulerError", message, nominated)
+            self.reporter.failed(queued.pod, "SchedulerError", message, "")
 
     def _gave_up(self, queued: QueuedPod) -> bool:
         """It is settled; otherwise the queue gets its latest form."""

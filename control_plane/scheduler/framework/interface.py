@@ -129,6 +129,9 @@ class Handle(Protocol):
     def preempt(self, pod: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
         """Have them deleted; returns at once."""
 
+    def awaits_preemption(self, pod: PodInfo) -> bool:
+        """Tell whether the pod's victims are still being deleted. If so, it is tried again after that."""
+
     def record(self, pod: PodInfo, reason: str, message: str) -> None:
         """Record a normal event about the pod."""
 

@@ -241,6 +241,9 @@ class World:
     def preempt(self, pod: PodInfo, node_name: str, victims: Sequence[PodInfo]) -> None:
         self.preempted.append((node_name, [victim.name for victim in victims]))
 
+    def awaits_preemption(self, pod: PodInfo) -> bool:
+        return False
+
     def record(self, pod: PodInfo, reason: str, message: str) -> None:
         raise AssertionError("nobody waits here")
 

@@ -100,6 +100,25 @@ async def test_a_preemption_that_fails_is_tried_again_after_a_backoff(cluster: C
     assert len(cluster.events("Preempted")) == 1
 
 
+async def test_a_pod_seeks_no_other_victims_while_its_first_are_being_deleted(cluster: Cluster) -> None:
+    cluster.api.fail_next(lambda _, target: "/pods/old/status" in target, lambda: errors.internal("boom"))
+    await added(cluster, pod("old", "n1", cpu="2", priority=1), pod("high", cpu="2", priority=9))
+    await added(cluster, pod("lower", "n2", cpu="2"), node("n2", cpu="2"))
+    await cluster.clock.advance(3)
+    assert [each.path.rpartition("/")[2] for each in cluster.api.requests("DELETE", "/pods/")] == ["old"]
+    assert nominated(cluster, "high") == "n1"
+
+
+async def test_a_pod_that_was_tried_during_its_preemption_is_tried_again_after_it(cluster: Cluster) -> None:
+    cluster.api.fail_next(lambda _, target: "/pods/old/status" in target, lambda: errors.internal("boom"))
+    await added(cluster, pod("old", "n1", cpu="2"), pod("high", cpu="2", priority=9))
+    await added(cluster, pod("other", "n1", cpu="2"))
+    cluster.api.delete(PODS, "old", "default")
+    await settle()
+    await cluster.clock.advance(3)
+    assert len(cluster.api.requests("DELETE", "/pods/other")) == 1
+
+
 async def test_a_victim_that_waits_for_its_volume_goes_back_to_the_queue(cluster: Cluster) -> None:
     await added(cluster, using("a", cpu="2"), pod("high", cpu="2", priority=9))
     await cluster.clock.advance(3)
