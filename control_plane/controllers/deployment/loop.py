@@ -258,13 +258,13 @@ class DeploymentController(Controller):
         wanted = status.compute(deployment, rollout.sets, rollout.new, now)
         for reason, message, value in rollout.notes:
             status.note(wanted, reason, message, now, value)
-        is_judged = not deployment["spec"].get("paused") and not meta.is_deleting(deployment)
+        is_evaluated = not deployment["spec"].get("paused") and not meta.is_deleting(deployment)
         unsure_s = self.context.attention.unsure_s()
-        if is_judged:
+        if is_evaluated:
             status.progress(deployment, wanted, rollout.new, now, may_time_out=not unsure_s)
         if not _same(wanted, deployment.get("status") or {}):
             await self._write_status(deployment, wanted)
-        left_s = status.deadline_in_s(deployment, wanted, now) if is_judged else None
+        left_s = status.deadline_in_s(deployment, wanted, now) if is_evaluated else None
         return math.ceil(max(left_s, unsure_s)) if left_s else None
 
     async def _write_status(self, deployment: Object, wanted: dict[str, Any]) -> None:

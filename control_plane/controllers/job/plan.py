@@ -81,7 +81,7 @@ def _outcome(job: Object, active: Sequence[Object], counted: Counted, now: float
 
 
 def _any_ended_after(owned: Sequence[Object], deadline: float) -> bool:
-    """Judge by the pods' own times, so that a job does not fail merely because the loop looked late."""
+    """Check the pods' own times, so that a job does not fail merely because the loop looked late."""
     return any(pods.is_finished(pod) and backoff.ended_at(pod) > deadline for pod in owned)
 
 
