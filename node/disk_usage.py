@@ -11,7 +11,7 @@ MAX_ENTRIES = 200_000  # of one tree; what is larger counts as what was seen of 
 
 
 def tree(root: Path) -> tuple[int, int]:
-    """Bytes on disk and number of entries below `root`, links not followed."""
+    """Return the bytes on disk and the number of entries below `root`, without following symlinks."""
     size = entries = 0
     pending = [str(root)]
     while pending and entries < MAX_ENTRIES:

@@ -109,7 +109,7 @@ def setns(fd: int, kind: int = 0) -> None:
 
 
 def fork_into(flags: int) -> int:
-    """`os.fork()` whose child starts in the new namespaces of `flags`, and is our own child.
+    """Fork like `os.fork()`, with a child that starts in the new namespaces of `flags` and is our own child.
 
     unshare(CLONE_NEWPID) followed by fork() would do for one child only: a process can change the namespace
     of its children once. The interpreter is told with the C API made for it.
@@ -127,7 +127,7 @@ def fork_into(flags: int) -> int:
 
 
 def pidfd_open(pid: int) -> int:
-    """A Python that was built to run on old systems too, as conda's is, has neither this nor the next in `os`."""
+    """Open a pidfd by its system call. A Python built for old systems, as conda's is, lacks the pidfd functions."""
     if not 0 < pid < 2**31:  # ctypes would cut it off
         raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
     return _check(_libc.syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
@@ -174,8 +174,9 @@ def umount(target: str, flags: int = 0) -> None:
 
 
 def clone_mounts(path: str, below: bool = True) -> int:
-    """A descriptor of a copy of the mount at `path`, and with `below` of those below it, which `move_mount` puts
-    in any namespace."""
+    """Return a descriptor of a copy of the mount at `path`, with its submounts if `below`. `move_mount` can attach
+    it in any namespace.
+    """
     flags = OPEN_TREE_CLONE | (AT_RECURSIVE if below else 0) | os.O_CLOEXEC
     return _check(_libc.syscall(_SYS_OPEN_TREE, AT_FDCWD, _bytes(path), flags), f"open_tree {path}")
 
@@ -232,7 +233,9 @@ def make_read_only(path: str) -> None:
 
 
 def _remount(path: str, flags: int, below: bool) -> None:
-    """One mount after another, each with the flags that it has: in a user namespace they are locked."""
+    """Remount `path`, and its submounts if `below`, with `flags` added. Each keeps its own flags, which are locked
+    in a user namespace.
+    """
     real = os.path.realpath(path)
     inside = real.rstrip("/") + "/"
     points = {point for point, _ in mounts() if (point + "/").startswith(inside)} if below else {real}
@@ -243,7 +246,7 @@ def _remount(path: str, flags: int, below: bool) -> None:
 
 
 def mounts(process: int | str = "self") -> list[tuple[str, str]]:
-    """(mount point, file system) of a process's mount namespace, in the order of mounting."""
+    """Return (mount point, file system) for each mount of a process's namespace, in the order of mounting."""
     found = []
     with open(f"/proc/{process}/mountinfo") as file:
         for line in file:
@@ -253,14 +256,18 @@ def mounts(process: int | str = "self") -> list[tuple[str, str]]:
 
 
 def _unescaped(path: str) -> str:
-    """mountinfo writes these as octal (a codec would be imported when the interpreter's files are gone)."""
+    """Undo the octal escapes of mountinfo. No codec is used, as it would be imported when the interpreter's files
+    are gone.
+    """
     for code, character in (("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")):
         path = path.replace(code, character)
     return path
 
 
 def own_files_as(uid: int, gid: int) -> None:
-    """Who owns what this process creates; it returns no error."""
+    """Set the user and group that own the files which this process creates. The kernel reports no error
+    for this.
+    """
     _libc.setfsgid(gid)
     _libc.setfsuid(uid)
 
@@ -273,7 +280,7 @@ def prctl(option: int, value: int = 0) -> int:
 
 
 def prctl_name(name: str) -> None:
-    """The name that ps and /proc/<pid>/comm show, at most 15 bytes."""
+    """Set the name that ps and /proc/<pid>/comm show, at most 15 bytes."""
     _check(_libc.prctl(PR_SET_NAME, name.encode()[:15], 0, 0, 0), "prctl")
 
 
@@ -282,7 +289,9 @@ class _Program(ctypes.Structure):
 
 
 def filter_system_calls(program: bytes) -> None:
-    """From now on, for this thread and what comes from it. Needs CAP_SYS_ADMIN, or PR_SET_NO_NEW_PRIVS before."""
+    """Install a seccomp filter for this thread and its descendants. It needs CAP_SYS_ADMIN or
+    PR_SET_NO_NEW_PRIVS.
+    """
     described = _Program(len(program) // INSTRUCTION_BYTES, program)
     result = _libc.prctl(
         PR_SET_SECCOMP, ctypes.c_ulong(SECCOMP_MODE_FILTER), ctypes.byref(described), ctypes.c_ulong(0), 0
@@ -291,14 +300,16 @@ def filter_system_calls(program: bytes) -> None:
 
 
 def notify_of_system_calls(program: bytes) -> int:
-    """As `filter_system_calls`; returns the descriptor on which the calls are told that the program answers so."""
+    """Install a filter as `filter_system_calls` does, and return the descriptor that receives its user
+    notifications.
+    """
     described = _Program(len(program) // INSTRUCTION_BYTES, program)
     arguments = SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, ctypes.byref(described)
     return _check(_libc.syscall(_SYS_SECCOMP, *arguments), "seccomp")
 
 
 def set_capabilities(effective: int, permitted: int, inheritable: int) -> None:
-    """capset() for the calling thread; each argument is a 64-bit mask."""
+    """Call capset() for the calling thread. Each argument is a 64-bit mask."""
     header = (ctypes.c_uint32 * 2)(0x20080522, 0)  # _LINUX_CAPABILITY_VERSION_3, this thread
     low, high = 0xFFFFFFFF, 32
     data = (ctypes.c_uint32 * 6)(
@@ -328,8 +339,9 @@ def enter_user_namespace(extra_flags: int = 0) -> None:
 
 
 def map_one_user(outside: tuple[int, int], inside: tuple[int, int]) -> None:
-    """In a new user namespace: the user and group that we are outside get these numbers inside. What is mapped
-    already stays."""
+    """In a new user namespace, map our `outside` user and group to the `inside` numbers. An existing
+    mapping stays.
+    """
     uid, gid = (f"{new} {old} 1" for new, old in zip(inside, outside, strict=True))
     for name, text in (("setgroups", "deny"), ("uid_map", uid), ("gid_map", gid)):
         with open(f"/proc/self/{name}") as file:
@@ -340,7 +352,7 @@ def map_one_user(outside: tuple[int, int], inside: tuple[int, int]) -> None:
 
 
 def mapped_ids() -> int:
-    """How many users, from 0 on, exist in our user namespace, with as many groups."""
+    """Return how many UIDs, from 0 on, exist in our user namespace together with as many GIDs."""
     return min(_mapped("uid_map"), _mapped("gid_map"))
 
 
@@ -375,7 +387,7 @@ def is_capable(*capabilities: int) -> bool:
 
 @contextlib.contextmanager
 def short_path(directory: str | os.PathLike[str], name: str) -> Iterator[str]:
-    """A path for `bind` and `connect`, which take 108 bytes at most, however long the directory's is."""
+    """Yield a path for `bind` and `connect`, which take 108 bytes at most, however long the directory's is."""
     fd = os.open(directory, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{fd}/{name}"
@@ -384,6 +396,6 @@ def short_path(directory: str | os.PathLike[str], name: str) -> Iterator[str]:
 
 
 def peer_pid(connection: socket.socket) -> int:
-    """The process that listens at the other end of a unix socket."""
+    """Return the PID of the process at the other end of a Unix socket."""
     data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     return int(struct.unpack("3i", data)[0])

@@ -33,12 +33,12 @@ class Ranges:
 
     @property
     def count(self) -> int:
-        """Users besides our own, with as many groups."""
+        """Return how many users there are besides our own, counting only as many as there are groups."""
         return min(sum(count for _, count in each) for each in (self.uids, self.gids))
 
 
 def find() -> Ranges:
-    """Those of our user."""
+    """Return our user's subordinate ID ranges, or what is missing for them and how to fix it."""
     uid = os.getuid()
     try:
         name = pwd.getpwuid(uid).pw_name
@@ -155,7 +155,9 @@ def _answer(reader: int, pid: int) -> str:
 
 
 def _map(pid: int, ranges: Ranges, own: tuple[int, int]) -> str:
-    """0 is our own user; the others follow from 1 on."""
+    """Write a process's ID maps, with our own user as 0 and the ranges from 1 on. Return an error
+    message, or "".
+    """
     import subprocess  # only here: others that load this have no use for it
 
     for program, each, mine in zip(HELPERS, (ranges.uids, ranges.gids), own, strict=True):

@@ -84,7 +84,9 @@ class Access:
         self._answers: Memory[bool] = Memory(MAX_REMEMBERED, clock.monotonic)
 
     async def check(self, method: str, path: str, shown: Sequence[bytes], authorization: str) -> None:
-        """`shown`: the certificates of the connection, unverified. Raises Unauthorized, Forbidden."""
+        """Authenticate and authorize a request to the kubelet API. `shown` holds the connection's unverified
+        certificates. Raises Unauthorized for an unknown caller, and Forbidden for one without the right.
+        """
         caller = self._by_certificate(shown) or await self._by_token(authorization)
         if caller is None:
             raise Unauthorized("Unauthorized")
@@ -100,7 +102,9 @@ class Access:
     # ---- who
 
     def _by_certificate(self, shown: Sequence[bytes]) -> Caller | None:
-        """None also for one of another authority: a token may come with it."""
+        """Return the caller that the certificates identify, or None. A certificate of another authority also gives
+        None, because a token may come with it.
+        """
         if not shown:
             return None
         try:
@@ -152,7 +156,7 @@ class Access:
         return allowed
 
     async def _ask(self, kind: GVR, spec: Obj) -> Obj | None:
-        """None: the API server did not answer."""
+        """Post a TokenReview or SubjectAccessReview and return its status, or None if the request failed."""
         name = {gvr.TOKEN_REVIEWS: "TokenReview", gvr.SUBJECT_ACCESS_REVIEWS: "SubjectAccessReview"}[kind]
         review = {"apiVersion": f"{kind.group}/{kind.version}", "kind": name, "spec": spec}
         try:
@@ -173,7 +177,7 @@ def _caller(status: Obj) -> Caller | None:
 
 
 def subresources_of(path: str) -> tuple[str, ...]:
-    """Any of these rights is enough."""
+    """Return the subresources of the node that authorize a request for `path`. Any one of them is enough."""
     return next((rights for prefix, rights in _SUBRESOURCES.items() if is_below(path, prefix)), ("proxy",))
 
 

@@ -153,7 +153,7 @@ class Agent:
         )  # fmt: skip
 
     async def start(self, sock: socket.socket, context: ssl.SSLContext) -> None:
-        """Returns when the node is registered and its pods are taken."""
+        """Start the parts of the agent, and return when the node is registered and its pods have workers."""
         await self._informers.start()
         await self._server.start(sock, context)
         await self._network.start()
@@ -203,7 +203,7 @@ class Agent:
             )
 
     async def _limits(self) -> str:
-        """What the network lacks. A kube-apiserver takes no endpoints on the loopback interface."""
+        """Describe what the node's network lacks. A kube-apiserver refuses endpoints on the loopback interface."""
         limits: str = getattr(self._network, "limits", "")
         if self._network.name != "loopback":
             return limits
@@ -263,7 +263,7 @@ class Agent:
 
     @property
     def tasks(self) -> list[asyncio.Task[None]]:
-        """Those that must not end."""
+        """Return the background tasks that must not end while the agent runs."""
         return self._tasks
 
     # ---- parts
@@ -316,7 +316,7 @@ class Agent:
         )
 
     async def _local_volume(self, name: str) -> Obj | None:
-        """The node may not read what is not its own: such a volume is as good as gone."""
+        """Fetch a PersistentVolume. One that the node is forbidden to read is not its own, and counts as gone."""
         try:
             return await self._get(gvr.PERSISTENT_VOLUMES, name)
         except StatusError as error:
@@ -350,7 +350,9 @@ class Agent:
         )  # fmt: skip
 
     def _make_dns(self) -> NodeDns | None:
-        """Where services have addresses of their own, and the service proxy makes them the node's."""
+        """Create the node's DNS server, or return None unless the node has the netns network and a
+        service proxy.
+        """
         options = self._options
         if options.proxy_mode == "none" or self._network.name != "netns":
             return None
@@ -410,7 +412,7 @@ class Agent:
         return Host(settings.name, settings.node_ips, self._runtime.name)
 
     def _node(self) -> Obj:
-        """The node as the API has it, else as it was registered."""
+        """Return the node as the API has it, else as it was registered."""
         return self._nodes.get("", self._options.settings.name) or self._node_status.node or self._bare_node()
 
     def _bare_node(self) -> Obj:
@@ -478,7 +480,9 @@ class Agent:
             worker.wake()
 
     async def _driver_came(self) -> None:
-        """What pods had of a driver can go, once it is known which pods are gone."""
+        """Release the volumes and claims of pods that are gone, after a driver has registered. Do nothing until the
+        node's pods are known.
+        """
         if self._are_pods_known:
             known = {uid(pod) for pod in self._manager.pods()}
             await self._volumes.tear_down_orphans(known)
@@ -504,5 +508,5 @@ class Agent:
 
 
 def _attached(node: Obj) -> set[str]:
-    """The volumes that drivers have attached to it."""
+    """Return the names of the volumes that drivers have attached to the node."""
     return {each["name"] for each in (node.get("status") or {}).get("volumesAttached") or ()}

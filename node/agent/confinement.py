@@ -58,7 +58,7 @@ def security_context(
 
 
 def _profile(profile: Obj | None) -> str:
-    """Empty for none, RUNTIME_DEFAULT, or the name of one that is on the node."""
+    """Return RUNTIME_DEFAULT, the name of a profile on the node, or an empty string for no profile."""
     kind = (profile or {}).get("type", UNCONFINED)
     if kind == LOCALHOST:
         return str((profile or {}).get("localhostProfile") or "")
@@ -66,7 +66,7 @@ def _profile(profile: Obj | None) -> str:
 
 
 def check_apparmor(pod: Obj) -> None:
-    """Raises Rejected where the kernel cannot enforce what the pod asks for."""
+    """Raise Rejected if the pod asks for an AppArmor profile and the kernel has no AppArmor."""
     if any(_profile(each) for each in _apparmor_profiles(pod)) and not _has_apparmor():
         raise Rejected("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host")
 

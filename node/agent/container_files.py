@@ -64,7 +64,7 @@ def message_file(pod_directory: Path, container_name: str, attempt: int) -> Path
 
 
 def prepare_message(pod_directory: Path, container: Obj, attempt: int) -> Mount:
-    """An empty file, mounted where the container may leave its last words."""
+    """Create an empty file for the container's termination message, and return its mount."""
     path = message_file(pod_directory, container["name"], attempt)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.touch(mode=0o666)
@@ -90,7 +90,9 @@ def _taken_down(pod_directory: Path, status: ContainerStatus) -> Path:
 
 
 def last_words(pod_directory: Path, container: Obj, ended: ContainerStatus) -> str:
-    """The termination message: the file's, or the end of the log where the policy says so and it failed."""
+    """Return the termination message from its file. If that is empty, the container failed and its policy is
+    FallbackToLogsOnError, return the end of the log.
+    """
     path = message_file(pod_directory, container["name"], ended.config.attempt)
     text = _read(path)
     if text:
@@ -110,7 +112,7 @@ def _read(path: Path) -> str:
 
 
 def remove_attempt(pod_directory: Path, dead: ContainerStatus) -> None:
-    """A container that was collected takes its log and its message with it."""
+    """Remove the log and the termination message of a container that was garbage-collected."""
     path = message_file(pod_directory, dead.config.name, dead.config.attempt)
     shutil.rmtree(path.parent, ignore_errors=True)
     if dead.log_path:
@@ -121,7 +123,7 @@ def remove_attempt(pod_directory: Path, dead: ContainerStatus) -> None:
 
 
 def put_logs_away(log_root: Path, pod: Obj, now_s: float, keep_s: float) -> None:
-    """The pod is gone; who looks for the reason comes later."""
+    """Move the logs of a deleted pod to where they are kept for `keep_s`, so that its end can be investigated."""
     _unlink_logs(log_root, pod)
     directory = log_directory(log_root, pod)
     if directory.exists():

@@ -23,7 +23,7 @@ RESET = {
 
 
 def make(view: View, container: Obj, role: Role, old: Obj | None, ended_for_good: bool) -> Obj:
-    """`old`: the status written last; what the runtime has forgotten is kept from it."""
+    """Build a container's status. What the runtime has forgotten is taken from `old`, the status written last."""
     latest = view.latest(container["name"])
     if latest is None:
         return _without_container(view, container, role, old, ended_for_good)
@@ -49,7 +49,7 @@ def make(view: View, container: Obj, role: Role, old: Obj | None, ended_for_good
 
 
 def _is_hidden(view: View, container: Obj, role: Role, latest: ContainerStatus, old: Obj) -> bool:
-    """A restart that is under way, or has yet to last for a moment."""
+    """Return whether to keep showing the old status, because a restart is under way or has only just happened."""
     before = view.previous(container["name"])
     if role not in (Role.MAIN, Role.SIDECAR) or before is None or "running" in old["state"]:
         return False
@@ -83,7 +83,7 @@ def is_being_replaced(view: View, container: Obj, role: Role, old: Obj | None) -
 
 
 def _declared(view: View, container: Obj, latest: ContainerStatus) -> Obj:
-    """What was asked and has been given: user (KEP-3619), resources (KEP-1287) and mounts (KEP-3857)."""
+    """Return the status fields for the container's user (KEP-3619), resources (KEP-1287) and mounts (KEP-3857)."""
     extra: Obj = {}
     if user := latest.user:
         groups = [user.gid, *(each for each in user.groups if each != user.gid)]
@@ -139,7 +139,9 @@ def _will_restart(view: View, container: Obj, role: Role, ended: ContainerStatus
 
 
 def _waiting_to_restart(view: View, container: Obj, ended: ContainerStatus) -> Obj | None:
-    """None while the restart is immediate: then the end itself is shown."""
+    """Return the waiting state of a container that will restart. Return None if the restart is immediate, so that
+    the terminated state is shown.
+    """
     problem = view.problems.get(container["name"])
     if problem is not None and (problem.image or view.now_s < problem.retry_at_s):
         return _problem(view, problem)
@@ -164,7 +166,9 @@ def _waiting(view: View, container: Obj, role: Role) -> Obj:
 
 
 def _without_container(view: View, container: Obj, role: Role, old: Obj | None, ended_for_good: bool) -> Obj:
-    """Never created, or removed from the runtime; a running one that vanished has failed."""
+    """Build the status of a container that was never created or that the runtime no longer has. A running container
+    that vanished counts as failed.
+    """
     state = _waiting(view, container, role)
     last_state: Obj = (old or {}).get("lastState") or {}
     old_state = (old or {}).get("state") or {}

@@ -86,7 +86,9 @@ class Kernel:
     cgroups: Path = CGROUPS
 
     def container(self, container_id: str, pids: list[int], cpu_s: float) -> ContainerUsage:
-        """`pids` are its processes, the first one first, and `cpu_s` is what these have used."""
+        """Measure a container's usage. `pids` are its processes, the main one first, and `cpu_s` is their
+        CPU time.
+        """
         paths = own_cgroups(_text(self.proc / str(pids[0]) / "cgroup"), container_id)
         groups = {controller: self.cgroups / controller / path[1:] for controller, path in paths.items()}
         figures = {"cpu_usage_seconds_total": cpu_s, "processes": len(pids)}
@@ -184,7 +186,7 @@ def _hierarchies(groups: Mapping[str, Path]) -> Figures:
 
 
 def _memory(group: Path, usage_file: str, inactive: str, keys: Keys) -> Figures:
-    """The working set is all but the file pages that have not been used lately."""
+    """Read a cgroup's memory statistics. The working set is the usage minus the inactive file pages."""
     stat, found = _pairs(group / "memory.stat"), _single(group / usage_file, "memory_usage_bytes")
     if found:
         found["memory_working_set_bytes"] = max(found["memory_usage_bytes"] - stat.get(inactive, 0), 0)

@@ -30,7 +30,7 @@ class Record:
 
 
 def parse(line: bytes) -> Record | None:
-    """None for what is no record: a damaged end of a file after a crash."""
+    """Parse one line of a CRI log. Return None if it is no record, such as a file's damaged end after a crash."""
     parts = line.rstrip(b"\n").split(b" ", 3)
     if len(parts) < 3 or parts[1] not in (b"stdout", b"stderr"):
         return None
@@ -39,19 +39,21 @@ def parse(line: bytes) -> Record | None:
 
 
 def end_of_records(file: BinaryIO) -> int:
-    """Behind the last record that is complete now; a container that goes on writing does not move it."""
+    """Return the offset after the last record that is complete now. Later writes do not move that offset."""
     return next((newline + 1 for newline in _newlines_backwards(file, file.seek(0, os.SEEK_END))), 0)
 
 
 def offset_of_tail(file: BinaryIO, lines: int, end: int) -> int:
-    """Where the last `lines` records before `end` begin. A line in parts counts by its records, as kubelet's do."""
+    """Return the offset of the last `lines` records before `end`. As in the kubelet, each part of a split line
+    counts as one.
+    """
     if lines <= 0:
         return end
     return next((at + 1 for at in islice(_newlines_backwards(file, end - 1), lines - 1, None)), 0)
 
 
 def _newlines_backwards(file: BinaryIO, end: int) -> Iterator[int]:
-    """Where the newlines before `end` are, the last first."""
+    """Yield the offsets of the newlines before `end`, the last one first."""
     position = end
     while position > 0:
         size = min(BLOCK_BYTES, position)
@@ -72,7 +74,7 @@ def tail(path: Path, lines: int) -> Iterator[Record]:
 
 
 def tail_text(path: Path, lines: int, limit_bytes: int) -> str:
-    """The end of the log as text, at most `limit_bytes` of it; nothing when there is no log."""
+    """Return the end of the log as text, at most `limit_bytes` of it, or an empty string if there is no log."""
     try:
         shown = b"".join(each.shown(False) for each in tail(path, lines))
     except OSError:

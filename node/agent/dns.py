@@ -31,7 +31,7 @@ class DnsSettings:
 
 
 def of_pod(pod: Obj, settings: DnsSettings) -> tuple[ResolvConf, list[str]]:
-    """And what had to be left out of it, as the kubelet says it."""
+    """Return the pod's resolv.conf, and the kubelet's warnings about what had to be left out of it."""
     policy = pod["spec"].get("dnsPolicy", "ClusterFirst")
     wants_cluster = policy == "ClusterFirstWithHostNet" or (
         policy == "ClusterFirst" and not pod["spec"].get("hostNetwork")

@@ -44,7 +44,7 @@ def field(pod: Obj, path: str, pod_ips: tuple[str, ...], host_ips: tuple[str, ..
 
 
 def format_map(items: Mapping[str, str]) -> str:
-    """key="value" by line, sorted, quoted as Go's %q does for the usual characters."""
+    """Format the items as sorted lines of key="value", quoted as Go's %q does for the usual characters."""
     return "\n".join(f"{key}={_quote(value)}" for key, value in sorted(items.items()))
 
 
@@ -54,8 +54,9 @@ def _quote(text: str) -> str:
 
 
 def resource(pod: Obj, container: Obj, ref: Obj, node: NodeFacts) -> str:
-    """`limits.cpu` and the like, divided and rounded up; a limit that is not set is the pod's, else the node's
-    allocatable."""
+    """Return the value of a resourceFieldRef such as `limits.cpu`, divided by its divisor and rounded up. A limit
+    that is not set falls back to the pod's, and then to the node's allocatable.
+    """
     if name := ref.get("containerName"):
         found = find_container(pod, name)
         if found is None:

@@ -16,12 +16,12 @@ class Use:
 
 
 def stand_for(pod: Obj) -> set[str]:
-    """The extended resources that the pod has as devices of a claim, and not from this node's capacity."""
+    """Return the extended resources that the pod gets as devices of a claim, and not from this node's capacity."""
     return {each["resourceName"] for each in _extended(pod).get("requestMappings") or ()}
 
 
 def uses(pod: Obj) -> list[Use]:
-    """A template's claim that was not needed has no name."""
+    """List the pod's uses of ResourceClaims. A template's claim that was not needed has no name and is left out."""
     generated = {
         each["name"]: each.get("resourceClaimName", "")
         for each in (pod.get("status") or {}).get("resourceClaimStatuses") or ()

@@ -67,7 +67,7 @@ class EndedLogs:
 
 
 def keep(log_root: Path, pod: Obj, logs_of_pod: Path, now_s: float, keep_s: float) -> None:
-    """Or remove them, where they cannot be kept."""
+    """Keep the logs of an ended pod for `keep_s`, or remove them if they cannot be kept."""
     try:
         _of(log_root.with_name(DIRECTORY)).keep(pod, logs_of_pod, now_s, keep_s)
     except OSError as error:
@@ -76,7 +76,7 @@ def keep(log_root: Path, pod: Obj, logs_of_pod: Path, now_s: float, keep_s: floa
 
 
 def note_labels(pod: Obj, logs_of_pod: Path) -> None:
-    """By them the logs of a pod that has not ended are found while the cluster is down."""
+    """Write the pod's labels beside its logs, so that the logs can be found by label while the cluster is down."""
     with suppress(OSError):
         (logs_of_pod / ABOUT).write_bytes(orjson.dumps({"labels": pod["metadata"].get("labels") or {}}))
 
@@ -92,7 +92,7 @@ def keep_attempt(attempt: Path) -> None:
 
 
 def _end_of(path: Path, limit_bytes: int) -> bytes:
-    """Whole lines."""
+    """Return the whole lines within the last `limit_bytes` of the file."""
     with path.open("rb") as file:
         if file.seek(max(0, path.stat().st_size - limit_bytes)):
             file.readline()

@@ -20,14 +20,16 @@ BLANK = " \t"
 
 
 def volumes(pod: Obj) -> set[str]:
-    """Those that variables are read from."""
+    """Return the names of the volumes from which the pod reads environment variables."""
     variables = (each for _, container in containers_by_role(pod) for each in container.get("env") or [])
     sources = ((each.get("valueFrom") or {}).get("fileKeyRef") or {} for each in variables)
     return {each["volumeName"] for each in sources if each.get("volumeName")}
 
 
 def value(volume: Path | None, source: Obj) -> str | None:
-    """None: it is optional, and not there. Raises ConfigError."""
+    """Return the value of a fileKeyRef, or None if it is optional and absent. Raises ConfigError if a required
+    value is missing or the file cannot be parsed.
+    """
     if volume is None:
         raise ConfigError(f'cannot find the volume "{source["volumeName"]}" referenced by FileKeyRef')
     try:
@@ -42,7 +44,9 @@ def value(volume: Path | None, source: Obj) -> str | None:
 
 
 def parse(text: str, key: str) -> str | None:
-    """The first value of `key`; None when there is none. Raises ValueError for a line before it that is wrong."""
+    """Return the first value of `key`, or None if there is none. Raises ValueError for a malformed line
+    before it.
+    """
     return next((text for name, text in _assignments(text) if name == key), None)
 
 
@@ -73,7 +77,9 @@ def _assignments(text: str) -> Iterator[tuple[str, str]]:
 
 
 def _read(volume: Path, path: str) -> str:
-    """Links are followed inside the volume only, whoever changes them meanwhile."""
+    """Read a regular file of the volume. A symlink that leads out is refused, even if it changes during
+    the call.
+    """
     root = volume.resolve()
     handle = os.open(volume / path.lstrip("/"), os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     try:

@@ -52,7 +52,7 @@ def make(pod: Obj, container: Obj, sources: Sources) -> list[tuple[str, str]]:
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """`$(NAME)` by its value when known; `$$` is a literal `$`."""
+    """Replace each `$(NAME)` by the variable's value if it is known. `$$` is a literal `$`."""
 
     def replace(match: re.Match[str]) -> str:
         token = match.group(1)
@@ -95,7 +95,7 @@ def _value_from(pod: Obj, container: Obj, source: Obj, sources: Sources) -> str 
 
 
 def _from_key(pod: Obj, kind: str, ref: Obj, lookup: Lookup) -> str | None:
-    """None: optional and absent, so the variable is not set."""
+    """Return the value of a key of a ConfigMap or Secret, or None if it is optional and absent."""
     name, key = ref.get("name", ""), ref["key"]
     found = lookup(kind, namespace(pod), name)
     if found is None:
@@ -122,7 +122,9 @@ def data_of(kind: str, obj: Obj) -> dict[str, str]:
 
 
 def service_variables(services: Iterable[Obj], pod_namespace: str, links: bool) -> dict[str, str]:
-    """Docker-link style variables of the namespace's services; always those of the API server's own."""
+    """Return the Docker-link style variables of the API server's service and, if `links`, of the namespace's
+    services.
+    """
     chosen: dict[str, Obj] = {}
     for service in services:
         meta = service["metadata"]

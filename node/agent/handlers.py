@@ -46,7 +46,9 @@ class Handlers:
     network: Network
 
     async def run(self, action: Obj, target: Target, timeout_s: float) -> Result:
-        """Never raises for what the workload does; a timeout is a failure."""
+        """Run the action of a probe or lifecycle hook. A workload's error or a timeout is a failed result, never an
+        exception.
+        """
         try:
             async with asyncio.timeout(timeout_s + SLACK_S):
                 return await self._run(action, target, timeout_s)
@@ -145,7 +147,9 @@ def _headers(action: Obj) -> list[tuple[str, str]]:
 
 
 def resolve_port(port: int | str, container: Obj) -> int:
-    """A number, or the name of one of the container's ports. Raises ValueError."""
+    """Return the number of a port that is given by number or by name. Raises ValueError if it is invalid or
+    unknown.
+    """
     if isinstance(port, int) or str(port).isdigit():
         number = int(port)
         if not 0 < number < 65536:

@@ -25,7 +25,9 @@ class Names:
 
 
 def of_pod(pod: Obj, domain: str, node: str, node_ips: Sequence[str] = ()) -> Names:
-    """`domain` is the cluster's. Raises ConfigError."""
+    """Return the pod's hostname and hosts entries. `domain` is the cluster's. Raises ConfigError if the hostname
+    must be the FQDN and that is too long.
+    """
     spec = pod["spec"]
     aliases = tuple((each["ip"], each.get("hostnames") or []) for each in spec.get("hostAliases") or ())
     if spec.get("hostNetwork"):

@@ -34,7 +34,9 @@ class Answer:
 
 
 async def get(connect: Connect, url: str, host: str, headers: Sequence[tuple[str, str]]) -> Answer:
-    """Follows redirects within the host; a redirect elsewhere is an answer. Raises OSError or ValueError."""
+    """Send a GET and follow redirects within the host. A redirect elsewhere is returned as the answer. Raises
+    OSError or ValueError if the request fails.
+    """
     origin = urlsplit(url).hostname
     for _ in range(MAX_REDIRECTS):
         answer = await _get_once(connect, url, host, headers)
@@ -46,7 +48,7 @@ async def get(connect: Connect, url: str, host: str, headers: Sequence[tuple[str
 
 
 def escaped(target: str) -> str:
-    """Escape the path of a probe as Go's `net/url` does. The kubelet takes what is no URL for a path."""
+    """Escape the path of a probe as Go's `net/url` does. Like the kubelet, treat what is no valid URL as a path."""
     if _NO_URL.search(target):
         return quote(target, _PATH_SAFE)
     path, mark, query = target.partition("#")[0].partition("?")

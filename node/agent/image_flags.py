@@ -81,7 +81,7 @@ def collection(args: argparse.Namespace) -> CollectionPolicy:
 
 
 def images(args: argparse.Namespace, node_root: Path) -> ImageStore:
-    """For the runtime `process`."""
+    """Create the image store of the `process` runtime from the flags."""
     return ImageStore(
         Path(args.image_dir) if args.image_dir else node_root / "runtime/images",
         store(args),

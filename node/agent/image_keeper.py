@@ -72,7 +72,7 @@ class ImageKeeper:
             await self.look()
 
     def _tell_shortage(self, disk: Disk, wanted: int, left: int) -> None:
-        """Once, as long as it lasts."""
+        """Warn that too little disk space could be freed, once for each shortage."""
         was_short, self._is_short = self._is_short, left > 0
         if self._is_short and not was_short:
             used = 100 - disk.free_bytes * 100 // disk.size_bytes
@@ -97,6 +97,6 @@ def bytes_to_free(disk: Disk, policy: CollectionPolicy) -> int:
 
 
 def order(last_used_s: Mapping[str, float], before_s: float) -> list[str]:
-    """Which images may go: the one that was not used for the longest time first."""
+    """Return the images that were not used after `before_s`, least recently used first."""
     may = [(at_s, image_id) for image_id, at_s in last_used_s.items() if at_s <= before_s]
     return [image_id for _, image_id in sorted(may)]

@@ -94,7 +94,9 @@ class _Pull:
 
 
 async def ensure(parts: Parts, pod: Obj, container: Obj, wanted: Wanted) -> ImageStatus:
-    """The image, as the policy wants it. Raises ImageError."""
+    """Return the image's status, after pulling it if the pull policy requires that. Raises ImageError if the image
+    cannot be had.
+    """
     found = await _status(parts.runtime, wanted)
     pull = _Pull(parts, pod, container, wanted.image)
     if found is not None and not await _may_use(parts, pod, found):
@@ -128,13 +130,14 @@ async def _status(runtime: Runtime, wanted: Wanted) -> ImageStatus | None:
 
 
 def is_enough(found: ImageStatus | None, policy: str) -> bool:
-    """Whether no source has to be asked."""
+    """Return whether the image that was found satisfies the pull policy without a pull."""
     return found is not None and (policy != ALWAYS or found.is_local)
 
 
 async def secrets(parts: Parts, pod: Obj) -> list[Mapping[str, Any]]:
-    """The documents of `imagePullSecrets`, to which admission has added those of the service account. One that is
-    not there, or is no such secret, is left out: most images need none."""
+    """Return the documents of the pod's `imagePullSecrets`, to which admission has added those of the service
+    account. A secret that is missing or of another type is left out, because most images need none.
+    """
     found: list[Mapping[str, Any]] = []
     refs = [Ref("Secret", namespace(pod), each.get("name", "")) for each in _named(pod)]
     parts.objects.retain(uid(pod), set(refs))
@@ -159,7 +162,7 @@ def _documents(secret: Obj) -> Iterator[Mapping[str, Any]]:
 
 
 async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[Waiting]]) -> None:
-    """For ever: a pod that waits for an image that has come meanwhile goes on at once."""
+    """Poll forever for images that pods wait for, and wake a pod as soon as its image has arrived."""
     while True:
         await clock.sleep(until_tick(LOOK_INTERVAL_S, clock.monotonic()))
         for worker in workers():
@@ -177,7 +180,7 @@ async def _is_here(runtime: Runtime, wanted: Wanted) -> bool:
 
 
 def needed(pod: Obj, container: Obj, handler: str) -> Iterator[Wanted]:
-    """The images of the volumes that the container mounts, then its own."""
+    """Yield the images of the volumes that the container mounts, then its own."""
     mounted = {each["name"] for each in container.get("volumeMounts") or []}
     for volume in pod["spec"].get("volumes") or []:
         if volume["name"] in mounted and (source := volume.get("image")):

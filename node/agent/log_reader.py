@@ -19,7 +19,9 @@ IsRunning = Callable[[], Awaitable[bool]]
 
 
 async def read(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
-    """Pieces of the log as it is shown, at most `limit_bytes` of it. Raises OSError when there is none."""
+    """Yield the log in chunks as the client sees it, at most `limit_bytes` in all. Raises OSError if there is no
+    log.
+    """
     left = options.limit_bytes
     async for records in _batches(path, options, is_running):
         shown = b"".join(each.shown(options.timestamps) for each in records)
@@ -63,8 +65,9 @@ async def _batches(path: Path, options: LogOptions, is_running: IsRunning) -> As
 
 
 def _some(file: BufferedReader, selection: _Selection, end: int | None = None) -> list[Record] | None:
-    """The next records, a chunk's worth at most, perhaps none that is asked for; None at the end. A line that
-    is still being written is left for later."""
+    """Read up to a chunk of the log and return the selected records, which may be none. Return None at the end. A
+    line that is still being written is left for later.
+    """
     records: list[Record] = []
     size = 0
     while size < CHUNK_BYTES:

@@ -24,7 +24,7 @@ class LogOptions:
 
     @classmethod
     def parse(cls, query: Mapping[str, str], now_s: float) -> LogOptions:
-        """Raises LogError for what is no number or time."""
+        """Parse the query of a log request. Raises LogError for an invalid number or time."""
         try:
             since_s = now_s - int(query["sinceSeconds"]) if query.get("sinceSeconds") else None
             if query.get("sinceTime"):
@@ -44,7 +44,7 @@ class LogOptions:
 
 
 def container_id(status: Obj, pod_name: str, container: str, previous: bool) -> str:
-    """The runtime's id of the container whose log is meant. Raises LogError."""
+    """Return the runtime's ID of the container whose log is requested. Raises LogError if there is none."""
     listed = [each for key in STATUS_LISTS for each in status.get(key) or []]
     found = next((each for each in listed if each.get("name") == container), None)
     if found is None:

@@ -12,7 +12,9 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686"
 
 
 def measure(root: Path, images: Path | None = None) -> Machine:
-    """`images`: where images are kept, when that may be another filesystem than `root`'s."""
+    """Measure the machine's resources and identity. `images` is the image directory, which may be on another
+    filesystem than `root`.
+    """
     memory = _meminfo()
     disk = measure_disk(root)
     apart = images is not None and images.is_dir() and images.stat().st_dev != root.stat().st_dev
@@ -48,7 +50,7 @@ def _meminfo() -> dict[str, int]:
 
 
 def _count_pids() -> int:
-    """/proc/loadavg's fourth field: runnable/all scheduling entities."""
+    """Return the number of processes and threads, from the fourth field of /proc/loadavg (runnable/total)."""
     fields = _read("/proc/loadavg").split()
     return int(fields[3].partition("/")[2] or 0) if len(fields) > 3 else 0
 

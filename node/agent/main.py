@@ -84,7 +84,9 @@ async def _run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 
 def _listen_for_shutdown(lifecycle: Lifecycle) -> asyncio.Event:
-    """SIGTERM stops the agent alone; SIGUSR1 says that the whole node stops, with its containers."""
+    """Return an event that SIGUSR1 sets. That signal stops the whole node with its containers, while SIGTERM stops
+    only the agent.
+    """
     signalled = asyncio.Event()
 
     def shut_down() -> None:
@@ -96,7 +98,7 @@ def _listen_for_shutdown(lifecycle: Lifecycle) -> asyncio.Event:
 
 
 async def _ended(starting: asyncio.Task[None]) -> None:
-    """Where it was interrupted; what it began is stopped only when it begins no more."""
+    """Cancel the start-up and wait for it to end, so that it starts nothing more while the parts are stopped."""
     starting.cancel()
     await asyncio.gather(starting, return_exceptions=True)
 
@@ -211,7 +213,9 @@ def _dns(args: argparse.Namespace) -> dns.DnsSettings:
 
 
 def _name_servers(args: argparse.Namespace) -> Callable[[], Sequence[Server]]:
-    """Where nothing leads out, those of the machine are not asked either: a DNS query is egress, too."""
+    """Return a function that gives the upstream DNS servers. Without egress the machine's own servers are not used,
+    because a DNS query is egress too.
+    """
     try:
         given = [Server.parse(each) for each in args.dns_upstream.split(",") if each]
     except ValueError as error:
@@ -245,7 +249,7 @@ def _check_pod_cidr(text: str) -> None:
 
 
 def _network(args: argparse.Namespace, root: Path) -> Network:
-    """Loads only the one that is used."""
+    """Create the network that the flags choose, importing only that implementation."""
     _check_pod_cidr(args.pod_cidr)
     if args.network == "netns":
         if not args.network_directory or not args.node_ip:
@@ -275,7 +279,9 @@ def _network(args: argparse.Namespace, root: Path) -> Network:
 
 
 async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Runtime:
-    """Loads only the one that is used. Pods of another that the node had before end here."""
+    """Create the runtime that the flags choose, importing only that one. Pods of another runtime that the node had
+    before are ended.
+    """
     hidden = [root, Path(args.kubeconfig).parent, Path(args.tls_private_key_file).parent]
     hidden += [Path(each) for each in args.hide_path]
     mounts.separate()  # before there are threads, and before the processes that make pods
@@ -289,7 +295,7 @@ async def _runtime(args: argparse.Namespace, root: Path, network: Network) -> Ru
 
 
 def _built_in(args: argparse.Namespace, root: Path, network: Network, hidden: Sequence[Path]) -> Runtime:
-    """For the pods that want it, beside another one."""
+    """Create the built-in runtime for the pods that ask for it, beside the node's main runtime."""
     from node.runtime.beside import PartOfNetwork
 
     none: Any = PartOfNetwork(network, lambda _: True)

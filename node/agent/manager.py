@@ -53,7 +53,9 @@ class PodManager:
         )  # what else must hold for a new pod; raises Rejected
 
     async def start(self) -> None:
-        """Before the first pod is told: look what is here."""
+        """Follow the runtime's events and list its existing sandboxes. Call this before the first pod is
+        passed in.
+        """
         self._events_task = asyncio.create_task(self._follow_runtime(), name="runtime events")
         for sandbox in await self._parts.runtime.list_pod_sandboxes():
             self._found.setdefault(sandbox.config.uid, []).append(sandbox)
@@ -107,7 +109,9 @@ class PodManager:
             self.retry_resizes()
 
     def synced(self) -> None:
-        """Every pod of this node has been told: what is left over here belongs to none."""
+        """Remove the sandboxes and directories that belong to no pod. Call this once all pods of the node are
+        known.
+        """
         for pod_uid, sandboxes in self._found.items():
             log.info("removing a pod that is gone", pod=pod_uid, sandboxes=len(sandboxes))
             worker = PodWorker(self._parts, _remains(sandboxes[0]), tuple(each.id for each in sandboxes))
@@ -128,7 +132,7 @@ class PodManager:
                 self._parts.status.object_changed(worker.uid)
 
     def object_of(self, pod: Obj) -> Obj | None:
-        """What stands for a pod in the API: for a static one, its mirror once it is there."""
+        """Return the pod's API object. For a static pod that is its mirror pod, or None until that exists."""
         return self.mirrors.get((namespace(pod), name(pod))) if is_static(pod) else pod
 
     def objects_changed(self, pod_uid: str) -> None:
@@ -160,7 +164,9 @@ class PodManager:
     # ---- inside
 
     def retry_resizes(self) -> None:
-        """After every change, since each may have made room."""
+        """Retry the pending resizes, the most urgent first. It runs after every change, since each may have made
+        room.
+        """
         workers = [each for each in self._workers.values() if each.occupies]
         asking = [each for each in workers if each.resizer.wants and not is_deleting(each.pod)]
         for worker in sorted(asking, key=lambda each: urgency(each.resizer)):
@@ -198,7 +204,7 @@ class PodManager:
         self._tasks[worker.uid] = asyncio.create_task(self._again(worker))
 
     async def _again(self, worker: PodWorker) -> None:
-        """A worker that stumbled over its pod: from the runtime's record, after a while."""
+        """Replace a crashed worker after a delay, with a new one that starts from the runtime's state."""
         await self._parts.clock.sleep(FAILED_WORKER_DELAY_S)
         sandboxes = await self._parts.runtime.list_pod_sandboxes()
         mine = tuple(each.id for each in sandboxes if each.config.uid == worker.uid)
@@ -216,14 +222,16 @@ class PodManager:
 
 
 def _has_safe_names(pod: Obj) -> bool:
-    """Such a pod gets no worker, not even to be rejected: a worker removes the pod's directories at its end."""
+    """Return whether the pod's names are safe in paths. A pod with unsafe names gets no worker, not even to be
+    rejected, because a worker removes the pod's directories at its end.
+    """
     if why := path_names.refusal(pod):
         log.error("pod ignored", pod=f"{namespace(pod)}/{name(pod)}", reason=why)
     return not why
 
 
 def _remains(sandbox: SandboxStatus) -> Obj:
-    """Just enough of a pod to stop what is left of it."""
+    """Build a minimal pod from a leftover sandbox, with just enough to stop it."""
     config = sandbox.config
     grace = config.annotations.get(container_config.GRACE_ANNOTATION)
     return {

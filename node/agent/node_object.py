@@ -97,7 +97,7 @@ class Health:
 
 
 def make(settings: Settings, machine: Machine, health: Health, now_s: float, old: Obj | None = None) -> Obj:
-    """The whole object, as it is registered."""
+    """Build the whole Node object, as it is registered."""
     spec: Obj = {}
     if settings.pod_cidr:
         ranges = [each for each in (settings.pod_cidr, settings.second_pod_cidr) if each]
@@ -185,7 +185,9 @@ def _abilities(handlers: Sequence[str]) -> Obj:
 
 
 def addresses(settings: Settings) -> list[Obj]:
-    """InternalIP is the node's address in the cluster's network; its kubelet API is on the host's side."""
+    """List the node's addresses. InternalIP is the node's address in the cluster's network; its kubelet API is on
+    the host's side.
+    """
     return [
         *({"type": "InternalIP", "address": each} for each in settings.node_ips),
         *({"type": "ExternalIP", "address": each} for each in settings.external_ips),
@@ -206,7 +208,7 @@ def resources(settings: Settings, machine: Machine) -> tuple[dict[str, str], dic
 
 
 def _allocatable(settings: Settings, machine: Machine) -> dict[str, str]:
-    """Capacity less what is reserved and what eviction keeps free."""
+    """Return the node's capacity minus what is reserved and what the hard eviction thresholds keep free."""
 
     def left(name: str, capacity: int, signal: str) -> int:
         kept = hard_amount(settings.thresholds, signal, capacity)
@@ -221,7 +223,7 @@ def _allocatable(settings: Settings, machine: Machine) -> dict[str, str]:
 
 
 def _extended(capacity: Obj) -> dict[str, str]:
-    """What others say that the node has (`example.com/dongle`): it can all be given to pods."""
+    """Return the extended resources (`example.com/dongle`) in the capacity. All of their amount is allocatable."""
     return {name: amount for name, amount in capacity.items() if "/" in name}
 
 
@@ -284,7 +286,7 @@ def _dated(condition: Obj, now_s: float, old: Sequence[Obj]) -> Obj:
 
 
 def changed(old: Obj, new: Obj) -> bool:
-    """Whether anything of ours but heartbeat times differs."""
+    """Return whether the agent's part of the node status differs in more than heartbeat times."""
     return _without_times(old) != _without_times(new)
 
 

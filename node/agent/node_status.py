@@ -59,11 +59,11 @@ class NodeStatus:
         self.registered = asyncio.Event()
 
     def changed(self) -> None:
-        """The node's health may be another: look now."""
+        """Have the status checked now, because the node's health may have changed."""
         self._changed.set()
 
     def seen(self, node: Obj) -> None:
-        """The API's object, as the watch brings it."""
+        """Record the Node from the watch, and trigger a status update if it lost its readiness or its port."""
         if not self.node or version(node) <= version(self.node):
             return
         was_ready, self.node = _is_ready(self.node), node
@@ -72,19 +72,19 @@ class NodeStatus:
             self._changed.set()
 
     async def register(self) -> None:
-        """Until it has succeeded."""
+        """Register the node, retrying until that succeeds."""
         await self._persist("node not registered", self._register)
         self.registered.set()
         log.info("node registered", node=self._settings.name, uid=self.node["metadata"].get("uid", ""))
         self._events.event(self._reference(), "Normal", "Starting", "Starting kubelet.")
 
     def warn(self, reason: str, message: str) -> None:
-        """An event about the node, when there is something to say."""
+        """Record a Warning event about the node, unless the message is empty."""
         if message:
             self._events.event(self._reference(), "Warning", reason, message)
 
     async def run(self) -> None:
-        """For ever: the Lease and the status, apart, so that a slow one does not hold up the other."""
+        """Renew the Lease and update the status forever, in separate tasks so that neither holds up the other."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_lease())
             group.create_task(self._keep_status())
@@ -105,7 +105,9 @@ class NodeStatus:
         self._written_at_s = self._client.clock.monotonic()
 
     async def _reconcile(self, wanted: Obj) -> None:
-        """An agent that comes back: its labels and range are what its flags say now; other labels stay."""
+        """Patch an existing Node with what the agent's flags say now, such as labels and pod CIDR. Other labels
+        stay.
+        """
         patch: Obj = {}
         labels = self.node["metadata"].get("labels") or {}
         stale = {
@@ -173,8 +175,9 @@ class NodeStatus:
     # ---- Lease
 
     async def _keep_lease(self) -> None:
-        """A server that does not answer is given up before the next renewal is due: another one may. Where
-        all are that slow, the next try waits longer."""
+        """Renew the node's Lease forever. A request times out before the next renewal is due, so that another
+        server can be tried. If all servers are that slow, the timeout grows.
+        """
         lease: Obj | None = None
         interval_s = self._settings.lease_duration_s / RENEWALS_PER_LEASE
         backoff = Backoff(self._client.random, FIRST_RETRY_S * 5, interval_s)
@@ -232,13 +235,13 @@ class NodeStatus:
             await self._client.clock.sleep(backoff.next_s())
 
     def _reference(self) -> Obj:
-        """Events about nodes name it by its name in `uid` too, as kubelet's do."""
+        """Return the node's reference for events. As in the kubelet's events, `uid` holds the node's name."""
         name = self._settings.name
         return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "uid": name}}
 
 
 def _is_written(node: Obj, wanted: Obj) -> bool:
-    """Whether the server kept the status that was posted."""
+    """Return whether the server kept the status that was posted."""
     return not node_object.changed(node.get("status") or {}, wanted["status"])
 
 
@@ -247,8 +250,10 @@ def _is_ready(node: Obj) -> bool:
 
 
 def _with_removals(old: Obj, wanted: Obj) -> Obj:
-    """A strategic merge keeps what it is not told to remove: the one condition of ours that can go away, and what
-    others have said that the node has, and say no more. It also takes two addresses of one type for the same."""
+    """Return the status fields that need explicit removals in a strategic merge patch: the PodsNotIsolated
+    condition, and allocatable resources that are gone. The addresses are replaced whole, because the merge treats
+    two of one type as the same.
+    """
     kinds = {each["type"] for each in wanted["conditions"]}
     gone = [each for each in old.get("conditions") or [] if each["type"] == "PodsNotIsolated"]
     removed = [{"type": each["type"], "$patch": "delete"} for each in gone if each["type"] not in kinds]

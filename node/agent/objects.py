@@ -50,7 +50,9 @@ class ObjectCache:
                 del self._watched[ref]
 
     async def get(self, ref: Ref) -> Obj | None:
-        """None: there is no such object. Raises VolumeError when the API does not answer in time."""
+        """Return a retained object, or None if it does not exist. Raises VolumeError if the API does not answer in
+        time.
+        """
         watched = self._watched.get(ref)
         assert watched is not None, f"{ref} was not retained"
         try:

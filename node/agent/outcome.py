@@ -58,7 +58,7 @@ def _init_failed(view: View) -> bool:
 
 
 def _sandbox_lost_for_good(view: View) -> bool:
-    """A pod that must not restart has lost its sandbox after something ran in it."""
+    """Return whether a pod that must not restart has lost its sandbox after something ran in it."""
     return (
         restart_policy(view.pod) == "Never"
         and bool(view.sandboxes)
@@ -75,7 +75,7 @@ def _all(view: View) -> list[dict[str, object]]:
 
 
 def _by_main_containers(view: View) -> Outcome | None:
-    """Succeeded or Failed when every main container has ended for good."""
+    """Return Succeeded or Failed if every main container has ended for good, else None."""
     codes: list[int] = []
     for container in main_containers(view.pod):
         status = view.latest(container["name"])

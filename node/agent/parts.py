@@ -28,12 +28,14 @@ class Recorder(Protocol):
 
 class StatusSink(Protocol):
     def current(self, pod: Obj) -> Obj:
-        """The status written last, or the API's."""
+        """Return the pod's status that was written last, or else the one from the API."""
 
     def set(self, pod: Obj, status: Obj) -> None: ...
 
     def finish(self, pod: Obj) -> None:
-        """Nothing of the pod is left here: its object may go, once its last status is written."""
+        """Report that nothing of the pod is left here, so its object may be deleted once its last status is
+        written.
+        """
 
     def object_changed(self, pod_uid: str) -> None: ...
 
@@ -63,16 +65,18 @@ class Volumes(Protocol):
 
 class Devices(Protocol):
     async def allocate(self, pod: Obj) -> None:
-        """When the node takes the pod, and again after a restart of the agent. Raises Rejected."""
+        """Allocate the pod's devices, at admission and again after the agent restarts. Raises Rejected if that
+        fails.
+        """
 
     async def edits(self, pod: Obj, container: Obj) -> Edits:
-        """What they add to a container that starts. Raises ConfigError."""
+        """Return what the devices add to a container that starts. Raises ConfigError if they cannot be prepared."""
 
     def health(self, pod: Obj) -> dict[str, list[Obj]]:
         """Return `allocatedResourcesStatus` by the name of the container."""
 
     async def release(self, pod_uid: str) -> None:
-        """The pod has ended. Raises ConfigError when it must be tried again."""
+        """Release the devices of an ended pod. Raises ConfigError if the call must be retried."""
 
 
 class NoDevices:

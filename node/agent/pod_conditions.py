@@ -26,7 +26,9 @@ OWNED = (
 
 
 def make(view: View, phase: str, statuses: Sequence[Obj], old: Sequence[Obj]) -> list[Obj]:
-    """`statuses`: of main and init containers; `old`: all conditions there are now."""
+    """Build the pod's conditions from the `statuses` of main and init containers, and all current conditions in
+    `old`.
+    """
     by_name = {each["name"]: each for each in statuses}
     containers_ready = _containers_ready(view, phase, by_name)
     made = [
@@ -85,7 +87,9 @@ def _resize(view: View) -> list[Obj]:
 
 
 def _is_due(view: View) -> bool:
-    """So that an agent that was restarted meanwhile shows it too."""
+    """Return whether a running container still has to be resized. This is derived from the containers, so that it
+    also holds after a restart of the agent.
+    """
     lasting = resize.allocation(view.pod)
     containers = (each for _, each in containers_by_role(view.pod) if each["name"] in lasting)
     statuses = ((each, view.latest(each["name"])) for each in containers)
@@ -96,7 +100,7 @@ def _is_due(view: View) -> bool:
 
 
 def disruption(view: View, reason: str, message: str, old: Sequence[Obj]) -> Obj:
-    """The condition of a pod that is being ended by its node."""
+    """Build the DisruptionTarget condition of a pod that is being ended by its node."""
     return _dated(view, _condition("DisruptionTarget", True, reason, message), old)
 
 

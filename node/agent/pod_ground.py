@@ -60,7 +60,9 @@ class PodGround:
             self.volumes.is_busy = False
 
     async def create_sandbox(self, pod: Obj, attempt: int, changed: bool) -> None:
-        """`changed`: it follows one that is gone."""
+        """Create the pod's sandbox, and record a failure for a later retry. `changed` means that it replaces a lost
+        one.
+        """
         parts = self._parts
         if changed:
             parts.tell(pod, "SandboxChanged", "Pod sandbox changed, it will be killed and re-created.")

@@ -34,7 +34,7 @@ class PodObserver:
 
     @property
     def sandbox(self) -> SandboxStatus | None:
-        """The live one, as last seen."""
+        """Return the pod's ready sandbox as last seen, or None."""
         newest = self._sandboxes[0] if self._sandboxes else None
         return newest if newest and newest.state is SandboxState.READY else None
 

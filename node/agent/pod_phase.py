@@ -31,7 +31,7 @@ def _phase_of_deleted(main: Sequence[Obj]) -> str:
 
 
 def _initializing(view: View, init: Sequence[Obj]) -> bool:
-    """An init container is still to come or under way, and no main container was ever there."""
+    """Return whether an init container is still to come or under way, and no main container was ever there."""
     if any(view.latest(each["name"]) for each in main_containers(view.pod)):
         return False
     by_name = {each["name"]: each for each in init}

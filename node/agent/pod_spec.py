@@ -41,13 +41,13 @@ def namespace(pod: Obj) -> str:
 
 
 def version(obj: Obj) -> int:
-    """Its resourceVersion, to tell which of two readings is the newer."""
+    """Return the object's resourceVersion as a number, to tell which of two copies is newer."""
     text = str(obj["metadata"].get("resourceVersion") or "0")
     return int(text) if text.isdigit() else 0
 
 
 def full_name(pod: Obj) -> str:
-    """`name_namespace(uid)`, as kubelet's messages call a pod."""
+    """Return `name_namespace(uid)`, as the kubelet's messages name a pod."""
     return f"{name(pod)}_{namespace(pod)}({uid(pod)})"
 
 
@@ -110,7 +110,7 @@ def host_network(pod: Obj) -> bool:
 
 
 def grace_s(pod: Obj) -> int:
-    """The grace a deleted pod has: what the deletion granted, else what the pod asked for."""
+    """Return a deleted pod's grace period: what the deletion granted, else what the pod asked for."""
     granted = pod["metadata"].get("deletionGracePeriodSeconds")
     if granted is None:
         granted = pod["spec"].get("terminationGracePeriodSeconds")
@@ -123,7 +123,7 @@ def probe_grace_s(pod: Obj, probe: Obj | None) -> int:
 
 
 def field_path(pod: Obj, container_name: str) -> str:
-    """Where a container stands in its pod, as events name it: `spec.containers{web}`."""
+    """Return the container's field path in its pod, as events name it: `spec.containers{web}`."""
     if not container_name:
         return ""
     found = find_container(pod, container_name)

@@ -87,7 +87,9 @@ def _volumes(step: Step) -> bool:
 
 
 def _sandbox(step: Step) -> bool:
-    """True with a live sandbox; else what remains of the dead one ends before the next is made."""
+    """Return True if the pod has a live sandbox. Otherwise plan to stop the old one's containers, then to create
+    one.
+    """
     view = step.view
     if view.sandbox is not None:
         return True
@@ -104,7 +106,7 @@ def _sandbox(step: Step) -> bool:
 
 
 def _round(step: Step) -> bool:
-    """True when nothing is left of the round before."""
+    """Plan to stop the containers of the previous restart round, and return whether the new round may begin."""
     view = step.view
     old = [each for each in view.containers if view.is_of_old_round(each)]
     alive = [each for each in old if is_alive(each)]
@@ -208,7 +210,7 @@ def _check_running(step: Step, container: Obj, status: ContainerStatus) -> None:
 
 
 def _wake_when_settled(step: Step, container: Obj, status: ContainerStatus) -> None:
-    """Without a readiness probe it is time that makes it ready."""
+    """Schedule a wake-up for when the container has settled: without a readiness probe, time makes it ready."""
     before = step.view.previous(container["name"])
     at_s = settling.changes_at_s(container, status, before, step.view.now_s)
     if at_s is not None:

@@ -21,7 +21,9 @@ STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContaine
 
 
 def make(view: View, old: Obj) -> Obj:
-    """Only fields the agent owns are in it, but for conditions, where those of others are kept."""
+    """Build the pod's status. It has only the fields that the agent owns, plus the conditions that others
+    have set.
+    """
     decided = outcome.decide(view)
     ended = decided is not None or is_deleting(view.pod) or view.gone
     if not ended and _is_replacing(view, old):
@@ -83,7 +85,7 @@ def _shown(status: Obj, container: Obj) -> Obj | None:
 
 
 def _addresses(view: View, old: Obj) -> Obj:
-    """The pod's addresses; once it had them, an ended pod goes on showing them."""
+    """Return the status fields for the pod's IPs. An ended pod keeps showing those that it had."""
     sandbox = view.sandbox
     ips = list(sandbox.ips) if sandbox else []
     if sandbox and host_network(view.pod):

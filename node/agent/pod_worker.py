@@ -61,8 +61,9 @@ class PodWorker:
         given: Allocation | None = None,
         ended_with_node: frozenset[str] = frozenset(),
     ) -> None:
-        """`sandbox_ids`: what the runtime has of it already; `ended_with_node`: those of them that did not live
-        to see this agent."""
+        """Set up the worker of a pod. `sandbox_ids` are its sandboxes that the runtime already has, and
+        `ended_with_node` those that ended before this agent started.
+        """
         self.resizer = Resizer(parts, pod, given)
         self.pod = self.resizer.take(pod)  # as it is allocated here
         self.uid = uid(pod)
@@ -102,31 +103,32 @@ class PodWorker:
         return done
 
     def remove(self, pod: Obj | None = None) -> None:
-        """The pod is no longer in the API: everything of it goes. What was to be said of it must not reach an
-        object that was brought back under its uid."""
+        """Remove everything of a pod that is no longer in the API. Its pending status is dropped, so that it cannot
+        reach an object that was restored under the same UID.
+        """
         self._parts.status.forget(self.uid)
         self.pod = self.resizer.take(pod) if pod else self.pod
         self.gone = True
         self.wake()
 
     def end(self, outcome: Outcome) -> None:
-        """Rejected or evicted."""
+        """End the pod with `outcome`, as after a rejection or an eviction. The first outcome stays."""
         self.outcome = self.outcome or outcome
         self.wake()
 
     def reject(self, rejected: Rejected) -> None:
-        """The node does not take the pod."""
+        """Fail the pod because the node does not admit it, and record an event."""
         log.info("pod rejected", pod=full_name(self.pod), reason=rejected.reason, why=str(rejected))
         self._warn(rejected.reason, str(rejected))
         self.end(Outcome("Failed", rejected.reason, f"{REJECTED}{rejected}"))
 
     @property
     def missing_images(self) -> set[Wanted]:
-        """By name, and whether the container that waits brings a command."""
+        """Return the images that the pod's containers are waiting for."""
         return self._starts.missing_images(self.pod)
 
     def image_came(self, image: str) -> None:
-        """It is not waited for any longer."""
+        """Stop waiting for an image that has arrived, and wake the worker."""
         self._starts.image_came(image)
         self.wake()
 
@@ -138,7 +140,7 @@ class PodWorker:
     # ---- the loop
 
     async def run(self) -> None:
-        """Until nothing of the pod is left. Cancelling it leaves the containers as they are."""
+        """Reconcile the pod until nothing of it is left. Cancelling this leaves the containers as they are."""
         failures = 0
         try:
             while not self.finished.is_set():
@@ -177,7 +179,9 @@ class PodWorker:
         return plan.wake_at_s
 
     async def _look(self) -> View:
-        """What is under way is noted before looking: what ends meanwhile is seen as both, never as neither."""
+        """Take a snapshot of the pod. Operations in progress are noted before the runtime is read, so one that ends
+        meanwhile is seen as both in progress and done, never as neither.
+        """
         ground = self._ground
         before = View(
             pod=self.pod,
@@ -271,7 +275,9 @@ class PodWorker:
                 del self._stops[action.container_id]
 
     async def _finish(self) -> None:
-        """Everything has stopped. An ended pod stays, with its logs, until its object is deleted."""
+        """Release the resources of a pod whose containers have all stopped. Its logs stay until its object is
+        deleted.
+        """
         if not self._released:
             await self._parts.volumes.tear_down(self.uid)
             await self._parts.devices.release(self.uid)
@@ -300,7 +306,7 @@ class PodWorker:
         return task
 
     async def _tried(self, work: Coroutine[None, None, None]) -> None:
-        """What nobody has foreseen would fail again at once."""
+        """Run an action. After an unexpected error, log it and pause, because a retry would fail again at once."""
         try:
             await work
         except Exception:
@@ -329,7 +335,7 @@ class PodWorker:
 
     @property
     def containers(self) -> list[ContainerStatus]:
-        """As last seen."""
+        """Return the statuses of the pod's containers as last seen."""
         return self._observer.containers
 
     @property
@@ -338,10 +344,10 @@ class PodWorker:
 
     @property
     def is_released(self) -> bool:
-        """Everything of it has stopped, and its volumes are gone."""
+        """Return whether all of the pod's containers have stopped and its volumes are gone."""
         return self._released
 
     @property
     def occupies(self) -> bool:
-        """Whether it still counts against the node's resources."""
+        """Return whether the pod still counts against the node's resources."""
         return self.outcome is None and not is_terminal(self.pod) and not self.gone

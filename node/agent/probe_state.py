@@ -65,7 +65,7 @@ def first_at_s(timing: Timing, started_at_s: float, now_s: float) -> float:
 
 
 def is_final(kind: Kind, state: Count) -> bool:
-    """No more probing: a startup probe has come to its verdict, a failed liveness probe waits for the kill."""
+    """Return whether probing is over: a startup probe has its verdict, or a liveness probe has failed."""
     if kind is Kind.STARTUP:
         return state.verdict is not None
     return kind is Kind.LIVENESS and state.verdict is False

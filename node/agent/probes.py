@@ -62,7 +62,9 @@ class PodProbes:
         self.tallies: dict[tuple[str, Kind], Tally] = {}  # by the container's name
 
     def remember(self, status: Obj) -> None:
-        """After a restart of the agent, containers stay as ready as the API says they are."""
+        """Restore probe results from the API's status, so that containers stay ready across a restart of
+        the agent.
+        """
         lists = [status.get("containerStatuses") or [], status.get("initContainerStatuses") or []]
         for each in (entry for entries in lists for entry in entries):
             container_id = str(each.get("containerID") or "").partition("://")[2]

@@ -31,8 +31,9 @@ def qos_class(pod: Obj) -> str:
 
 
 def pod_requests(pod: Obj) -> Resources:
-    """What the pod occupies on a node: what it asks for as a whole, else its containers together; plus overhead.
-    Limits stand in for requests that are not given."""
+    """Return what the pod occupies on a node: its pod-level requests, else those of its containers, plus overhead.
+    Limits stand in for requests that are not given.
+    """
     total = of_containers(pod["spec"], _requests)
     total.update(_pod_level_requests(pod))
     add(total, amounts(pod["spec"].get("overhead")))
@@ -86,7 +87,9 @@ def _limits_of_all_containers(pod: Obj) -> Resources:
 
 
 def _memory_request(pod: Obj, container: Obj) -> int:
-    """In bytes, with its share of what the pod asks for beyond its containers."""
+    """Return the container's memory request in bytes, plus its share of what the pod requests beyond its
+    containers.
+    """
     own = _requests(container).get("memory", ZERO).value()
     of_pod = _pod_level_requests(pod).get("memory")
     if of_pod is None:
@@ -105,7 +108,9 @@ def _quota_us(limit: Quantity) -> int:
 
 
 def oom_score_adj(qos: str, memory_request_bytes: int, node_memory_bytes: int) -> int:
-    """Burstable: the larger its share of the memory, the later it is killed."""
+    """Return the OOM score adjustment for a QoS class. The larger a Burstable container's share of the node's
+    memory, the later it is killed.
+    """
     if qos == "Guaranteed":
         return GUARANTEED_OOM_ADJ
     if qos == "BestEffort" or node_memory_bytes <= 0:

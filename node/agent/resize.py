@@ -78,7 +78,7 @@ def pod_level(pod: Obj) -> Obj:
 
 
 def adopted(pod: Obj, containers: Iterable[ContainerStatus]) -> Allocation:
-    """What an earlier agent had given: the amounts of the newest container of each name, else the spec's."""
+    """Recover the allocation of an earlier agent from the newest container of each name, or else from the spec."""
     found = dict(allocation(pod))
     for status in sorted(containers, key=lambda each: each.config.attempt):
         given = actuated(status)
@@ -91,7 +91,7 @@ def adopted(pod: Obj, containers: Iterable[ContainerStatus]) -> Allocation:
 
 
 def with_allocation(pod: Obj, given: Allocation) -> Obj:
-    """The pod as this node counts and runs it."""
+    """Return the pod with the allocated resources in its spec, as this node counts and runs it."""
     if not differs(pod, given):
         return pod
     spec = dict(pod["spec"])
@@ -114,7 +114,7 @@ def differs(pod: Obj, given: Allocation) -> bool:
 
 
 def same(one: Obj, other: Obj) -> bool:
-    """Equal in what a resize can change; `1` and `1000m` are."""
+    """Return whether two resource specs are equal in what a resize can change. `1` and `1000m` are equal."""
     return not changed_resources(one, other)
 
 
@@ -128,7 +128,7 @@ def changed_resources(one: Obj, other: Obj) -> set[str]:
 
 
 def judge(pod: Obj, node: Obj, others: Iterable[Obj]) -> Pending | None:
-    """None: the desired amounts fit beside what the others have been given."""
+    """Return why the resize is infeasible or deferred, or None if it fits beside the other pods' allocations."""
     if is_static(pod):
         return Pending(INFEASIBLE, STATIC_MESSAGE)
     allocatable = qos.amounts((node.get("status") or {}).get("allocatable"))
@@ -146,7 +146,7 @@ def judge(pod: Obj, node: Obj, others: Iterable[Obj]) -> Pending | None:
 
 
 def grows(pod: Obj, given: Allocation) -> bool:
-    """Whether the pod asks for more than it has; one that shrinks is served first."""
+    """Return whether the pod asks for more than it has been given. A pod that shrinks is served first."""
     before, after = qos.pod_requests(with_allocation(pod, given)), qos.pod_requests(pod)
     return any(after.get(name, ZERO) > before.get(name, ZERO) for name in RESIZABLE)
 
@@ -159,14 +159,18 @@ def notes(pod: Obj, container: Obj) -> dict[str, str]:
 
 
 def actuated(status: ContainerStatus, key: str = RESOURCES_ANNOTATION) -> Obj | None:
-    """What the container runs with; None for one of an agent that did not note it."""
+    """Return the resources that the container runs with, or None if the agent that created it did not
+    record them.
+    """
     text = status.config.annotations.get(key)
     found: Obj | None = json.loads(text) if text else None
     return found
 
 
 def actuated_pod_level(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> Obj:
-    """What the pod runs with as a whole: what is allocated, once all its containers have been changed."""
+    """Return the pod-level resources in effect. They equal the allocated ones once all containers have been
+    changed.
+    """
     running = (latest(name) for name in allocation(pod) if name != POD)
     noted = [
         actuated(each, POD_RESOURCES_ANNOTATION)
@@ -178,7 +182,7 @@ def actuated_pod_level(pod: Obj, latest: Callable[[str], ContainerStatus | None]
 
 
 def is_due(pod: Obj, container: Obj, status: ContainerStatus) -> bool:
-    """The container, or its pod, runs with other amounts than those allocated."""
+    """Return whether the container, or its pod, runs with other resources than those allocated."""
     now = actuated(status)
     if now is None:
         return False
@@ -187,8 +191,9 @@ def is_due(pod: Obj, container: Obj, status: ContainerStatus) -> bool:
 
 
 def is_done(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
-    """All containers run with what is allocated to them. While an init container runs, those that follow it need
-    nothing: they will start with what is allocated."""
+    """Return whether all containers run with what is allocated to them. While an init container runs, those that
+    follow it need nothing: they will start with what is allocated.
+    """
     found = [
         (role, each, latest(each["name"]))
         for role, each in containers_by_role(pod)
@@ -205,7 +210,9 @@ def is_done(pod: Obj, latest: Callable[[str], ContainerStatus | None]) -> bool:
 
 
 def needs_restart(container: Obj, status: ContainerStatus, whole: Obj | None = None) -> bool:
-    """`whole`: the resources of its pod, whose limits are those of a container that has none."""
+    """Return whether the container's resize policy requires a restart for the change. `whole` has the pod-level
+    resources, whose limits apply to a container that has none.
+    """
     before = actuated(status, POD_RESOURCES_ANNOTATION) or {}
     changed = changed_resources(
         _effective(actuated(status) or {}, before),
@@ -240,7 +247,9 @@ def trouble_message(container_name: str, error: RuntimeError_) -> str:
 
 
 def event_text(what: str, pod: Obj, error: str = "") -> str:
-    """`Pod resize started: {…}`: the containers' amounts, the generation, and what went wrong."""
+    """Return the message `Pod resize started: {…}`, with the containers' resources, the generation and
+    any error.
+    """
     allocated = allocation(pod)
     details: dict[str, Any] = {
         key: [

@@ -25,7 +25,7 @@ class Resizer:
         self._parts = parts
 
     def take(self, pod: Obj) -> Obj:
-        """The API's pod, as it is allocated here."""
+        """Record the API's pod as desired, and return it with the resources that are allocated here."""
         self.desired = pod
         if not self.wants and self.state.pending is not None:
             self.state = replace(self.state, pending=None)
@@ -58,7 +58,7 @@ class Resizer:
             self._parts.tell(view.pod, "ResizeCompleted", resize.event_text("completed", view.pod))
 
     def begin(self, container_id: str) -> None:
-        """`change` is about to come."""
+        """Mark the container's resize as in progress, before `change` is called."""
         self.state = replace(self.state, under_way=self.state.under_way | {container_id})
 
     async def change(self, pod: Obj, container_id: str, status: ContainerStatus | None) -> None:
@@ -88,7 +88,9 @@ class Resizer:
 
 
 def urgency(resizer: Resizer) -> tuple[bool, int, bool, float]:
-    """Who is served first: those that ask for no more, the important, the Guaranteed, those that waited longest."""
+    """Return the sort key of a pending resize. Those that do not grow come first, then by priority, then Guaranteed
+    pods, then those that waited longest.
+    """
     pod = resizer.desired
     priority = int(pod["spec"].get("priority") or 0)
     since_s = resizer.pending_since_s if resizer.state.pending else math.inf

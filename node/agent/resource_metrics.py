@@ -37,7 +37,7 @@ _FAMILIES: tuple[tuple[str, tuple[tuple[str, str, str, Value], ...]], ...] = (
 
 
 def text(summary: Obj) -> str:
-    """All lines of a metric together, as the format asks."""
+    """Render the summary in Prometheus' text format, which requires all lines of a metric to be together."""
     used = {
         "container": list(_containers(summary)),
         "node": [("", summary["node"])],
@@ -70,5 +70,5 @@ def _names(pod: Obj) -> dict[str, Any]:
 
 
 def _labels(**labels: str) -> str:
-    """Names of Kubernetes need no escapes."""
+    """Format the labels of a metric. Kubernetes names need no escaping."""
     return "{" + ",".join(f'{name}="{value}"' for name, value in labels.items()) + "}"

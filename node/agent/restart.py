@@ -22,14 +22,16 @@ RESET_AFTER_S = 600.0
 
 
 def wanted(view: View, container: Obj, role: Role, ended: ContainerStatus) -> bool:
-    """By policy; one that was killed for a failed probe counts as failed, whatever its exit code."""
+    """Return whether the policy restarts an ended container. One that was killed for a failed probe counts as
+    failed, whatever its exit code.
+    """
     probes = view.probes_of(ended)
     killed_by_probe = probes.liveness is False or probes.startup is False
     return wants_restart(view.pod, container, role, ended.exit_code or int(killed_by_probe))
 
 
 def wants_restart(pod: Obj, container: Obj, role: Role, exit_code: int) -> bool:
-    """Whether a container that ended with `exit_code` runs again."""
+    """Return whether a container that ended with `exit_code` runs again."""
     if role is Role.EPHEMERAL:
         return False
     if role is Role.SIDECAR:
@@ -43,7 +45,7 @@ def wants_restart(pod: Obj, container: Obj, role: Role, exit_code: int) -> bool:
 
 
 def waiting_s(view: View, ended: ContainerStatus) -> int:
-    """The wait that stands after `ended`; none when it ran long enough to be called well."""
+    """Return the backoff before `ended` is restarted. It is 0 if the container did not crash or ran long enough."""
     if _did_not_crash(view, ended):
         return 0
     ran_s = (ended.finished_at_ns - ended.created_at_ns) / NS_PER_S
@@ -53,7 +55,9 @@ def waiting_s(view: View, ended: ContainerStatus) -> int:
 
 
 def _did_not_crash(view: View, ended: ContainerStatus) -> bool:
-    """It was taken down with its node or with the others of its round, or its definition has changed since."""
+    """Return whether the container ended through no fault of its own: with its node, with its restart round, or
+    because its definition changed.
+    """
     found = find_container(view.pod, ended.config.name)
     if found is not None and resize.is_outdated(found[1], ended, resize.pod_level(view.pod)):
         return True
@@ -65,7 +69,9 @@ def restart_at_s(view: View, ended: ContainerStatus) -> float:
 
 
 def next_backoff_s(view: View, ended: ContainerStatus | None) -> int:
-    """What the container that follows `ended` carries; the first one of all carries none."""
+    """Return the backoff to record on the container that follows `ended`. It doubles with each crash, up to a
+    maximum, and is 0 for the first container.
+    """
     if ended is None or _did_not_crash(view, ended):
         return 0
     carried = waiting_s(view, ended)

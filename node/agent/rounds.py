@@ -21,7 +21,9 @@ PAUSE_S = 1.0  # between two rounds: others see what happens, and a pod that end
 
 
 def action(container: Obj, exit_code: int) -> str | None:
-    """What the container's own rules say to an end with this code; None: nothing, so its policy decides."""
+    """Return the action of the first restart rule that matches the exit code, or None if the restart policy
+    decides.
+    """
     for rule in container.get("restartPolicyRules") or []:
         codes = rule.get("exitCodes") or {}
         listed = exit_code in (codes.get("values") or [])
@@ -60,5 +62,5 @@ def _ends_round(pod: Obj, status: ContainerStatus) -> bool:
 
 
 def begins_at_s(ended: Iterable[ContainerStatus]) -> float:
-    """When the round after that of `ended` may begin."""
+    """Return the time at which the round after that of `ended` may begin."""
     return max((each.finished_at_ns for each in ended), default=0) / NS_PER_S + PAUSE_S

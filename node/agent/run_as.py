@@ -16,7 +16,9 @@ ORDINARY_USER = 65532  # `nonroot` of the base images that have such a user
 
 
 def user(pod: Obj, container: Obj, image: ImageStatus) -> int | None:
-    """None: the image's own. Raises ConfigError."""
+    """Return the UID to run the container as, or None for the image's own. Raises ConfigError if `runAsNonRoot` is
+    violated or cannot be verified.
+    """
     given: int | None = _setting(pod, container, "runAsUser")
     if not _setting(pod, container, "runAsNonRoot"):
         return given

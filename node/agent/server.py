@@ -153,7 +153,7 @@ class KubeletServer:
         return _metrics(pod_metrics.probes(self._manager.workers()))
 
     async def _resource_metrics(self, request: web.Request) -> web.Response:
-        """What metrics-server reads."""
+        """Serve the resource metrics that metrics-server reads."""
         return _metrics(resource_metrics.text(await self._measured()).encode())
 
     async def _summary(self, request: web.Request) -> web.Response:

@@ -29,7 +29,9 @@ def is_exempt(pod: Obj) -> bool:
 
 
 def ready_at_s(container: Obj, status: ContainerStatus, before: ContainerStatus | None) -> float:
-    """`before`: the container of this name that ran last, if the runtime still has it."""
+    """Return when a container without a readiness probe counts as ready. `before` is the previous container of this
+    name, if the runtime still has it.
+    """
     started_s = status.started_at_ns / NS_PER_S
     if lived_s := _short_life_s(container, status, before):
         return started_s + lived_s + SETTLED_AFTER_S
@@ -37,13 +39,17 @@ def ready_at_s(container: Obj, status: ContainerStatus, before: ContainerStatus 
 
 
 def is_settled(container: Obj, status: ContainerStatus, before: ContainerStatus | None, now_s: float) -> bool:
-    """A clock that was set back takes no container out of service. `now_s` may be a little before the start."""
+    """Return whether the container has run long enough to be ready. A clock that was set back makes no container
+    unready, but `now_s` may be a little before the start.
+    """
     started_s = status.started_at_ns / NS_PER_S
     return now_s >= ready_at_s(container, status, before) or now_s < started_s - SLACK_S
 
 
 def is_hidden(container: Obj, status: ContainerStatus, before: ContainerStatus | None, now_s: float) -> bool:
-    """Whether the API goes on showing how the one before ended."""
+    """Return whether the API should still show how the previous container ended, because this one has
+    just started.
+    """
     if before is None or before.sandbox_id != status.sandbox_id:
         return False
     if container.get("readinessProbe") or container.get("startupProbe"):
@@ -55,7 +61,7 @@ def is_hidden(container: Obj, status: ContainerStatus, before: ContainerStatus |
 def changes_at_s(
     container: Obj, status: ContainerStatus, before: ContainerStatus | None, now_s: float
 ) -> float | None:
-    """When it is shown otherwise without anything happening; None: no more."""
+    """Return the next time at which the container's status changes by time alone, or None if there is none."""
     if container.get("readinessProbe"):
         return None
     seen_s = status.started_at_ns / NS_PER_S + SETTLED_AFTER_S
@@ -63,8 +69,9 @@ def changes_at_s(
 
 
 def _short_life_s(container: Obj, status: ContainerStatus, before: ContainerStatus | None) -> float:
-    """How long the one before lived, if it was ready and that was short; what ended with its sandbox or its
-    round, or was replaced, did not end by itself."""
+    """Return how long the previous container lived if it became ready and soon ended by itself, else 0. One that
+    ended with its sandbox or its round, or was replaced, did not end by itself.
+    """
     if before is None or before.sandbox_id != status.sandbox_id or not before.started_at_ns:
         return 0.0
     if resize.is_outdated(container, before, resize.actuated(status, resize.POD_RESOURCES_ANNOTATION)):

@@ -29,7 +29,7 @@ class StartQueue:
         self._queue.append(action)
 
     async def run(self, pod: Callable[[], Obj]) -> None:
-        """Until the queue is empty. Cancelling it empties it."""
+        """Start the queued containers one after the other. Cancelling this empties the queue."""
         try:
             while self._queue:
                 action = self._queue.popleft()

@@ -75,7 +75,7 @@ class Starter:
         old: ContainerStatus | None,
         before: Problem | None,
     ) -> Problem | None:
-        """None when the container runs (or has run) and its hook is done."""
+        """Create and start a container, and run its postStart hook. Return what went wrong, or None on success."""
         try:
             edits = await self._prepare_devices(pod, spec)
             image = await self._pull(pod, spec, sandbox.config.handler)
@@ -151,7 +151,9 @@ class Starter:
             raise Failed("CreateContainerConfigError", str(error)) from error
 
     async def _target(self, spec: Obj, sandbox: SandboxStatus) -> str:
-        """The id of the container whose processes an ephemeral one sees. Raises ConfigError."""
+        """Return the ID of the container whose processes an ephemeral one sees, or "" if it has no target. Raises
+        ConfigError if the target is not found.
+        """
         wanted = spec.get("targetContainerName")
         if not wanted:
             return ""
@@ -230,7 +232,9 @@ class Starter:
         raise Failed("PostStartHookError", f"PostStartHook failed: {result.output}")
 
     def _problem(self, container: str, failed: Failed, before: Problem | None) -> Problem:
-        """Image pulls back off from 10 s to 300 s, the rest is tried again soon."""
+        """Describe a failed start and when to retry it. Image pulls back off from 10 s to 300 s; the rest is
+        retried soon.
+        """
         now_s = self.parts.clock.wall()
         failures = before.failures + 1 if before is not None and before.image == failed.image else 1
         if failed.image:

@@ -122,7 +122,9 @@ class StaticPods:
 
 
 def decode(document: Obj, node_name: str, source: str) -> Obj:
-    """The pod of a manifest, as this node runs it. Raises KeyError, TypeError or ValueError for what is none."""
+    """Return the pod of a manifest, as this node runs it. Raises KeyError, TypeError or ValueError for an invalid
+    one.
+    """
     if document.get("kind") != "Pod" or not document["spec"]["containers"]:
         raise ValueError("a manifest must hold a Pod")
     pod: Obj = _given(document)
@@ -146,7 +148,7 @@ def decode(document: Obj, node_name: str, source: str) -> Obj:
 
 
 def _given(value: Any) -> Any:
-    """A copy without the keys that have nothing behind them (`name:`), as the API reads them."""
+    """Return a copy without the keys whose value is null (`name:`), as the API server reads them."""
     if isinstance(value, dict):
         return {key: _given(each) for key, each in value.items() if each is not None}
     return [_given(each) for each in value] if isinstance(value, list) else value

@@ -45,14 +45,16 @@ class _Entry:
 
 class StatusManager:
     def __init__(self, client: Client, object_of: Callable[[Obj], Obj | None] = lambda pod: pod) -> None:
-        """`object_of`: the API's object for a pod, itself but for static pods; None: there is none yet."""
+        """Set up the manager. `object_of` returns a pod's API object: the pod itself, or for a static pod its
+        mirror, which is None until it exists.
+        """
         self._client = client
         self._object_of = object_of
         self._entries: dict[str, _Entry] = {}
         self._slots = asyncio.Semaphore(CONCURRENT_WRITES)
 
     def current(self, pod: Obj) -> Obj:
-        """What was decided last, with the conditions that others have written since."""
+        """Return the status that was decided last, with the conditions that others have written since."""
         entry = self._entries.get(uid(pod))
         seen = pod.get("status") or {}
         if entry is None:
@@ -74,7 +76,9 @@ class StatusManager:
         self._write(entry)
 
     def _notice(self, entry: _Entry) -> None:
-        """What others made of the status since our last write (a node that was lost, and is back) is undone."""
+        """Note a status that others wrote after our last write, as for a node that was lost, so that the next write
+        undoes it.
+        """
         pod = self._object_of(entry.pod)
         if pod is not None and entry.written_version and version(pod) > entry.written_version:
             entry.written = dict(pod.get("status") or {})
@@ -89,7 +93,7 @@ class StatusManager:
             self._write(entry)
 
     def object_changed(self, pod_uid: str) -> None:
-        """The object of a static pod is there, or another one."""
+        """Write a static pod's status again, because its mirror pod has appeared or was replaced."""
         if (entry := self._entries.get(pod_uid)) is not None and entry.wanted:
             self._write(entry)
 
@@ -136,7 +140,7 @@ class StatusManager:
                 await self._client.clock.sleep(backoff.next_s())
 
     async def _write_once(self, entry: _Entry) -> bool:
-        """True when nothing is left to write."""
+        """Patch the pod's status once, and return whether nothing is left to write."""
         pod, wanted = self._object_of(entry.pod), entry.wanted
         if pod is None:
             return True
@@ -160,7 +164,9 @@ class StatusManager:
 
 
 def _may_wait(written: Obj, status: Obj) -> bool:
-    """Only "Pending, being created" without a word of trouble may wait."""
+    """Return whether the write may be delayed, which holds only for a Pending pod that is being created without
+    errors.
+    """
     if status.get("phase") != "Pending":
         return False
     lists = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")

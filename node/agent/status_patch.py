@@ -13,7 +13,9 @@ from node.agent.pod_spec import Obj
 
 
 def make(pod_uid: str, old: Obj, new: Obj) -> Obj | None:
-    """None when there is nothing to write."""
+    """Return the strategic merge patch from the `old` status to the `new` one, or None if there is nothing to
+    write.
+    """
     status: Obj = {}
     for key, value in new.items():
         if key != "conditions" and not same(old.get(key), value):
@@ -43,12 +45,12 @@ def _conditions(old: list[Obj], new: list[Obj]) -> list[Obj]:
 
 
 def _cleared(before: Obj | None, now: Obj) -> Obj:
-    """What a condition no longer says, as nulls: a merge would keep it."""
+    """Return nulls for the fields that a condition no longer has, which a merge would otherwise keep."""
     return {key: None for key in before or {} if key not in now}
 
 
 def same(one: Any, other: Any) -> bool:
-    """Equal as the API stores it: null, empty and absent are one."""
+    """Return whether two values are equal as the API stores them: null, empty and absent are the same."""
     if isinstance(one, dict) or isinstance(other, dict):
         left, right = one or {}, other or {}
         return (

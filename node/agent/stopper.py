@@ -29,7 +29,9 @@ class Stopper:
         return frozenset(self._hooks)
 
     def prepare(self, pod: Obj, action: PrepareStop, address: str) -> Coroutine[None, None, None]:
-        """Known as prepared from now on, not from when the hook gets its turn."""
+        """Return the coroutine that runs the preStop hook. The container counts as prepared at once, before the
+        hook runs.
+        """
         ended = self._hooks[action.container_id] = asyncio.Event()
         return self._prepare(pod, action, address, ended)
 
@@ -41,8 +43,9 @@ class Stopper:
             ended.set()
 
     async def stop(self, pod: Obj, action: StopContainer, address: str) -> None:
-        """Returns when the container has ended. `run_pre_stop` is False for a stop that only got shorter, and for
-        one that was prepared."""
+        """Stop a container, and return when it has ended. `run_pre_stop` is False for a stop whose grace period
+        only got shorter, and for one that was prepared.
+        """
         if action.run_pre_stop:
             self.parts.tell(pod, "Killing", action.message, action.name)
             await self._pre_stop(pod, action, address)

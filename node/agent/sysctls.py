@@ -36,7 +36,9 @@ NAMESPACES = {  # of which they are: the field of a pod that shares the host's, 
 
 
 def check(pod: Obj, unsafe: Sequence[str]) -> None:
-    """`unsafe`: names, or beginnings with a `*`, that this node allows besides. Raises Rejected."""
+    """Raise Rejected if the pod sets a sysctl that is not allowed. `unsafe` has the names, or prefixes with `*`,
+    that this node allows besides the safe ones.
+    """
     for each in (pod["spec"].get("securityContext") or {}).get("sysctls") or ():
         name = each["name"].replace("/", ".")
         owner = next((NAMESPACES[start] for start in NAMESPACES if name.startswith(start)), None)

@@ -12,10 +12,10 @@ NS_PER_S = 1_000_000_000
 
 
 def from_ns(nanoseconds: int) -> str | None:
-    """None for a time that was not reached, which CRI writes as 0."""
+    """Format nanoseconds as RFC 3339. Return None for 0, which in CRI means that the time was not reached."""
     return rfc3339(nanoseconds / NS_PER_S) if nanoseconds else None
 
 
 def parse(text: str) -> float:
-    """Seconds since the epoch of an RFC 3339 time; fractions and offsets are taken."""
+    """Convert an RFC 3339 time, which may have fractions and an offset, to seconds since the epoch."""
     return dt.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()

@@ -47,11 +47,11 @@ class Problem:
 
     @property
     def backs_off_at_s(self) -> float:
-        """From when on a failed pull is shown as waiting for the next."""
+        """Return the time from which a failed pull is shown as ImagePullBackOff."""
         return self.at_s + PULL_ERROR_SHOWN_S if self.reason == "ErrImagePull" else self.retry_at_s
 
     def shown(self, now_s: float) -> tuple[str, str]:
-        """Reason and message of the container's waiting state."""
+        """Return the reason and message of the container's waiting state."""
         if self.reason == "ErrImagePull" and now_s >= self.backs_off_at_s:
             return "ImagePullBackOff", f'Back-off pulling image "{self.image}": {self.reason}: {self.message}'
         return self.reason, self.message
@@ -102,7 +102,7 @@ class View:
 
     @property
     def sandbox(self) -> SandboxStatus | None:
-        """The newest sandbox when it is alive."""
+        """Return the newest sandbox if it is ready, else None."""
         newest = self.sandboxes[0] if self.sandboxes else None
         return newest if newest is not None and newest.state is SandboxState.READY else None
 
@@ -111,14 +111,15 @@ class View:
         return max(mine, key=lambda each: (each.config.attempt, each.created_at_ns), default=None)
 
     def previous(self, container_name: str) -> ContainerStatus | None:
-        """The one before the latest, when the runtime still has it."""
+        """Return the container of this name before the latest one, if the runtime still has it."""
         mine = [each for each in self.containers if each.config.name == container_name]
         mine.sort(key=lambda each: (each.config.attempt, each.created_at_ns))
         return mine[-2] if len(mine) > 1 else None
 
     def in_sandbox(self, container_name: str) -> ContainerStatus | None:
-        """The latest one, if it belongs to the live sandbox and to the round that is on: those of older ones must
-        run again."""
+        """Return the latest container of this name if it belongs to the live sandbox and the current round. Those
+        of older ones must run again.
+        """
         latest = self.latest(container_name)
         return latest if latest and self._is_in_sandbox(latest) and not self.is_of_old_round(latest) else None
 
@@ -127,11 +128,13 @@ class View:
 
     @property
     def round(self) -> int:
-        """How often all containers have been started again together in the live sandbox."""
+        """Return how often all containers have been started again together in the live sandbox."""
         return rounds.current(self.pod, filter(self._is_in_sandbox, self.containers))
 
     def is_of_old_round(self, status: ContainerStatus) -> bool:
-        """Debug containers belong to none."""
+        """Return whether the container belongs to an earlier restart round. Ephemeral containers belong to no
+        round.
+        """
         if not self._is_in_sandbox(status) or rounds.of(status) >= self.round:
             return False
         found = find_container(self.pod, status.config.name)
@@ -139,7 +142,7 @@ class View:
 
     @property
     def is_restarting(self) -> bool:
-        """Between two rounds: none of the containers of the next one is there yet."""
+        """Return whether the pod is between two restart rounds, with no container of the next round created yet."""
         old = [each for each in self.containers if self.is_of_old_round(each)]
         has_begun = any(
             rounds.of(each) == self.round for each in filter(self._is_in_sandbox, self.containers)
@@ -149,7 +152,7 @@ class View:
         return any(map(is_alive, old)) or self.now_s < rounds.begins_at_s(old)
 
     def was_reset(self, status: ContainerStatus) -> bool:
-        """It ended, or will, because another container ended the round."""
+        """Return whether the container ended, or will end, because another container ended the round."""
         found = find_container(self.pod, status.config.name)
         return self.is_of_old_round(status) and not (found and rounds.ends_round(found[1], status))
 
@@ -157,7 +160,7 @@ class View:
         return self.probes.get(status.id, _NO_PROBES)
 
     def is_started(self, container: Obj, status: ContainerStatus | None) -> bool:
-        """Running, its postStart hook done, its startup probe passed."""
+        """Return whether the container is running, its postStart hook is done and its startup probe has passed."""
         if status is None or not is_running(status) or container["name"] in self.starting:
             return False
         return not container.get("startupProbe") or bool(self.probes_of(status).startup)
@@ -182,7 +185,7 @@ def is_running(status: ContainerStatus | None) -> bool:
 
 
 def is_alive(status: ContainerStatus) -> bool:
-    """Or may be."""
+    """Return whether the container is running, or may be because its state is unknown."""
     return status.state in (ContainerState.RUNNING, ContainerState.UNKNOWN)
 
 

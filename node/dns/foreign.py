@@ -27,7 +27,9 @@ class Found:
 
 
 def question(query: Query) -> bytes:
-    """What another server is asked for it, without an id: neither the client's cookies nor its case go along."""
+    """Encode the query to forward upstream, without an ID. The client's cookies and letter case are not
+    passed on.
+    """
     flags = wire.RECURSION_DESIRED | query.flags & (wire.AUTHENTIC | wire.CHECKING_DISABLED)
     header = struct.pack("!5H", flags, 1, 0, 0, 1 if query.edns else 0)
     asked = wire.plain(query.name) + struct.pack("!2H", query.type, query.group)
@@ -35,7 +37,7 @@ def question(query: Query) -> bytes:
 
 
 def is_answer(data: bytes, query: bytes) -> bool:
-    """Both with their ids."""
+    """Return whether `data` is the response to `query`. Both must include their IDs."""
     if len(data) < wire.HEADER_BYTES or data[:2] != query[:2] or not data[2] & 0x80:
         return False
     try:
@@ -71,7 +73,9 @@ def records(data: bytes) -> Iterator[Found]:
 
 
 def lifetime_s(data: bytes) -> int:
-    """For how long it holds; 0 where it does not say."""
+    """Return how long a response may be cached, or 0 if it does not say. A negative response has that in
+    its SOA.
+    """
     found = [each for each in records(data) if each.type != wire.OPT]
     times = [each.ttl_s for each in found if each.section == ANSWER]
     if not times:
@@ -81,13 +85,13 @@ def lifetime_s(data: bytes) -> int:
 
 
 def _minimum_s(data: bytes, authority: Found) -> int:
-    """The last number of a SOA record: for how long "there is none" holds."""
+    """Return the last field of a SOA record, which says how long a negative answer may be cached."""
     end = authority.at + authority.length
     return int.from_bytes(data[end - 4 : end])
 
 
 def aged(data: bytes, age_s: int) -> bytearray:
-    """The same, some time later."""
+    """Return a copy of the message with each TTL reduced by `age_s`."""
     made = bytearray(data)
     if age_s > 0:
         for each in records(data):
@@ -97,7 +101,7 @@ def aged(data: bytes, age_s: int) -> bytearray:
 
 
 def answers(data: bytes) -> list[Record]:
-    """To be told in another message."""
+    """Extract the answer records, in a form that can be put into another message."""
     return [
         Record(each.name, each.type, each.ttl_s, _data(data, each))
         for each in records(data)

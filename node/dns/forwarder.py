@@ -46,7 +46,9 @@ class Forwarder:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def ask(self, query: Query) -> bytes | None:
-        """A message of another server, whose id means nothing; None when nobody answers."""
+        """Return an upstream server's response, perhaps from the cache, or None if none answers. The caller must
+        replace its ID.
+        """
         question = foreign.question(query)
         kept = self._kept.get(question)
         if kept is not None and self._now_s() < kept.until_s:

@@ -13,6 +13,6 @@ HOST_NAME = "host.balsa.internal"  # the user's machine, as pods reach it
 
 
 def usual_address(service_cidr: str) -> str:
-    """Where the cluster's DNS is unless its Service says otherwise; empty in a range that is too small."""
+    """Return the default address of the cluster's DNS, or an empty string if the service range is too small."""
     network = ipaddress.ip_network(service_cidr.partition(",")[0], strict=False)
     return str(network[OFFSET]) if network.num_addresses > OFFSET + 1 else ""

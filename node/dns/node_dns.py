@@ -54,7 +54,9 @@ class NodeDns:
         options: DnsOptions,
         held: HeldSockets | None = None,
     ) -> None:
-        """`held`: the supervisor's sockets, in which queries wait while the agent is replaced."""
+        """Set up the node's DNS. `held` has the supervisor's sockets, in which queries wait while the agent is
+        replaced.
+        """
         self._held = held
         self._network = network
         self._services = informers.informer(SERVICES)
@@ -71,7 +73,7 @@ class NodeDns:
 
     @property
     def address(self) -> str:
-        """The cluster's DNS; empty where it has none."""
+        """Return the address of the cluster's DNS, or an empty string if it has none."""
         return self._service_address() or self._usual_address
 
     def _service_address(self) -> str:
@@ -85,7 +87,7 @@ class NodeDns:
         yield from self._wanted()
 
     async def give_way(self, taken: Container[Listener]) -> None:
-        """Services listen there now."""
+        """Close the listeners that Services have `taken` over, and those that are no longer wanted."""
         wanted = self._wanted()
         for listener in [each for each in self._running if each in taken or each not in wanted]:
             await self._running.pop(listener).close()
@@ -143,7 +145,7 @@ class NodeDns:
     # ---- what it has done
 
     def metrics(self) -> Iterator[str]:
-        """In Prometheus' text format."""
+        """Yield the DNS counters in Prometheus' text format."""
         yield "# HELP balsa_dns_responses_total Answers to DNS queries of pods, by response code\n"
         yield "# TYPE balsa_dns_responses_total counter\n"
         for view, resolver in (("cluster", self._of_cluster), ("host", self._of_host)):

@@ -34,7 +34,7 @@ def parse(text: str) -> ResolvConf:
 
 
 def read(path: Path | None) -> ResolvConf:
-    """A host without the file has no name servers."""
+    """Read a resolv.conf. A missing or unreadable file gives a configuration without name servers."""
     try:
         return parse(path.read_text(errors="replace")) if path else ResolvConf()
     except OSError:

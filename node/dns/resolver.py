@@ -41,11 +41,13 @@ class Resolver:
         self.answers: Counter[int] = Counter()  # by code, since the start
 
     def forget(self) -> None:
-        """The cluster has changed."""
+        """Drop the cached replies, because the cluster has changed."""
         self._ready.clear()
 
     def answer(self, data: bytes) -> bytes | Coroutine[Any, Any, bytes] | None:
-        """To a datagram: at once, or when others have been asked. None where no answer is due."""
+        """Answer a UDP query. Return the reply, a coroutine for it if upstream must be asked, or None if none is
+        due.
+        """
         ready = self._ready.get(data[2:])
         if ready is not None and not faults.now.dns:
             self.answers[ready.rcode] += 1
@@ -53,7 +55,7 @@ class Resolver:
         return self._answer(data, by_udp=True)
 
     def answer_stream(self, data: bytes) -> bytes | Coroutine[Any, Any, bytes] | None:
-        """To a message by TCP, which may be as long as it needs to be."""
+        """Answer a TCP query, whose reply is not limited to the size of a datagram."""
         return self._answer(data, by_udp=False)
 
     def _answer(self, data: bytes, by_udp: bool) -> bytes | Coroutine[Any, Any, bytes] | None:
@@ -84,7 +86,7 @@ class Resolver:
         return data[:2] + reply.take()
 
     def _known(self, query: Query) -> Answer | None:
-        """None: others know."""
+        """Return the answer if it is known locally, or None if the query must be forwarded."""
         if query.edns and query.edns.version:
             return Answer(wire.BADVERS, authoritative=False)
         if query.group != wire.INTERNET or query.type in (wire.AXFR, wire.IXFR):
@@ -123,7 +125,7 @@ class Resolver:
         return wire.truncate(bytes(answer), query, limit)
 
     async def _follow(self, identity: bytes, query: Query, known: Answer, limit: int) -> bytes:
-        """An ExternalName: what is at its end belongs to the answer."""
+        """Resolve the target of an ExternalName upstream, and add its records to the answer."""
         rcode, records = wire.NXDOMAIN, list(known.records)
         if self._forwarder.has_servers:
             there = Query(wire.RECURSION_DESIRED, known.alias, query.type, b"")
@@ -141,10 +143,12 @@ class Resolver:
 
 
 def _is_of_host(name: Name) -> bool:
-    """Its domain is nobody else's."""
+    """Return whether the name is in the domain of the host's name, which no other server answers for."""
     return name[-len(HOST) + 1 :] == HOST[1:]
 
 
 def _is_refused(query: Query, answer: bytes) -> bool:
-    """systemd-resolved says that it failed where there is no such name of one label, and some clients wait then."""
+    """Return whether a query for a single label failed. systemd-resolved reports a failure where no such name
+    exists, and some clients then wait.
+    """
     return len(query.name) == 1 and answer[3] & wire.RCODE in FAILURES

@@ -33,7 +33,7 @@ class Server:
 
     @classmethod
     def parse(cls, text: str) -> Server:
-        """`IP`, `IP:PORT` or `[IPv6]:PORT`. Raises ValueError."""
+        """Parse `IP`, `IP:PORT` or `[IPv6]:PORT`. Raises ValueError for anything else."""
         address, port = text, PORT
         if text.startswith("["):
             address, _, rest = text[1:].partition("]")
@@ -48,7 +48,9 @@ class Server:
         return cls(str(ipaddress.ip_address(address)), port)
 
     def connect(self, kind: socket.SocketKind) -> tuple[socket.socket, Any]:
-        """A socket for it, and where to connect it. A link-local address names its interface."""
+        """Return a new socket for this server and the address to connect it to. A link-local address names its
+        interface.
+        """
         family, _, _, _, address = socket.getaddrinfo(
             self.address, self.port, type=kind, flags=socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
         )[0]
@@ -96,7 +98,9 @@ class Upstream:
         self._silent_until_s: dict[Server, float] = {}
 
     async def ask(self, question: bytes) -> bytes | None:
-        """The answer with its id; None when no server has one. `question` has none yet."""
+        """Ask the servers in turn, and return the answer with its ID, or None if none answers. `question` has no ID
+        yet.
+        """
         last = None
         try:
             async with asyncio.timeout(TOTAL_TIMEOUT_S):

@@ -60,7 +60,7 @@ class Query:
 
     @property
     def limit(self) -> int:
-        """Bytes that the client takes by UDP."""
+        """Return the largest reply, in bytes, that the client accepts over UDP."""
         return max(self.edns.size, SMALLEST_LIMIT) if self.edns else SMALLEST_LIMIT
 
 
@@ -98,7 +98,9 @@ class Reply:
         self.rcode = message[1] & RCODE
 
     def take(self) -> bytes:
-        """For the next client: its first address is another one than the last client's."""
+        """Return the message with its addresses rotated by one, so that successive clients get different first
+        addresses.
+        """
         if self._turning is None:
             return self._message
         begin, end, size = self._turning
@@ -108,14 +110,14 @@ class Reply:
 
 
 def name_of(text: str) -> Name:
-    """Empty for what cannot be a name."""
+    """Split text into lower-case labels, or return an empty tuple if it is no valid DNS name."""
     labels = tuple(text.lower().removesuffix(".").split("."))
     fits = all(0 < len(label) <= MAX_LABEL for label in labels) and len(text) < MAX_NAME - 1
     return labels if fits and text.isascii() else ()
 
 
 def plain(name: Name) -> bytes:
-    """Not compressed."""
+    """Encode a name without compression."""
     return b"".join(bytes((len(label),)) + label.encode("latin-1") for label in name) + b"\0"
 
 
@@ -123,7 +125,7 @@ def plain(name: Name) -> bytes:
 
 
 def refusal(data: bytes) -> Reply | None:
-    """For what `parse_query` does not take; None where no answer is due."""
+    """Return the error reply to a message that `parse_query` rejects, or None if no reply is due."""
     if len(data) < HEADER_BYTES:
         return None
     flags = _SHORT.unpack_from(data, 2)[0]
@@ -135,7 +137,7 @@ def refusal(data: bytes) -> Reply | None:
 
 
 def parse_query(data: bytes) -> Query:
-    """Raises Malformed for whatever is not one question."""
+    """Parse a DNS query. Raises Malformed unless it is a standard query with exactly one question."""
     try:
         _, flags, questions, answers, authorities, extra = _HEADER.unpack_from(data)
         if flags & (RESPONSE | OPCODE) or (questions, answers, authorities) != (1, 0, 0) or extra > MAX_EXTRA:
@@ -157,7 +159,9 @@ def parse_query(data: bytes) -> Query:
 
 
 def read_name(data: bytes, at: int, follow: bool = True) -> tuple[Name, int]:
-    """The name at `at`, and where it ends. Pointers must lead back, so that none leads in a circle."""
+    """Return the name at offset `at`, and where it ends. Compression pointers must lead backward, to rule out
+    loops.
+    """
     labels: list[str] = []
     end, size, before = 0, 1, at
     while True:
@@ -185,8 +189,9 @@ def read_name(data: bytes, at: int, follow: bool = True) -> tuple[Name, int]:
 
 
 def encode(query: Query, answer: Answer, limit: int) -> Reply:
-    """Within `limit` bytes: additional records are left out where they do not fit, and the message is marked as
-    truncated where an answer does not."""
+    """Encode a reply within `limit` bytes. Additional records that do not fit are left out, and the message is
+    marked as truncated if an answer record does not fit.
+    """
     writer = _Writer(query, limit - (OPT_BYTES if query.edns else 0))
     answers = sum(1 for record in answer.records if writer.add(record))
     begin, end = HEADER_BYTES + len(query.question), len(writer.data)
@@ -226,7 +231,9 @@ def opt(rcode: int = NOERROR, dnssec_ok: bool = False) -> bytes:
 
 
 def _turning(records: Sequence[Record], count: int, begin: int, end: int) -> tuple[int, int, int] | None:
-    """Addresses of one name and kind have one size, because the name is a pointer to the question."""
+    """Return the begin, end and size of the address records that can be rotated, or None. Addresses of one name and
+    type have the same size, because the name is a pointer to the question.
+    """
     shown = records[:count]
     if count < 2 or shown[0].type not in (A, AAAA) or any(each.type != shown[0].type for each in shown):
         return None
@@ -245,7 +252,7 @@ class _Writer:
             at += len(label) + 1
 
     def add(self, record: Record) -> bool:
-        """Whether there was room; after the first that has none nothing is added."""
+        """Append a record, and return whether it fitted. After the first that does not fit, nothing is added."""
         if self._full:
             return False
         before = len(self.data)

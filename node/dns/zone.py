@@ -42,7 +42,7 @@ class Directory(Protocol):
     def service(self, namespace: str, name: str) -> Object | None: ...
 
     def slices(self, namespace: str, name: str) -> Iterable[Object]:
-        """The EndpointSlices of a service."""
+        """Return the EndpointSlices of a service."""
 
     def has_namespace(self, namespace: str) -> bool: ...
 
@@ -72,7 +72,7 @@ class Zone:
         self._serial = serial
 
     def answer(self, name: Name, kind: int) -> Answer | None:
-        """None: it is not the cluster's to say."""
+        """Return the answer for a name of the cluster, or None if the cluster is not authoritative for it."""
         if name[-len(self._domain) :] == self._domain:
             return self._own(name, name[: -len(self._domain)], kind)
         if kind == wire.PTR and name[-2:] in (IPV4, IPV6):
@@ -118,7 +118,7 @@ class Zone:
         return self._answer(())
 
     def _authority(self) -> Record:
-        """Its last number is for how long a name that does not exist may be remembered (RFC 2308)."""
+        """Build the zone's SOA record. Its last field says how long a negative answer may be cached (RFC 2308)."""
         times = (self._serial() & 0xFFFFFFFF, REFRESH_S, RETRY_S, EXPIRE_S, TTL_S)
         numbers = b"".join(each.to_bytes(4) for each in times)
         names = (("ns", "dns", *self._domain), ("hostmaster", *self._domain))
@@ -127,7 +127,9 @@ class Zone:
     # ---- services and pods
 
     def _places(self, inner: Name) -> list[Place] | str | None:
-        """Text: the alias of an ExternalName. None: there is no such name."""
+        """Look up a name below the cluster's domain. Return its addresses and ports, the alias of an ExternalName
+        as a string, or None if there is no such name.
+        """
         *more, namespace, branch = inner
         if branch == PODS:
             return self._pod(more, namespace)
@@ -150,7 +152,9 @@ class Zone:
         return None
 
     def _service(self, service: Object, more: Sequence[str]) -> list[Place] | str | None:
-        """`more`: what stands before the name of the service: an endpoint, or a port and its protocol."""
+        """Look up a name of a Service, with results as `_places`. `more` has the labels before the Service's name:
+        an endpoint, or a port and its protocol.
+        """
         metadata, spec = service["metadata"], service["spec"]
         host = (metadata["name"], metadata["namespace"], SERVICES, *self._domain)
         if spec.get("type") == "ExternalName":
@@ -165,7 +169,7 @@ class Zone:
         return [Place(host, address, number) for number in numbers for address in addresses] or None
 
     def _alias(self, name: Name, target: str, kind: int) -> Answer:
-        """An ExternalName. One that leads to a name of the cluster is followed here."""
+        """Answer for an ExternalName with a CNAME. A target inside the cluster is followed here."""
         records: list[Record] = []
         while len(records) < MAX_ALIASES:
             there = wire.name_of(target)
@@ -186,7 +190,9 @@ class Zone:
     # ---- from addresses to names
 
     def _reverse(self, name: Name) -> Answer | None:
-        """An address that is not the cluster's may have a name elsewhere."""
+        """Answer a PTR query. Return None for an address that is not the cluster's, which may have a name
+        elsewhere.
+        """
         address = address_of(name)
         found: list[Name] = []
         for service in self._directory.services_at(address) if address else ():
@@ -209,7 +215,9 @@ class Zone:
 
 
 def _matching(ports: Sequence[Object] | None, name: str, protocol: str) -> Iterator[Object]:
-    """Those that are asked for. What declares no port at all has an address nevertheless."""
+    """Yield the ports with that name and protocol. An empty list counts as port 0, so that it still has
+    an address.
+    """
     for port in ports or [{"port": 0}]:
         is_named = not name or (port.get("name") or "").lower() == name
         if is_named and (not protocol or (port.get("protocol") or "TCP").lower() == protocol):
@@ -219,7 +227,7 @@ def _matching(ports: Sequence[Object] | None, name: str, protocol: str) -> Itera
 def _endpoints(
     slices: Iterable[Object], service: Name, endpoint: str, port: str, protocol: str
 ) -> Iterator[Place]:
-    """The ready ones. A slice of a service that publishes all addresses calls them ready."""
+    """Yield the ready endpoints. The slices of a Service that publishes unready addresses mark them as ready."""
     for each in slices:
         if each.get("addressType") == "FQDN":
             continue
@@ -239,7 +247,9 @@ def _dashed(address: str) -> str:
 
 
 def _is_address(text: str) -> bool:
-    """Kubernetes takes one as an external name, and nobody resolves it."""
+    """Return whether the text is an IP address. Kubernetes accepts one as an external name, but nothing resolves
+    it.
+    """
     try:
         ipaddress.ip_address(text)
     except ValueError:
@@ -260,7 +270,9 @@ def _kind(address: str) -> int:
 
 
 def _ports(name: Name, places: Sequence[Place]) -> tuple[list[Record], int, list[Record]]:
-    """All have the same weight, which together are about 100. The addresses of their hosts come along."""
+    """Return the SRV records, the response code and the address records of their hosts. All have the same weight,
+    and the weights add up to about 100.
+    """
     weight = max(100 // len(places), 1) if places else 0
     targets = dict.fromkeys((place.host, place.port) for place in places if place.port and place.host)
     records = [
@@ -277,7 +289,9 @@ def _service_data(weight: int, port: int) -> bytes:
 
 
 def address_of(name: Name) -> str:
-    """The address that a name below in-addr.arpa or ip6.arpa stands for; empty for any other."""
+    """Return the address that a name below in-addr.arpa or ip6.arpa stands for, or an empty string for any other
+    name.
+    """
     parts = name[-3::-1]
     with contextlib.suppress(ValueError):
         if name[-2:] == IPV4 and len(parts) == 4:

@@ -55,7 +55,7 @@ class Behaviour:
 
 
 def of(pod: Obj, defaults: Defaults) -> Behaviour:
-    """An annotation that cannot be read is ignored."""
+    """Derive a hollow pod's behaviour from its commands and annotations. An unreadable annotation is ignored."""
     runs_for_s, code = _from_commands(pod, defaults)
     runs_for_s = _run_for(pod, runs_for_s)
     code = _number(said(pod, EXIT_CODE), code)
@@ -97,7 +97,7 @@ def _number(text: str, otherwise: int) -> int:
 
 
 def _from_commands(pod: Obj, defaults: Defaults) -> tuple[float | None, int]:
-    """How long, and with which exit code."""
+    """Return how long the pod's commands run (None for forever), and their highest exit code."""
     always = restart_policy(pod) == "Always"
     longest_s, worst = 0.0, 0
     for container in main_containers(pod):
@@ -114,7 +114,7 @@ def _from_commands(pod: Obj, defaults: Defaults) -> tuple[float | None, int]:
 
 
 def command_outcome(words: list[str]) -> tuple[float, int] | None:
-    """Seconds and exit code of a command that is understood; None for any other."""
+    """Return the duration and exit code of a command that is understood, or None for any other."""
     if not words:
         return None
     program = words[0].rsplit("/", 1)[-1]

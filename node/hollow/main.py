@@ -75,7 +75,7 @@ def parser() -> Parser:
 
 
 def names(prefix: str, count: int) -> list[str]:
-    """hollow-0001 …: at least four digits, so that they sort."""
+    """Return names such as hollow-0001, with at least four digits so that they sort."""
     return [f"{prefix}{number:04}" for number in range(1, count + 1)]
 
 

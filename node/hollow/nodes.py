@@ -89,7 +89,7 @@ class HollowNodes:
         self._renewals: WorkQueue[str] = WorkQueue(clock, max_delay_s=MAX_RETRY_S)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Keep the statuses and Leases of the hollow nodes up to date until cancelled."""
         await self._informer.wait_synced()
         self._informer.add_handler(on_update=lambda _, new: self._statuses.add(meta.name_of(new)))
         for name in self._names:
@@ -100,7 +100,7 @@ class HollowNodes:
             group.create_task(run_workers(self._renewals, self._keep_lease, RENEWERS, "hollow-leases"))
 
     def missing(self) -> str | None:
-        """Why not all of them are there yet."""
+        """Return a message that says how many nodes are not registered yet, or None if all are."""
         left = len(self._names) - len(self._reported_s)
         return f"{left} of {len(self._names)} nodes are not registered" if left else None
 
@@ -119,7 +119,9 @@ class HollowNodes:
     # ---- object and status
 
     async def _keep_status(self, name: str) -> float | None:
-        """Written when it is not as it should be, and every five minutes all the same."""
+        """Register the node, or write its status if that is wrong or five minutes old. Return the seconds until the
+        next check, or None.
+        """
         if name not in self._names:
             return None
         node = self._informer.get("", name)
@@ -199,7 +201,9 @@ class HollowNodes:
     # ---- Lease
 
     async def _know_leases(self) -> None:
-        """Those that an earlier process left: read at once instead of one by one, which goes as well."""
+        """List the Leases that an earlier process left. If that fails they are read one by one, which is only
+        slower.
+        """
         token = ""
         while True:
             try:
@@ -267,7 +271,7 @@ def _identity(lease: Obj) -> Obj:
 
 
 def _shows(node: Obj, not_ready: str) -> bool:
-    """Whether the API says of it what it is."""
+    """Return whether the node's Ready condition in the API is the one that it should have."""
     ready = meta.condition(node, "Ready") or {}
     if not_ready:
         return ready.get("status") == "False" and ready.get("message") == not_ready

@@ -58,7 +58,9 @@ class HollowPod:
 
 
 def adopt(pod: Obj, behaviour: Behaviour, now_s: float, ip: str, host_ip: str) -> HollowPod:
-    """A pod seen for the first time by this process: new, or left by the one before it."""
+    """Build the state of a pod that this process sees for the first time, whether new or left by an earlier
+    process.
+    """
     status = pod.get("status") or {}
     made = HollowPod(pod, behaviour, now_s, status.get("podIP") or ip, host_ip)
     if is_terminal(pod):
@@ -72,7 +74,7 @@ def adopt(pod: Obj, behaviour: Behaviour, now_s: float, ip: str, host_ip: str) -
 
 
 def step(each: HollowPod, now_s: float) -> float | None:
-    """Moves it on; the time at which it moves again, None when only an event can move it."""
+    """Advance the pod to `now_s`. Return the time of its next change, or None if only an event can change it."""
     while True:
         due_s = _due_s(each)
         if due_s is None or due_s > now_s:
@@ -114,7 +116,7 @@ def _move(each: HollowPod, at_s: float) -> None:
 
 
 def backoff_s(restarts: int) -> float:
-    """Before the next restart, after so many."""
+    """Return the delay before the next restart of a pod that has restarted `restarts` times."""
     return 0.0 if restarts == 0 else float(min(FIRST_BACKOFF_S * 2.0 ** min(restarts - 1, 8), MAX_BACKOFF_S))
 
 
@@ -122,7 +124,7 @@ def backoff_s(restarts: int) -> float:
 
 
 def status(each: HollowPod) -> Obj:
-    """What the node agent owns of the pod's status."""
+    """Build the part of the pod's status that the node agent owns."""
     phase = _phase(each)
     ready = each.stage is Stage.RUNNING and each.behaviour.ready and _will_last(each)
     made: Obj = {
@@ -143,7 +145,7 @@ def status(each: HollowPod) -> Obj:
 
 
 def _will_last(each: HollowPod) -> bool:
-    """What a node agent finds out by waiting is known here: a pod that will end soon is never ready."""
+    """Return whether the pod runs long enough to become ready. A real agent finds that out by waiting."""
     lives_s = each.behaviour.runs_for_s
     return lives_s is None or lives_s > (SHORT_LIFE_S if each.restarts else SETTLED_AFTER_S)
 

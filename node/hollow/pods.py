@@ -40,7 +40,9 @@ class HollowPods:
         defaults: Defaults,
         is_ready: Callable[[str], bool] = lambda _: True,
     ) -> None:
-        """`address_of`: of a node by its name; None when it is not ours."""
+        """Set up the hollow pods. `address_of` returns a node's address by its name, or None if the node is not
+        ours.
+        """
         self._client, self._writer = client, client.without_answers()
         self._address_of = address_of
         self._is_silent, self._is_ready = is_silent, is_ready
@@ -54,7 +56,7 @@ class HollowPods:
         return len(self._pods)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Reconcile the pods of the hollow nodes until cancelled."""
         await self._informer.wait_synced()
         self._resume_addresses()
         self._informer.add_handler(self._added, lambda _, new: self._updated(new), self._deleted)
@@ -73,7 +75,9 @@ class HollowPods:
         self._queue.add(uid(obj))
 
     def _updated(self, obj: Obj) -> None:
-        """Our own writes come back here as well, and change nothing."""
+        """Queue a pod whose deletion began or whose annotations changed. Our own writes come back here and change
+        nothing.
+        """
         each = self._pods.get(uid(obj))
         if each is None:
             return
@@ -129,21 +133,23 @@ class HollowPods:
         )
 
     async def _remove(self, each: HollowPod) -> None:
-        """Who put a finalizer on the pod wants to see how it ended before it goes."""
+        """Delete the pod. If it has finalizers, write its final status first, because their owner wants
+        to see it.
+        """
         latest = await self._patch(self._client, each) if meta.finalizers(each.pod) else each.pod
         await delete_terminated(self._writer, latest)
 
     # ---- addresses
 
     def _resume_addresses(self) -> None:
-        """After the highest that is in use: whoever ran before us gave them out in this order."""
+        """Continue allocating after the highest pod IP in use, since an earlier process allocated them in order."""
         for obj in self._informer.list():
             text = (obj.get("status") or {}).get("podIP")
             if text and (address := ipaddress.ip_address(text)) in POD_ADDRESSES:
                 self._last_address = max(self._last_address, int(address))
 
     def _next_address(self) -> str:
-        """They begin again after four million."""
+        """Allocate the next pod IP. The addresses wrap around after four million."""
         first, size = int(POD_ADDRESSES.network_address), POD_ADDRESSES.num_addresses
         self._last_address = first + (self._last_address - first + 1) % size
         return str(ipaddress.ip_address(self._last_address))

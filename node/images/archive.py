@@ -103,7 +103,7 @@ class Archive:
             yield Found(tuple(_names(entry)), self._read(_path(found.config)), layers)
 
     def _manifest(self, digest: str) -> Manifest:
-        """An entry may be an index in its turn, of platforms."""
+        """Return the manifest for a digest, following entries that are themselves indexes of platforms."""
         wanted = Descriptor(digest, 0)
         for _ in range(manifest.MAX_INDEX_DEPTH):
             found = manifest.parse(self._read(_path(wanted)))
@@ -132,7 +132,7 @@ class Archive:
             return file.read(part.size_bytes)
 
     def _part(self, name: str) -> Part:
-        """Docker wrote a layer once, and links to it."""
+        """Find a file of the archive, following links: Docker writes a repeated layer once and links to it."""
         path = posixpath.normpath(name)
         for _ in range(3):
             member = self._members.get(path)
@@ -166,7 +166,7 @@ def _path(part: Descriptor) -> str:
 
 
 def _names(entry: dict[str, Any]) -> Iterator[str]:
-    """A tag alone, as skopeo writes it, is no name."""
+    """Yield the image name in an index entry's annotations. A tag alone, as skopeo writes it, is not a name."""
     annotations = entry.get("annotations") or {}
     found = next((annotations[each] for each in NAMES if each in annotations), "")
     if "/" in found or ":" in found:
@@ -176,8 +176,9 @@ def _names(entry: dict[str, Any]) -> Iterator[str]:
 async def load(
     store: Store, file: Path, report: Report = _silent, name: str = "", engine_id: str = ""
 ) -> list[Loaded]:
-    """All images of an archive; `name` is for one that has none, or another; `engine_id`: what the engine calls it
-    that the archive is from. Raises ImagesError, OSError."""
+    """Load all images of an archive into the store. `name` names an image that has none, or renames it. `engine_id`
+    is the image's ID in the engine that exported the archive. Raises ImagesError or OSError.
+    """
     store.create()
     async with locked(store.lock_file, fcntl.LOCK_SH):
         with _plain(store, file) as plain:
@@ -251,7 +252,7 @@ def _name(store: Store, image: Found, names: tuple[str, ...], engine_id: str) ->
 
 @contextmanager
 def _plain(store: Store, file: Path) -> Iterator[Path]:
-    """The archive as a file that can be read in any order."""
+    """Yield the archive as an uncompressed, seekable file, making a temporary copy if needed."""
     with file.open("rb") as source:
         if file.is_file() and not stream.is_packed(source):
             yield file.resolve()  # /dev/stdin is another file to the processes that unpack layers

@@ -35,11 +35,13 @@ class PullClient:
         self._under_way: dict[str, asyncio.Task[float]] = {}
 
     async def pull(self, reference: str, secrets: Sequence[Mapping[str, Any]] = ()) -> float:
-        """Into the store; return how long that took without the wait for other pulls. Raises ImagesError."""
+        """Pull an image into the store, and return how long that took without the wait for other pulls. Raises
+        ImagesError if it fails.
+        """
         return await self._once({"pull": reference, "secrets": list(secrets)})
 
     async def take(self, reference: str, engine: Path, engine_id: str) -> None:
-        """From an engine of this machine, by its socket. Raises ImagesError."""
+        """Copy an image from the container engine at the socket `engine`. Raises ImagesError if it fails."""
         await self._once({"take": reference, "engine": str(engine), "id": engine_id})
 
     async def load(self, reference: str, file: Path) -> None:
@@ -47,11 +49,13 @@ class PullClient:
         await self._once({"load": reference, "file": str(file)})
 
     async def restore(self, image_id: str) -> None:
-        """One that was loaded, for the users of now. Raises ImagesError."""
+        """Unpack a loaded image again for the user IDs that are available now. Raises ImagesError if it fails."""
         await self._once({"restore": image_id})
 
     async def close(self) -> None:
-        """Pulls that are under way end; the next one of the image goes on with what they have fetched."""
+        """End the pulls in progress and the worker. The next pull of an image continues from what they have
+        fetched.
+        """
         tasks = list(self._under_way.values())
         for task in tasks:
             task.cancel()
@@ -63,7 +67,9 @@ class PullClient:
             await worker.end()
 
     async def _once(self, request: dict[str, Any]) -> float:
-        """Who wants the same at the same time waits for the same. It goes on when they have lost interest."""
+        """Run a request, sharing it among concurrent callers with the same one. It goes on if they are
+        cancelled.
+        """
         key = json.dumps(request)
         task = self._under_way.get(key)
         if task is None:
@@ -134,12 +140,14 @@ class _Worker:
             self._waiting.pop(number, None)
 
     def let_go(self) -> None:
-        """It ends by itself when it reads nothing more."""
+        """Close the worker's input, which makes it exit by itself."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 
     async def end(self) -> None:
-        """It removes what it has half unpacked, if that does not take long; the next one does it otherwise."""
+        """Stop the worker. It gets a short time to remove what it has half unpacked; otherwise the next worker does
+        that.
+        """
         self.let_go()
         await asyncio.wait([self._listener], timeout=END_TIMEOUT_S)
         self._process.kill()

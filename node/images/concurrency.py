@@ -16,7 +16,9 @@ INTERVAL_S = 0.05
 
 @contextlib.asynccontextmanager
 async def all_or_none() -> AsyncIterator[asyncio.TaskGroup]:
-    """A task group that raises the first of its failures as it is."""
+    """Open a task group that raises one of its failures itself, not an exception group. An ImagesError is
+    preferred.
+    """
     try:
         async with asyncio.TaskGroup() as tasks:
             yield tasks
@@ -27,7 +29,7 @@ async def all_or_none() -> AsyncIterator[asyncio.TaskGroup]:
 
 @contextlib.asynccontextmanager
 async def locked(file: Path, kind: int = fcntl.LOCK_EX) -> AsyncIterator[None]:
-    """Waits for other processes without holding up whoever else runs in this one."""
+    """Hold a file lock, polling for it so that the event loop is not blocked while another process has it."""
     descriptor = os.open(file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         while True:

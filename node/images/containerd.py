@@ -44,7 +44,7 @@ class Containerd:
         return known[1]
 
     def export(self, reference: str, target: Path) -> None:
-        """As an archive. Raises PullFailed."""
+        """Export the image as an archive to `target`. Raises PullFailed if containerd does not deliver it."""
         found = self._find(reference)
         if found is None:
             raise PullFailed("containerd has no such image any more")
@@ -62,7 +62,7 @@ class Containerd:
             raise PullFailed(f"containerd does not give the image: {error}") from error
 
     def _find(self, reference: str) -> tuple[str, str] | None:
-        """Its namespace and digest."""
+        """Return the containerd namespace and the digest of the image, or None if it is not found."""
         for namespace in NAMESPACES:
             try:
                 _, *rows = self._run(namespace, "ls", f"name=={reference}", timeout_s=TIMEOUT_S).splitlines()

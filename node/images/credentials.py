@@ -67,8 +67,9 @@ def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
 
 
 def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.environ) -> list[Document]:
-    """The user's own files; what a helper says is as if it stood there. `helpers`: those for all registries too,
-    which may ask others."""
+    """Return the user's registry credential files, with the answers of credential helpers as documents of their
+    own. With `helpers`, also ask the helper for all registries (`credsStore`), which may contact others.
+    """
     found: list[Document] = []
     for file in _files(environment):
         document = _read(file)
@@ -95,7 +96,7 @@ def _files(environment: Mapping[str, str]) -> Iterator[Path]:
 
 
 def _read(file: Path) -> Document:
-    """A file that cannot be read has nothing to say: most images need none."""
+    """Read a credential file. One that cannot be read counts as empty, because most images need no credentials."""
     try:
         document = json.loads(file.read_bytes())
     except (OSError, ValueError, RecursionError):
@@ -133,7 +134,7 @@ def _decode(entry: Any) -> Credentials | None:
 
 
 def _plain(key: str) -> str:
-    """`https://index.docker.io/v1/` is docker.io; other servers have their name and perhaps a path."""
+    """Normalize a key of `auths` to a host and perhaps a path. `https://index.docker.io/v1/` becomes docker.io."""
     name = key.partition("://")[2] or key
     for ending in ("/v1/", "/v2/", "/v1", "/v2", "/"):
         name = name.removesuffix(ending)

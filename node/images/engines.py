@@ -176,7 +176,9 @@ class _Absent(Exception):
 
 
 def _names(reference: str) -> list[str]:
-    """What `podman build -t shop:dev` makes is called `localhost/shop:dev` there."""
+    """Return the names that an engine may have for the image. `podman build -t shop:dev` calls it
+    `localhost/shop:dev`.
+    """
     short = reference.removeprefix(f"{DOCKER}/")
     return [reference] if short == reference else [reference, f"localhost/{short.removeprefix('library/')}"]
 
@@ -198,7 +200,7 @@ class _Connection(http.client.HTTPConnection):
 
 
 def at(path: Path) -> Engine:
-    """The engine that listens there."""
+    """Return a client for the engine that listens on the socket `path`."""
     return Containerd(path) if path.name == SOCKET.name else Docker(path)
 
 

@@ -51,7 +51,7 @@ class Endpoint:
 
 
 def is_loopback(url: str) -> bool:
-    """Without asking anybody what a name stands for."""
+    """Return whether the URL's host is `localhost` or a loopback address, without resolving any name."""
     name = urlsplit(url).hostname or ""
     if name == "localhost":
         return True
@@ -62,7 +62,9 @@ def is_loopback(url: str) -> bool:
 
 
 def endpoints(domain: str, path: str, environment: Mapping[str, str] = os.environ) -> list[Endpoint]:
-    """In the order in which they are asked. Raises PullFailed for a file that cannot be read."""
+    """Return a registry's mirrors and the registry itself, in the order in which they are tried. Raises PullFailed
+    for a configuration file that cannot be read.
+    """
     for directory in certificate_directories(environment):
         for name in (*_names(domain), DEFAULT):
             if _is_for_us(directory / name):
@@ -85,7 +87,7 @@ def _checked(found: Iterable[Endpoint], source: str) -> list[Endpoint]:
 
 
 def _is_for_us(path: Path) -> bool:
-    """Not everybody may look into their own home: a service may have root's."""
+    """Return whether the path is readable. Even the home directory may not be: a service may have root's."""
     return os.access(path, os.R_OK)
 
 
@@ -99,7 +101,9 @@ def _configuration(environment: Mapping[str, str]) -> Path:
 
 
 def _names(domain: str) -> tuple[str, ...]:
-    """containerd also takes `_` for the colon, which some file systems do not have."""
+    """Return the directory names for a registry. containerd also accepts `_` for the colon, which some file systems
+    do not allow.
+    """
     host, colon, port = domain.partition(":")
     return (domain, f"{host}_{port}_") if colon else (domain,)
 
@@ -152,7 +156,9 @@ def _files(directory: Path, value: Any) -> Iterator[str]:
 
 
 def _pairs(directory: Path, value: Any) -> Iterator[tuple[str, str]]:
-    """One file, or pairs; a lone file has its key inside."""
+    """Yield the (certificate, key) paths of a setting, which is one file or a list. A lone file has its
+    key inside.
+    """
     for each in [value] if isinstance(value, str) else value or ():
         files = [each] if isinstance(each, str) else list(each)
         yield str(directory / files[0]), str(directory / files[1]) if len(files) > 1 else ""
@@ -179,7 +185,7 @@ def _of_podman(domain: str, path: str, environment: Mapping[str, str]) -> Iterat
 
 
 def _registries(environment: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """The user's file takes the place of the machine's."""
+    """Yield the registry entries of registries.conf. The user's configuration replaces the machine's."""
     for directory in (_configuration(environment) / "containers", Path("/etc/containers")):
         if not _is_for_us(directory):
             continue
@@ -202,7 +208,9 @@ def _matches(settings: dict[str, Any], name: str) -> bool:
 
 
 def _placed(settings: dict[str, Any], prefix: str, domain: str, path: str) -> Endpoint:
-    """`location` takes the place of the prefix in the image's name."""
+    """Build the endpoint for an entry of registries.conf. Its `location` replaces the prefix in the
+    image's name.
+    """
     location, name = str(settings.get("location") or ""), f"{domain}/{path}"
     if location and not prefix.startswith("*."):
         name = location + name[len(prefix) :]

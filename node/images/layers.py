@@ -47,7 +47,9 @@ class Layers:
         return tuple(map(str, places)) if all(each.is_dir() for each in places) else None
 
     def arrange(self, diff_ids: Sequence[str]) -> list[str]:
-        """The names of the directories of which an image is made, the lowest first."""
+        """Return the names of an image's layer directories, the lowest first, adding layers for implied parents as
+        needed.
+        """
         kept = list(dict.fromkeys(reversed(diff_ids)))[::-1]  # of two alike the upper one covers the lower
         places = [self.directory / hex_of(each) for each in kept]
         implied = [self.info(each).implied for each in kept]
@@ -67,7 +69,7 @@ class Layers:
         return name
 
     def place_for(self, diff_id: str) -> Path:
-        """An empty directory, to be unpacked into and then given to `keep`."""
+        """Create an empty directory in which to unpack a layer, which is then given to `keep`."""
         made = self.directory / f".{hex_of(diff_id)}-{os.getpid()}-{time.monotonic_ns()}"
         made.mkdir()
         made.chmod(0o755)  # it becomes the root of a container, whatever the umask is
@@ -79,7 +81,9 @@ class Layers:
         self._rename(place, name)
 
     def _rename(self, place: Path, name: str) -> None:
-        """Another process may have made the same meanwhile."""
+        """Move an unpacked layer to its final name, or discard it if another process has made the same one
+        meanwhile.
+        """
         try:
             place.rename(self.directory / name)
         except OSError:
@@ -112,7 +116,9 @@ class Layers:
 
 
 def remove_tree(root: Path) -> None:
-    """Directories of an image may be closed even to their owner."""
+    """Remove a tree, first making its directories accessible: those of an image may be closed even to
+    their owner.
+    """
     if os.geteuid() != 0:
         for place, names, _ in os.walk(root):
             for each in (place, *(f"{place}/{name}" for name in names)):

@@ -59,7 +59,9 @@ def architecture() -> str:
 
 
 def parse(data: bytes, media_type: str = "", wanted: str = "") -> Manifest | Descriptor:
-    """The manifest, or of an index the one for this machine (`wanted`: another architecture). Raises PullFailed."""
+    """Parse a manifest. For an index, return the descriptor for this machine's architecture, or for `wanted`.
+    Raises PullFailed if it is invalid or unsupported.
+    """
     document = document_of(data)
     kind = document.get("mediaType") or media_type
     if kind in SCHEMA_1 or document.get("schemaVersion") == 1:
@@ -90,7 +92,7 @@ def document_of(data: bytes) -> dict[str, Any]:
 
 
 def config_of(data: bytes) -> dict[str, Any]:
-    """The configuration of an image. Raises Damaged."""
+    """Parse the configuration of an image. Raises Damaged if it is invalid."""
     document = document_of(data)
     try:
         msgspec.convert(document, _Config)
@@ -106,7 +108,9 @@ def foreign_platform(config: dict[str, Any]) -> str:
 
 
 def diff_ids(config: dict[str, Any], layers: int) -> list[str]:
-    """The digests of the unpacked layers, as the configuration has them. Raises Damaged."""
+    """Return the digests of the unpacked layers from the configuration. Raises Damaged unless there are `layers` of
+    them.
+    """
     found = (config.get("rootfs") or {}).get("diff_ids")
     if not isinstance(found, list) or len(found) != layers or not all(map(is_digest, found)):
         raise Damaged("mismatched image rootfs and manifest layers")
@@ -114,7 +118,9 @@ def diff_ids(config: dict[str, Any], layers: int) -> list[str]:
 
 
 def is_digest(text: Any) -> bool:
-    """Names of files are made of them."""
+    """Return whether the text is a well-formed SHA-256 digest. The check is strict because file names are made of
+    them.
+    """
     algorithm, _, value = text.partition(":") if isinstance(text, str) else ("", "", "")
     return algorithm == "sha256" and len(value) == 64 and not set(value) - set("0123456789abcdef")
 
@@ -126,7 +132,9 @@ def _descriptor(document: dict[str, Any]) -> Descriptor:
 
 
 def _choose(manifests: Any, wanted: str) -> Descriptor:
-    """What says nothing of its platform will do where there is no better one."""
+    """Choose the index entry that best fits the architecture. One without a platform is taken if there is no better
+    one.
+    """
     try:
         rated = [(_fit(each.get("platform"), wanted), _descriptor(each)) for each in manifests]
     except (AttributeError, KeyError, TypeError, ValueError, OverflowError) as error:

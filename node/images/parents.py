@@ -28,7 +28,9 @@ class Directory:
 
 
 def found_below(layers: Sequence[Path], implied: Sequence[Sequence[str]], index: int) -> list[Directory]:
-    """What the layers below layer `index` say of its directories, parents first. `implied`: of each layer."""
+    """Return the mode, owner and time that lower layers give the implied directories of layer `index`, parents
+    first. `implied` lists those of each layer. The result is empty if all have the default mode and owner.
+    """
     found = []
     for path in sorted(implied[index]):
         status = next(_states(layers[:index], implied, path), None)
@@ -47,19 +49,19 @@ def _states(layers: Sequence[Path], implied: Sequence[Sequence[str]], path: str)
 
 
 def _is_special(directory: Directory) -> bool:
-    """Other than what it is anyway, having been made by us."""
+    """Return whether the directory's mode or owner differs from what it gets when we create it."""
     made = (DEFAULT_MODE, os.geteuid(), os.getegid())
     return (directory.mode, directory.uid, directory.gid) != made
 
 
 def name_of(directories: Sequence[Directory]) -> str:
-    """Name the layer that has these directories: by its content, as all layers are."""
+    """Name the layer that has these directories by its content, as all layers are named."""
     content = [(each.path, each.mode, each.uid, each.gid, each.at_ns) for each in directories]
     return DIRECTORIES + hashlib.sha256(json.dumps(content).encode()).hexdigest()
 
 
 def write(place: Path, directories: Sequence[Directory]) -> None:
-    """Into a directory that is empty."""
+    """Create the directories, with their owners, modes and times, in the empty directory `place`."""
     for each in directories:
         (place / each.path).mkdir(parents=True, exist_ok=True)
     for each in reversed(directories):

@@ -47,7 +47,9 @@ class Puller:
     async def pull(
         self, reference: str, secrets: Sequence[Document] = (), report: Report = _silent
     ) -> UnpackedImage:
-        """`reference` in full; `secrets`: the pod's own credentials. Raises PullFailed, StoreError."""
+        """Pull and unpack the image with the full name `reference`. `secrets` are the pod's own credentials. Raises
+        PullFailed or StoreError.
+        """
         try:
             domain, path, tag = split(reference)
             endpoints = hosts.endpoints(domain, path)
@@ -130,7 +132,9 @@ class Puller:
         downloads: asyncio.Semaphore,
         report: Report,
     ) -> None:
-        """Somebody else may be at the same one: the later waits, and finds it."""
+        """Download and unpack a layer unless the store has it. If another pull is fetching it, wait for
+        that one.
+        """
 
         def tell(what: str, bytes_: int = 0) -> None:
             report(layer.digest, what, bytes_, layer.size_bytes)

@@ -16,7 +16,9 @@ DOCKER = "docker.io"
 
 
 def normalise(image: str) -> str:
-    """`registry/path:tag` or `registry/path@digest` in full. Raises InvalidName."""
+    """Expand an image name to `registry/path:tag` or `registry/path@digest`. Raises InvalidName if it is
+    malformed.
+    """
     rest, _, digest = image.partition("@")
     first, slash, remainder = rest.partition("/")
     is_domain = slash and ("." in first or ":" in first or first == "localhost")

@@ -46,8 +46,9 @@ class Registry:
         reference: str,
         keyring: Keyring = no_keyring,
     ) -> None:
-        """`credentials` are for the registry itself, which is the last endpoint. Its mirrors, and the servers
-        that any of them redirect to, get their own from `keyring`."""
+        """Set up the client for one image. `credentials` are for the registry itself, which is the last endpoint.
+        Its mirrors, and the servers that any of them redirect to, get their own from `keyring`.
+        """
         self._reference = reference
         domain = reference.partition("/")[0].lower()
         host = DOCKERS_SERVER if domain == DOCKER else domain
@@ -57,7 +58,7 @@ class Registry:
             self._places.append(_Place(web, each, credentials if is_registry else None, keyring))
 
     async def resolve(self, tag: str) -> Resolved:
-        """What the tag stands for now. Raises PullFailed."""
+        """Resolve a tag to the manifest that it stands for now. Raises PullFailed if no endpoint can."""
         failures: list[PullFailed] = []
         for place in self._places:
             if place.endpoint.resolves:
@@ -68,7 +69,9 @@ class Registry:
         raise _furthest(failures) or PullFailed("no resolve hosts: not found")
 
     async def manifest(self, digest: str) -> tuple[bytes, str]:
-        """With its media type. Raises PullFailed."""
+        """Fetch a manifest by its digest, and return it with its media type. Raises PullFailed if no endpoint has
+        it.
+        """
         return await self._document(f"manifests/{digest}", digest, MAX_MANIFEST_BYTES)
 
     async def config(self, wanted: Descriptor) -> bytes:
@@ -86,7 +89,9 @@ class Registry:
         raise _furthest(failures) or PullFailed("no pull hosts: not found")
 
     async def layer(self, wanted: Descriptor, file: Path, progress: Progress) -> None:
-        """Into a file, which may have the beginning already. Raises PullFailed; a file that is wrong is removed."""
+        """Download a layer into `file`, resuming a partial one. Raises PullFailed; a file with wrong content is
+        removed.
+        """
         failures: list[PullFailed] = []
         for place in self._pulling():
             try:
@@ -149,7 +154,9 @@ class _Place:
             challengers.add(origin(url))
 
     async def _send(self, method: str, path: str, headers: dict[str, str]) -> aiohttp.ClientResponse:
-        """A server that wants TLS hangs up on plain HTTP, or calls it a bad request."""
+        """Send a request. If the endpoint may use TLS, retry with TLS when it hangs up on plain HTTP or answers
+        400.
+        """
         endpoint = self.endpoint
         if not endpoint.may_have_tls:
             return await self._send_to(endpoint, method, path, headers)
@@ -293,7 +300,9 @@ def _check(found: str, wanted: str, kind: str) -> None:
 
 
 def _furthest(failures: list[PullFailed]) -> PullFailed | None:
-    """An answer says more than silence, and one about the image more than one about the way there."""
+    """Return the most informative failure. Any answer ranks above an unreachable server, and "not found" below the
+    rest.
+    """
 
     def rank(error: PullFailed) -> int:
         return 0 if isinstance(error, Unreachable) else 1 if isinstance(error, NotFound) else 2

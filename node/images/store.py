@@ -48,7 +48,7 @@ _NEVER_THERE = f"{DIRECTORIES}missing"  # among the layers of an image that is o
 
 
 def directory(environment: Mapping[str, str] = os.environ) -> Path:
-    """`$BALSA_IMAGES`, else in the user's data directory; root has one too."""
+    """Return the store's directory: `$BALSA_IMAGES`, or else one in the user's data directory, also for root."""
     if chosen := environment.get(VARIABLE):
         return Path(chosen).absolute()
     return user_directories.data(environment) / "images"
@@ -69,7 +69,7 @@ class Name:
 
 class Store:
     def __init__(self, root: Path, of_cluster: Path | None = None) -> None:
-        """`of_cluster`: the directory of images of the cluster that asks."""
+        """Open the store at `root`. `of_cluster` is the image directory of the cluster that uses it."""
         self.root = root
         self._own_names = [of_cluster / OWN_NAMES] if of_cluster else []
         self.blobs = root / "blobs"
@@ -93,7 +93,7 @@ class Store:
     # ---- reading
 
     def find(self, name: str) -> UnpackedImage | None:
-        """By its full name. None: it is not here, or not all of its layers are."""
+        """Return the image with this full name, or None if it or one of its layers is missing."""
         found = self.name_of(name)
         return None if found is None else self._image(found.id, name, found.digest)
 
@@ -115,11 +115,11 @@ class Store:
         return [f"sha256:{each}" for each in names if each != EMPTY and not each.startswith(DIRECTORIES)]
 
     def packed_layer(self, diff_id: str) -> Path:
-        """Where it lies if it was loaded."""
+        """Return the path at which a layer's archive is kept if its image was loaded."""
         return self._packed / hex_of(diff_id)
 
     def packed_config(self, image_id: str) -> Path:
-        """Where it lies if the image was loaded."""
+        """Return the path at which an image's configuration is kept if the image was loaded."""
         return self._packed / hex_of(image_id)
 
     def pushed_blob(self, digest: str) -> Path:
@@ -127,7 +127,7 @@ class Store:
         return self._packed / f"{PUSHED}{hex_of(digest)}"
 
     def is_packed(self, image_id: str) -> bool:
-        """Whether it can be unpacked once more."""
+        """Return whether the archives of all the image's layers are kept, so that it can be unpacked again."""
         return all(self.packed_layer(each).exists() for each in self.diff_ids(image_id))
 
     def is_only_copy(self, image_id: str) -> bool:
@@ -148,7 +148,7 @@ class Store:
         return self._image(image_id, "", "") is not None
 
     def held(self) -> list[HeldImage]:
-        """All images, the largest first."""
+        """List all images, the largest first."""
         names: dict[str, list[str]] = {each: [] for each in self.ids()}
         for each in self.names():
             names.setdefault(each.id, []).append(each.name)
@@ -171,7 +171,7 @@ class Store:
     # ---- writing
 
     def save(self, image_id: str, config: dict[str, Any], diff_ids: list[str], size_bytes: int) -> None:
-        """Its layers are here already."""
+        """Record an image whose layers are already in the store."""
         layers = self.layers.arrange(diff_ids)
         document = {"config": config.get("config") or {}, "layers": layers, "size_bytes": size_bytes}
         document |= {"created": config.get("created") or "", "at_s": time.time()}
@@ -201,14 +201,18 @@ class Store:
         write_atomic(self._images / f"{hex_of(image_id)}.json", json.dumps(document).encode())
 
     def rearrange(self, image_id: str) -> None:
-        """Its layers were unpacked with other powers than before."""
+        """Recompute an image's layer directories, after its layers were unpacked with other privileges
+        than before.
+        """
         if self.document(image_id) is not None:
             self._update(image_id, {"layers": self.layers.arrange(self.diff_ids(image_id))})
 
     def name(
         self, name: str, image_id: str, digest: str = "", source: str = PULLED, engine_id: str = ""
     ) -> None:
-        """`digest` (`sha256:…`) of the manifest, where a registry has it; the image then has that name too."""
+        """Give an image a name. With the `digest` (`sha256:…`) of its manifest in a registry, it gets that name
+        too.
+        """
         whole = f"{repository(name)}@{digest}" if digest else ""
         for each in {name, whole} - {""}:
             made = Name(each, image_id, whole, time.time(), source, engine_id)
@@ -224,7 +228,9 @@ class Store:
             (folder / _file_name(name)).unlink(missing_ok=True)
 
     def remove_unused(self, image_id: str) -> int:
-        """With the layers that no other image has; return how many bytes that frees. Raises InUse."""
+        """Remove an image and the layers that no other image has, and return the bytes freed. Raises InUse if
+        containers may need it or a pull is running.
+        """
         with self._alone() as is_alone:
             if not is_alone:
                 raise InUse("another image is being pulled or loaded; try again when that is done")
@@ -238,7 +244,7 @@ class Store:
             return self._sweep()
 
     def remove(self, image_id: str) -> None:
-        """The image with all of its names; `sweep` removes layers that no other has."""
+        """Remove an image with all of its names. `sweep` later removes the layers that no other image has."""
         for each in self.names():
             if each.id == image_id:
                 self.forget(each.name)
@@ -247,7 +253,7 @@ class Store:
     # ---- order
 
     def lock_of(self, diff_id: str) -> Path:
-        """Held by whoever fetches the layer."""
+        """Return the path of the lock file that is held while the layer is fetched."""
         return self.root / "locks" / hex_of(diff_id)
 
     def tidy(self) -> None:
@@ -261,7 +267,7 @@ class Store:
                     each.unlink(missing_ok=True)
 
     def spool(self) -> Path:
-        """A file for an archive on its way, to be removed by who asks."""
+        """Return a path for a temporary archive. The caller must remove the file."""
         return self.blobs / f"{SPOOLED}{secrets.token_hex(8)}"
 
     def sweep(self) -> int:
@@ -291,14 +297,14 @@ class Store:
         return freed
 
     def _old_blobs(self) -> Iterator[Path]:
-        """A pull that was cut off goes on with them for a day."""
+        """Yield the partial downloads that are older than a day. Until then an interrupted pull can resume them."""
         for each in _children(self.blobs):
             if each.stat().st_mtime < time.time() - 24 * 3600:
                 yield each
 
     @contextlib.contextmanager
     def _alone(self) -> Iterator[bool]:
-        """Whether nobody adds an image now; if so, nobody begins to before this ends."""
+        """Try to lock the store exclusively, and yield whether that worked. While it is held, no image is added."""
         descriptor = os.open(self.lock_file, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             try:
@@ -312,7 +318,7 @@ class Store:
 
 
 def _file_name(name: str) -> str:
-    """Names can be longer than a file's may be."""
+    """Return the file name for an image name. It is a hash, because image names can be too long for a file."""
     return hashlib.sha256(name.encode()).hexdigest() + ".json"
 
 
@@ -324,7 +330,7 @@ def _children(folder: Path) -> list[Path]:
 
 
 def _read(file: Path) -> dict[str, Any] | None:
-    """What is damaged is as good as gone: the next pull writes it again."""
+    """Read a JSON file, or return None if it is missing or damaged. The next pull writes it again."""
     try:
         return _decoded(file.read_bytes())
     except OSError:

@@ -40,7 +40,7 @@ class Piece:
 
 
 def is_packed(file: BinaryIO) -> bool:
-    """What begins here."""
+    """Return whether gzip or zstd data begins at the file's position, which stays unchanged."""
     head = file.read(len(ZSTD))
     file.seek(-len(head), os.SEEK_CUR)
     return head.startswith(GZIP) or _is_zstd(head)
@@ -64,7 +64,7 @@ class LayerStream:
         return self._position
 
     def seek(self, position: int) -> None:
-        """Forward; one step back is what `tarfile` does to see whether the next byte exists."""
+        """Skip forward to `position`. Raises Damaged for a position that has been passed already."""
         missing = position - self._position
         if missing < 0:
             raise Damaged("invalid tar header")
@@ -86,7 +86,7 @@ class LayerStream:
         return b"".join(parts)
 
     def piece(self, size: int) -> memoryview:
-        """At most `size` bytes, without copying them; empty at the end."""
+        """Return the next bytes, at most `size`, without copying them. The result is empty at the end."""
         if not self._chunk:
             self._chunk = memoryview(self._more())
         piece = self._chunk[:size]
@@ -110,7 +110,7 @@ class LayerStream:
 
 
 def _decoder(file: Source) -> Callable[[], bytes]:
-    """By what the data begins with: media types are not always true."""
+    """Choose the decompressor by the data's first bytes, because media types are not always true."""
     head = file.read(len(ZSTD))
     if head.startswith(GZIP):
         return _Gzip(file, head).next

@@ -35,7 +35,9 @@ _NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_C
 
 class Tree:
     def __init__(self, root: str, powers: Powers, is_layer: bool = True) -> None:
-        """Unless it `is_layer`, a name such as `.wh.a` is that of an ordinary file."""
+        """Set up a tree to unpack into `root`. Unless it `is_layer`, a whiteout name such as `.wh.a` is an ordinary
+        file.
+        """
         self._root = root
         self._is_layer = is_layer
         self._powers = powers
@@ -63,12 +65,12 @@ class Tree:
 
     @property
     def implied(self) -> list[str]:
-        """The directories that the layer has and does not describe."""
+        """Return the directories that the layer needs as parents but has no entries for."""
         inside = len(self._root) + 1
         return [place[inside:] for place, entry in self._directories.items() if entry is None]
 
     def finish(self) -> None:
-        """Directories get their modes and times last: writing into them changes both."""
+        """Set the directories' modes and times. This comes last, because writing into a directory affects both."""
         for place, entry in reversed(self._directories.items()):
             if entry is None:
                 os.chmod(place, 0o755)  # noqa: S103 as in any image
@@ -167,8 +169,10 @@ class Tree:
             self._white_out_in_overlay(parent, place)
 
     def _white_out_in_overlay(self, parent: str, place: str) -> None:
-        """Where the store itself lies in an overlay, as in a Docker container, no such device can be made. From
-        Linux 6.7 on an empty file that is marked does as well, in a directory that says that it has some."""
+        """Write a whiteout as an empty file with an xattr, and mark its directory as having such files (Linux 6.7
+        on). The usual whiteout device cannot be made where the store itself lies in an overlay, as in a Docker
+        container.
+        """
         with open(place, "xb"):
             self._mark(place, "whiteout", b"y")
         if parent not in self._opaque:
@@ -187,7 +191,9 @@ class Tree:
     # ---- where things are
 
     def _directory(self, path: str) -> str:
-        """Where a directory of the layer is; one that the layer does not name is made."""
+        """Return where a directory of the layer is on disk, resolving symlinks inside the tree and creating missing
+        parents.
+        """
         known = self._real.get(path)
         if known is not None:
             return known
@@ -226,7 +232,7 @@ class Tree:
         return self._real[path]
 
     def _clear(self, place: str) -> None:
-        """An entry replaces what an earlier one of the layer has put there."""
+        """Remove what an earlier entry of the layer has put at `place`, so that a later one can replace it."""
         try:
             os.unlink(place)
         except FileNotFoundError:
@@ -269,7 +275,9 @@ def _parts(name: str) -> list[str]:
 
 
 def _copy(file: int, data: LayerStream, size: int) -> None:
-    """Long runs of zeros become holes: a saved volume may hold sparse files, and its archive does not mark them."""
+    """Copy `size` bytes into the file. Long runs of zeros become holes, because a saved volume may hold sparse
+    files and its archive does not mark them.
+    """
     while size:
         piece = data.piece(size)
         if not piece:
@@ -287,8 +295,9 @@ def _is_hole(piece: memoryview) -> bool:
 
 
 def _chown(file: int | str, entry: tarfile.TarInfo) -> int:
-    """An id that has no name in this user namespace stays with its root. Return the bits of the mode that would
-    then make a program run as root instead."""
+    """Set the entry's owner. An ID that is not mapped in this user namespace stays root's. Return the setuid and
+    setgid bits that would then make a program run as root instead.
+    """
     lost_bits = 0
     try:
         os.chown(file, entry.uid, entry.gid)
@@ -302,8 +311,9 @@ def _chown(file: int | str, entry: tarfile.TarInfo) -> int:
 
 
 def _set_attributes(file: int | str, entry: tarfile.TarInfo) -> None:
-    """File capabilities and the user's own. What overlayfs or a security module reads is not the image's to say;
-    and a file system or a user that cannot keep an attribute does without."""
+    """Set the entry's file capabilities and `user.` xattrs. An image may not set those that overlayfs or a security
+    module reads. An attribute that the file system or the user cannot set is skipped.
+    """
     for key, value in entry.pax_headers.items():
         name = key.removeprefix(_XATTR)
         wanted = name == "security.capability" or (

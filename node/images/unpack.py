@@ -26,7 +26,9 @@ MAX_LAYER_BYTES = 64 << 30  # unpacked; more is taken for an attack on the disk
 def unpack(
     file: Source, directory: str, limit_bytes: int = MAX_LAYER_BYTES, is_layer: bool = True
 ) -> dict[str, Any]:
-    """Into a directory that is empty. Raises Damaged, OSError."""
+    """Unpack a tar stream into an empty directory, and return its diff ID, size and implied directories. Raises
+    Damaged or OSError.
+    """
     stream = LayerStream(file, limit_bytes)
     tree = Tree(directory, powers.current(), is_layer)
     try:

@@ -36,7 +36,9 @@ class Unpacker:
         self._slots = asyncio.Semaphore(len(os.sched_getaffinity(0)))
 
     async def unpack(self, part: Part, diff_id: str) -> None:
-        """Raises PullFailed, and then nothing is left of it."""
+        """Unpack a layer into the store and verify its diff ID. On failure it raises PullFailed and leaves nothing
+        behind.
+        """
         async with self._slots:
             place = self._store.layers.place_for(diff_id)
             try:

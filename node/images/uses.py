@@ -27,12 +27,12 @@ class Uses:
             self._images = frozenset(_read(self._file)[1])
 
     def add(self, image_id: str) -> None:
-        """Before a container is made of it."""
+        """Record that the node uses an image. Call this before a container is made from it."""
         if image_id not in self._images:
             self.replace({*self._images, image_id})
 
     def replace(self, images: Iterable[str]) -> None:
-        """By what the node's containers are made of now."""
+        """Replace the record of images in use by those of the node's current containers."""
         found = frozenset(images)
         if found != self._images:
             document = {"directory": self._owner, "images": sorted(found)}

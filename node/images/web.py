@@ -137,7 +137,9 @@ class Web:
         raise AssertionError("the last try returns or raises")
 
     def _context(self, endpoint: Endpoint, url: str) -> ssl.SSLContext:
-        """What is configured for a registry holds for its own host; others have a certificate that all accept."""
+        """Return the TLS context for a URL. A registry's own settings apply only to its host; other hosts get the
+        defaults.
+        """
         is_own = urlsplit(url).netloc == endpoint.host
         key = (endpoint.verifies, endpoint.authorities, endpoint.certificates) if is_own else None
         if key not in self._contexts:
@@ -156,7 +158,7 @@ def _redirected(url: str, location: str) -> str:
 
 
 def _as_written(url: str) -> URL:
-    """Registries redirect to signed URLs, whose signature breaks when `%2F` is rewritten to `/`."""
+    """Build a URL without re-encoding it. Registries redirect to signed URLs, which break if `%2F` becomes `/`."""
     return URL(quote(url, safe=string.punctuation), encoded=True)
 
 
@@ -198,7 +200,9 @@ class _Resolver(AbstractResolver):
 
 
 def proxy_of(url: str, environment: Mapping[str, str] = os.environ) -> str | None:
-    """HTTPS_PROXY and HTTP_PROXY, unless NO_PROXY names the host; capitals or not, as in Go. Loopback has none."""
+    """Return the proxy for a URL from HTTPS_PROXY or HTTP_PROXY, or None for loopback and hosts in NO_PROXY. As in
+    Go, the variables may be in lower case.
+    """
     scheme = urlsplit(url).scheme
     proxy = environment.get(f"{scheme.upper()}_PROXY") or environment.get(f"{scheme}_proxy")
     if not proxy or is_loopback(url):
@@ -231,7 +235,7 @@ def _is_excepted(url: str, rule: str) -> bool:
 
 
 def _failure(what: str, url: str, error: BaseException) -> PullFailed:
-    """In the words of Go's net/http, which containerd passes on."""
+    """Convert a connection error to a PullFailed in the words of Go's net/http, which containerd passes on."""
     parts = urlsplit(url)
     at = f"dial tcp {parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
@@ -253,7 +257,7 @@ def _failure(what: str, url: str, error: BaseException) -> PullFailed:
 
 
 def broken_off(error: BaseException) -> str:
-    """Why the body of an answer did not come whole."""
+    """Describe why the body of a response was cut off."""
     if isinstance(error, TimeoutError):
         return "context deadline exceeded"
     if isinstance(error, aiohttp.ClientError):

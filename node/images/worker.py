@@ -88,7 +88,7 @@ async def outcome(request: dict[str, Any], puller: Puller, store: Store) -> dict
 
 
 async def _take(store: Store, reference: str, engine: Engine, engine_id: str) -> None:
-    """From an engine of this machine."""
+    """Copy an image from a container engine of this machine into the store."""
     from node.images import archive  # few machines need it
 
     async with locked(store.lock_file, fcntl.LOCK_SH):

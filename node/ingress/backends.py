@@ -39,7 +39,9 @@ class Backends:
         return self._services.get(namespace, name)
 
     def balancer(self, destination: Destination) -> Balancer:
-        """Without backends where there is no such service or port."""
+        """Return the cached balancer for a destination. It has no backends if the Service or port does
+        not exist.
+        """
         service = f"{destination.namespace}/{destination.name}"
         of_service = self._balancers.get(service)
         if of_service is None:
@@ -81,7 +83,7 @@ class Backends:
 
 
 def port_of(service: Object, port: int | str) -> Object | None:
-    """The service's port of this number or name."""
+    """Return the Service's port with this number or name, or None."""
     key = "port" if isinstance(port, int) else "name"
     return next((each for each in service["spec"].get("ports") or () if each.get(key) == port), None)
 
@@ -100,7 +102,9 @@ def speaks_http2(port: Object) -> bool:
 
 
 def rule_of(service: Object | None, slices: Iterable[Object], port: int | str) -> Rule:
-    """The ready endpoints; where there are none, those that still serve while they terminate."""
+    """Build the rule for a Service's port from its ready endpoints, or else from those that serve while they
+    terminate.
+    """
     found = port_of(service, port) if service is not None else None
     if service is None or found is None:
         return Rule("", ())

@@ -55,7 +55,9 @@ class Termination:
 
 class Certificates:
     def __init__(self, authority: tuple[Path, Path] | None, is_known: Callable[[str], bool]) -> None:
-        """`authority`: certificate and key. `is_known`: whether a rule has this host."""
+        """Set up the certificates. `authority` is the CA's certificate and key, and `is_known` tells whether a rule
+        has a given host.
+        """
         self._authority = authority
         self._is_known = is_known
         self._by_host: dict[str, ssl.SSLContext] = {}
@@ -86,8 +88,9 @@ class Certificates:
         of_ports: Mapping[int, Mapping[str, Termination]] | None = None,
         shared: Collection[int] = (),
     ) -> None:
-        """By host, or pattern with a star. They are usable. `of_ports`: what these ports have instead of `pairs`.
-        `shared`: ports that serve other names too."""
+        """Serve these key pairs, which must be usable, by host or wildcard pattern. The ports in `of_ports` have
+        their own instead of `pairs`. `shared` are the ports that serve other names too.
+        """
         usual, of_ports = {host: Termination(pair) for host, pair in pairs.items()}, of_ports or {}
         self._by_host = self._contexts(usual)
         self._of_ports = {port: self._contexts(hosts) for port, hosts in of_ports.items()}
@@ -155,7 +158,7 @@ class Certificates:
 
 
 def pair_of(secret: Object) -> KeyPair | None:
-    """None for a Secret without certificate or key."""
+    """Return the key pair in a TLS Secret, or None if its certificate or key is missing."""
     data = secret.get("data") or {}
     try:
         cert, key = (base64.b64decode(data[name]) for name in ("tls.crt", "tls.key"))
@@ -196,8 +199,9 @@ def _mode(names: Collection[Termination], is_shared: bool) -> ssl.VerifyMode:
 
 
 def _context(pair: KeyPair, authorities: bytes = b"") -> ssl.SSLContext:
-    """Without authorities it lets every client through, also at a port that asks for certificates. Raises
-    Unreadable. OpenSSL reads files only: these are in memory."""
+    """Build a server's TLS context, through in-memory files because OpenSSL reads only files. Without `authorities`
+    it admits every client, even at a port that asks for certificates. Raises Unreadable for unusable input.
+    """
     files = [_file(each) for each in (pair.cert_pem, pair.key_pem, authorities or pair.cert_pem)]
     cert, key, trusted = (f"/proc/self/fd/{each}" for each in files)
     try:

@@ -79,7 +79,7 @@ class IngressController:
         self._wake.set()
 
     def _changed(self, old: Object, new: Object) -> None:
-        """Not by our own writing of its status."""
+        """Trigger a sync after an update, unless only the status changed, as by our own write."""
         if _essence(old) != _essence(new) or old.get("status") == new.get("status"):
             self._wake.set()
 
@@ -94,7 +94,7 @@ class IngressController:
         await self._gateways.close()
 
     async def run(self) -> None:
-        """For ever, until cancelled. The informers are synced."""
+        """Sync after each change until cancelled. The informers must be synced already."""
         self._wake.set()
         while True:
             with contextlib.suppress(TimeoutError):
@@ -158,7 +158,9 @@ class IngressController:
     def _use_certificates(
         self, served: Served, of_gateways: Mapping[int, Mapping[str, Termination]], ports: Collection[int]
     ) -> None:
-        """Where there is none that can be used, the host gets one of the cluster's authority."""
+        """Install the certificates of Ingresses and Gateways. A host without a usable one gets one from the
+        cluster's CA.
+        """
         pairs = {}
         for host, (namespace, name) in served.secrets.items():
             pair = self._pair(namespace, name)

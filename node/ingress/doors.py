@@ -49,9 +49,10 @@ class Doors:
         external_ip: str = "",
         held: HeldSockets | None = None,
     ) -> None:
-        """`context`: by port of routes. `address`: the cluster's own; empty: none.
-        `fixed`: by port of routes, the one at LOCALHOST.
-        `held`: the supervisor's sockets, in which clients wait while this process is replaced."""
+        """Set up the listeners. `context` gives the TLS context for a port that routes name, and `fixed` maps such
+        a port to the one at LOCALHOST. `address` is the cluster's own, or empty if it has none. `held` has the
+        supervisor's sockets, in which clients wait while this process is replaced.
+        """
         self._held = held
         self._proxy = proxy
         self._context = context
@@ -67,12 +68,12 @@ class Doors:
         self._one_at_a_time = asyncio.Lock()
 
     def places(self, port: int) -> list[Place]:
-        """Where it can be reached now; LOCALHOST first."""
+        """Return the addresses at which the port can be reached now, LOCALHOST first."""
         found = (place for place, _ in self._open.get(port, {}).values())
         return sorted(found, key=lambda each: (each.address == self._external_ip, each))
 
     async def want(self, ports: Mapping[int, str]) -> None:
-        """Ports of routes, with their schemes: http or https."""
+        """Listen for these ports of routes, each given with its scheme (http or https)."""
         self._wanted = dict(ports)
         await self.look()
 
@@ -93,7 +94,7 @@ class Doors:
             return before != {port: self.places(port) for port in self._open}
 
     async def close(self) -> None:
-        """Connections go on."""
+        """Stop listening. Established connections stay open."""
         for places in self._open.values():
             for _, server in places.values():
                 server.close()
@@ -121,7 +122,7 @@ class Doors:
         address: str,
         numbers: Iterable[int],
     ) -> None:
-        """At the first of these numbers that can be had."""
+        """Serve `port` at `address`, on the first of `numbers` that can be bound."""
         numbers_there = self._numbers[address]
         for number in numbers:
             try:

@@ -39,7 +39,7 @@ class Served:
 def read(
     ingresses: Iterable[Object], service: FindService, secret: nginx.FindSecret = lambda *_: None
 ) -> Served:
-    """The oldest first: it keeps what several want."""
+    """Convert Ingresses into routes and certificates. Where several want the same, the oldest wins."""
     served = Served()
     readers = [_reader(each, service, secret, served) for each in sorted(ingresses, key=_age)]
     with_patterns = {
@@ -120,7 +120,7 @@ class _Reader:
         return list(dict.fromkeys(rule.get("host") or "" for rule in self.spec.get("rules") or ()))
 
     def of_rule(self, rule: Object, has_patterns: bool) -> Iterator[Route]:
-        """`http` may be missing: then everything goes to the default backend."""
+        """Yield the routes of a rule. A rule without `http` has none, so everything goes to the default backend."""
         for path in (rule.get("http") or {}).get("paths") or ():
             written = path.get("path") or "/"
             route = self.route(path["backend"], *_path(written, path.get("pathType")))
@@ -177,7 +177,9 @@ def _shown(port: Object) -> str:
 
 
 def _path(path: str, path_type: str | None) -> tuple[str, Kind]:
-    """Without a type that says how, a path is a prefix, and a star at its end says so once more."""
+    """Return a path and how it matches. Without the type Exact or Prefix, it is a prefix and a final `*` is
+    dropped.
+    """
     if path_type == "Exact":
         return path, Kind.EXACT
     if path_type != "Prefix" and path.endswith("/*"):

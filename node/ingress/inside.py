@@ -21,14 +21,16 @@ STOCK = 16  # sockets that are made in one visit
 
 class Inside:
     def __init__(self, namespace: str) -> None:
-        """`namespace`: the path of the cluster's; empty where pods share this machine's network."""
+        """Set up access to the cluster's network namespace, whose path is empty where pods share this machine's
+        network.
+        """
         self.path = namespace
         self._visitor = Visitor()
         self._stock: dict[bool, list[socket.socket]] = {False: [], True: []}  # by whether they are for IPv6
         self._one_at_a_time = asyncio.Lock()
 
     async def dial(self, address: str, port: int, timeout_s: float) -> socket.socket:
-        """A connected socket. Raises OSError, TimeoutError."""
+        """Return a socket that is connected from inside the cluster's network. Raises OSError or TimeoutError."""
         made = await self._socket(address)
         try:
             async with asyncio.timeout(timeout_s):

@@ -49,7 +49,9 @@ class Annotations:
 
     @property
     def has_patterns(self) -> bool:
-        """Then all paths of its hosts are regular expressions, those of other Ingresses too."""
+        """Return whether the paths are regular expressions. Then so are all paths of its hosts, in other Ingresses
+        too.
+        """
         return self.use_regex or bool(self.rewrite_target)
 
 
@@ -126,7 +128,7 @@ def www_redirect(about: str, host: str) -> tuple[str, Route]:
 
 
 def _compiled(pattern: str) -> Any:
-    """As in nginx, case does not count, and a path is bytes."""
+    """Compile a path's regular expression. As in nginx, it ignores case and matches bytes."""
     options = re2.Options()
     options.case_sensitive, options.log_errors, options.encoding = False, False, re2.Options.Encoding.LATIN1
     try:

@@ -27,7 +27,7 @@ log = logs.get("policy")
 
 class Policies:
     def __init__(self, informers: InformerFactory, changed: Callable[[], None]) -> None:
-        """`changed` is called when `admits` may answer otherwise."""
+        """Watch the NetworkPolicies. `changed` is called when `admits` may give different answers."""
         self._informers = informers
         self._changed = changed
         self._policies: Informer = informers.informer(NETWORK_POLICIES, optional=True)
@@ -46,7 +46,7 @@ class Policies:
         return table.admits(client, server, "TCP", backend.port)
 
     async def wait_synced(self) -> None:
-        """What is forbidden already is so from the first request on."""
+        """Wait until the existing policies are loaded, so that they apply from the first request on."""
         await self._policies.wait_synced()
         if self._renewing is not None:
             await self._is_known.wait()

@@ -33,13 +33,17 @@ _ACME = "/.well-known/acme-challenge/"  # is asked for before there is a certifi
 
 class Router:
     def __init__(self, balancer: Callable[[Destination], Balancer], chance: Callable[[], float]) -> None:
-        """`chance`: from 0 to 1, chooses among destinations with weights."""
+        """Set up the router. `chance` returns a random number from 0 to 1, for choosing among weighted
+        destinations.
+        """
         self.tables: Mapping[int, Table] = {}  # by the port that routes name
         self._balancer = balancer
         self._chance = chance
 
     def decide(self, request: Request, entrance: Entrance, told: bytes) -> Forward | Answer:
-        """`told`: header lines that tell the server of the client."""
+        """Decide where to forward a request, or how to answer it directly. The last argument has the header lines
+        that describe the client to the backend.
+        """
         target = request.target.decode("utf-8", "surrogateescape")
         path, _, query = target.partition("?")
         asked = Asked(
@@ -78,7 +82,7 @@ class Router:
         return self._forward(request, route, destination, path, told)
 
     def has_host(self, name: str) -> bool:
-        """Whether any route is for this host in particular."""
+        """Return whether any route names this host in particular."""
         return any(table.has_host(name) for table in self.tables.values())
 
     def _forward(
@@ -133,7 +137,9 @@ class Router:
 
 
 def header_of(lines: Sequence[bytes], name: str) -> str | None:
-    """`name` in lower case. The values of repeated headers are one list."""
+    """Return the value of the header `name`, given in lower case, or None. Repeated headers are joined
+    with commas.
+    """
     wanted = name.encode() + b":"
     found = [line[len(wanted) :].strip() for line in lines if line[: len(wanted)].lower() == wanted]
     return b",".join(found).decode("latin-1") if found else None
@@ -156,7 +162,7 @@ def _all_changed(all_changes: list[HeaderChanges], lines: list[bytes]) -> list[b
 
 
 def _chosen(destinations: Sequence[Destination], chance: Callable[[], float]) -> Destination | None:
-    """By weight."""
+    """Choose a destination at random by weight, or return None if all weights are 0."""
     if len(destinations) == 1:
         return destinations[0] if destinations[0].weight else None
     at = chance() * sum(each.weight for each in destinations)
@@ -168,7 +174,9 @@ def _chosen(destinations: Sequence[Destination], chance: Callable[[], float]) ->
 
 
 def renamed(path: str, route: Route, new: NewPath) -> str:
-    """A prefix ends between two elements: /old/a becomes /new/a, and /old becomes /new."""
+    """Return the rewritten path. A prefix ends between two elements: /old/a becomes /new/a, and /old
+    becomes /new.
+    """
     if not new.of_prefix:
         return new.text
     return new.text.rstrip("/") + after_prefix(path, route.path) or "/"

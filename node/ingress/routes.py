@@ -148,7 +148,7 @@ class Asked:
     _parameters: dict[str, str] | None = field(default=None, init=False)
 
     def parameter(self, name: str) -> str | None:
-        """The first of this name counts."""
+        """Return the first value of a query parameter, or None."""
         if self._parameters is None:
             pairs = parse_qsl(self.query, keep_blank_values=True)
             self._parameters = dict(reversed(pairs))
@@ -157,7 +157,7 @@ class Asked:
 
 class Table:
     def __init__(self, routes: Mapping[str, Sequence[Route]] | None = None) -> None:
-        """By host."""
+        """Build the table from the routes of each host."""
         self._hosts = {host.lower(): _Host(each) for host, each in (routes or {}).items()}
 
     def find(self, asked: Asked) -> Route | None:
@@ -167,7 +167,7 @@ class Table:
         return None
 
     def has_host(self, name: str) -> bool:
-        """By name or pattern."""
+        """Return whether a route matches the host by name or pattern, not counting the routes for all hosts."""
         everybody = self._hosts.get("")
         return any(each is not everybody for each in self._fitting(name))
 
@@ -240,7 +240,7 @@ def _holds(route: Route, asked: Asked) -> bool:
 
 
 def path_of(target: str) -> str:
-    """As routes compare it: decoded, without `.`, `..` and double slashes."""
+    """Return a target's path as routes compare it: decoded, and without `.`, `..` and double slashes."""
     path = target.partition("?")[0]
     if "%" in path:
         path = unquote(path, errors="surrogateescape")

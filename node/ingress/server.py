@@ -74,7 +74,7 @@ class IngressServer:
         )
 
     async def run(self) -> None:
-        """For ever, until cancelled. Nobody is let in before all is known."""
+        """Serve until cancelled. No client is accepted before the informers and policies are synced."""
         await self._informers.start()
         await self._informers.wait_synced()
         await self._policies.wait_synced()
@@ -83,7 +83,7 @@ class IngressServer:
             group.create_task(self.controller.run())
 
     async def stop(self, drain_s: float) -> None:
-        """After `run`. Clients have so long to get their answers."""
+        """Shut down after `run`, giving clients `drain_s` to get their answers."""
         await self._listeners.close()
         await self._proxy.part(min(PARTING_S, drain_s))
         await self._proxy.drain(drain_s)

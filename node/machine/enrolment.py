@@ -138,7 +138,7 @@ class Enrolment:
         return await self.client.update(CERTIFICATE_SIGNING_REQUESTS, decided, "approval")
 
     async def _remove(self, node: Object) -> None:
-        """The machine has stopped its pods, so nobody has to wait for them."""
+        """Delete a node and its pods without a grace period, because the machine has stopped them already."""
         name = meta.name_of(node)
         await self.client.patch(NODES, name, {"spec": {"unschedulable": True}})
         for pod in (await self.client.list(PODS, field_selector=f"spec.nodeName={name}")).items:

@@ -31,7 +31,7 @@ _FAILURES = (aiohttp.ClientError, TimeoutError, OSError)
 
 class ImageProxy:
     def __init__(self, config: KubeConfig, store: Store, new_socket: Callable[[], socket.socket]) -> None:
-        """`new_socket` makes one in the node's network."""
+        """Set up the proxy. `new_socket` creates a socket in the node's network."""
         self._store = store
         self.gateways = [str(FIRST.ip)]  # of the control-plane machines
         self._silent_at: dict[str, float] = {}

@@ -61,7 +61,7 @@ class ImageServer:
             raise web.HTTPInternalServerError(text=f"on a control-plane machine: {error}") from error
 
     async def _require_machine(self, request: web.Request) -> None:
-        """Pods reach this port too."""
+        """Answer 401 unless the request has a machine's token. Pods can reach this port too."""
         if token := request.headers.get("Authorization", "").removeprefix("Bearer "):
             review = await self._client.create(TOKEN_REVIEWS, {"spec": {"token": token}})
             if machines.GROUP in meta.nested(review, "status", "user", "groups", default=()):

@@ -134,7 +134,7 @@ async def _server(
     await _listen(args, client, fabric, stack)
 
     def enrolment() -> Enrolment:
-        """The settings are the same whichever machine writes them."""
+        """Build the enrolment with settings that are the same whichever machine writes them."""
         first = [each.is_relayed for each in servers.known if not each.number]
         is_relayed = any(first) if servers.known else overlay is not None and overlay.is_relayed
         settings = Settings(args.cluster_cidr, args.mtu, is_relayed, tuple(args.node_flag), servers.known)
@@ -168,7 +168,9 @@ async def _listen(args: argparse.Namespace, client: Client, fabric: Fabric, stac
 
 
 async def _while_leading(client: Client, identity: str, duties: Sequence[Work]) -> None:
-    """One machine at a time admits others, or two could hand out the same range of pods."""
+    """Run `duties` while this machine holds the Lease. Two machines that admit others could assign the same pod
+    CIDR.
+    """
 
     async def work() -> None:
         async with asyncio.TaskGroup() as group:
@@ -253,7 +255,7 @@ class _Follower:
 
 
 async def _each(informer: Informer, handle: Callable[[Object], Awaitable[Any]]) -> None:
-    """One that fails does not hold up the others. Raises the last error."""
+    """Call `handle` for each object, going on after a failure. Raises the last error other than a 404 or 409."""
     failure = None
     for each in informer.list():
         try:

@@ -41,7 +41,7 @@ class Membership(msgspec.Struct, frozen=True):
 
     @property
     def servers(self) -> tuple[Server, ...]:
-        """The control-plane machines, this one first if it is one."""
+        """Return the control-plane machines, this one first if it is one."""
         known = self.settings.servers or (Server("", self.first, is_relayed=self.settings.is_relayed),)
         return tuple(sorted(known, key=lambda each: each.name != self.name))
 

@@ -25,7 +25,7 @@ Range = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 def without(whole: Range, *holes: Range) -> list[Range]:
-    """What is left of a range. Holes of the other IP version take nothing away."""
+    """Return what is left of a range without the holes. Holes of the other IP version take nothing away."""
     meeting = [each for each in holes if each.version == whole.version and each.overlaps(whole)]
     if not meeting:
         return [whole]
@@ -35,7 +35,7 @@ def without(whole: Range, *holes: Range) -> list[Range]:
 
 
 def of_node(number: int, fabric: ipaddress.IPv4Interface | None = None) -> str:
-    """172.30.0.1N for node N."""
+    """Return a node's address in the cluster's network: 172.30.0.1N for node N."""
     return str((fabric or ipaddress.IPv4Interface(FABRIC_ADDRESS)).network[10 + number])
 
 

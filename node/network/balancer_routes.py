@@ -31,19 +31,23 @@ def set_up_pod(ip: Rtnetlink, uplink: str, gateway: str, address: str, balancers
 
 
 def set_up_node(ip: Rtnetlink, pods: str, balancers: IPv4Network) -> None:
-    """`pods`: the interface behind which they are."""
+    """Add the node's routing rules for the load balancer range. `pods` is the interface that leads to the pods."""
     ip.add_rule(BALANCERS, TABLE_LOCAL, to=str(balancers))
     _guard_loopback(ip, pods)
 
 
 def route_to_ingress(ip: Rtnetlink, uplink: str, gateway: str, address: str, balancers: IPv4Network) -> None:
-    """In a node: send on the last address, at which the ingress controller listens in the cluster's network."""
+    """Add a node's route for the range's last address, at which the ingress controller listens in the cluster's
+    network.
+    """
     _guard_loopback(ip, uplink)
     ip.route_via(f"{balancers[-1]}/32", gateway, source=address, table=TABLE_LOCAL)
 
 
 def _guard_loopback(ip: Rtnetlink, interface: str) -> None:
-    """Nothing is open at any time: the interface is told last."""
+    """Let the interface route loopback addresses, without exposing the node's own. The guarding rules come first,
+    so nothing is exposed at any time.
+    """
     ip.add_rule(OTHERS, None, to=LOOPBACK, interface=interface)
     ip.add_rule(LOCAL, TABLE_LOCAL)
     ip.delete_rule(OF_KERNEL, TABLE_LOCAL)

@@ -67,7 +67,7 @@ class Flow(asyncio.DatagramProtocol):
         self._answer(data)
 
     def error_received(self, _: Exception) -> None:
-        """The server refuses."""
+        """Close the flow, because the server refuses its datagrams."""
         self.close()
 
     async def _open(self, open_: Open) -> None:

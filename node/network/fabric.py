@@ -77,12 +77,14 @@ def capabilities() -> Capabilities:
 
 
 def without_way_out(allowed: Capabilities) -> str:
-    """Why pods would reach nothing outside the cluster; empty: they would. Found out in the same way."""
+    """Try egress in a child process, and return why pods would reach nothing outside the cluster, or "" if they
+    would.
+    """
     return _try_in_child(allowed.mode is Mode.USER_NAMESPACE, _open_egress)
 
 
 def problem_inside(allowed: Capabilities, work: Callable[[], None]) -> str:
-    """What goes wrong when this is done in a network namespace of its own; empty: nothing."""
+    """Run `work` in a network namespace of its own, and return what went wrong, or "" on success."""
     return _try_in_child(allowed.mode is Mode.USER_NAMESPACE, work)
 
 
@@ -99,7 +101,7 @@ def _open_egress() -> None:
 
 
 def _try_in_child(new_user: bool, work: Callable[[], None] = _make_fabric) -> str:
-    """What goes wrong when `work` is done in a new namespace; empty when nothing does."""
+    """Run `work` in a child with new namespaces, and return what went wrong, or "" on success."""
     reader, writer = os.pipe()
 
     def child() -> None:
@@ -120,7 +122,7 @@ def _try_in_child(new_user: bool, work: Callable[[], None] = _make_fabric) -> st
 
 
 def _restrictions() -> list[str]:
-    """Settings that are known to forbid user namespaces, with their values."""
+    """List the sysctls, with their values, that are set to forbid user namespaces."""
     forbidding = {
         "kernel/unprivileged_userns_clone": "0",
         "user/max_user_namespaces": "0",
@@ -169,7 +171,7 @@ class Fabric:
 
     @classmethod
     def attach(cls, directory: Path) -> Fabric:
-        """The one that exists; raises HolderGone."""
+        """Return the existing fabric of the directory. Raises HolderGone if there is none."""
         namespace = HolderClient(directory).list().get(FABRIC)
         if namespace is None:
             raise HolderGone("the cluster's fabric does not exist")
@@ -179,7 +181,7 @@ class Fabric:
         return addresses.of_node(number, self.interface)
 
     def listen(self, address: str, port: int) -> socket.socket:
-        """A listening TCP socket inside."""
+        """Return a listening TCP socket inside the fabric's namespace."""
         return socket_in(self.path, address, port, socket.SOCK_STREAM)
 
     def destroy(self) -> None:
@@ -250,7 +252,9 @@ def _become_holder(directory: Path, writer: int, lifeline: int | None) -> int:
 
 
 def inside(directory: Path, node: str = "") -> str:
-    """The namespace in which `balsa net` runs a command: a node's (any, unless named), where services are."""
+    """Return the path of the namespace in which `balsa net` runs a command. It is that of `node`, or of any node,
+    because Services are reachable there.
+    """
     nodes = HolderClient(directory).list("node/")
     if node and f"node/{node}" not in nodes:
         raise NetworkError(f"there is no node {node!r} in the cluster's network")

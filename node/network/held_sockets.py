@@ -31,7 +31,9 @@ class HeldSockets:
 
     @classmethod
     def of_supervisor(cls) -> HeldSockets | None:
-        """The variable is taken out of the environment, since the supervisor does not know our children."""
+        """Return the supervisor's held sockets, or None if it offers none. The variable that names them is removed
+        from the environment, since the supervisor does not know our children.
+        """
         return cls(control) if (control := os.environ.pop(VARIABLE, "")) else None
 
     async def listen(

@@ -40,19 +40,20 @@ class Network(Protocol):
     async def teardown_pod(self, sandbox_id: str) -> None: ...
 
     async def allocated(self) -> dict[str, PodNetwork]:
-        """By sandbox id, what is set up now."""
+        """Return the pod networks that are set up now, by sandbox ID."""
 
     async def listen(self, address: str, port: int, kind: socket.SocketKind) -> socket.socket:
-        """A bound (TCP: listening), non-blocking socket on the node's side. Raises OSError."""
+        """Return a bound, non-blocking socket on the node's side, listening if it is TCP. Raises OSError."""
 
     async def connect(
         self, address: str, port: int, kind: socket.SocketKind, source: str = "", timeout_s: float = 5.0
     ) -> socket.socket:
-        """A connected, non-blocking socket whose origin is the node's side. Raises OSError."""
+        """Return a connected, non-blocking socket whose origin is the node's side. Raises OSError."""
 
     async def connect_pod(self, sandbox_id: str, port: int, timeout_s: float = 5.0) -> socket.socket:
-        """A connected, non-blocking TCP socket to a port of the pod, as from inside it: what listens on the pod's
-        localhost only is reached too, where it has one. Raises OSError."""
+        """Return a non-blocking TCP socket connected to a port of the pod from inside it, so that the pod's own
+        localhost is reached too, where it has one. Raises OSError.
+        """
 
     async def accept_local(self, cidr: str) -> None:
         """Make every address of `cidr` local to the node, so that `listen` can take service addresses. It may be
@@ -62,4 +63,4 @@ class Network(Protocol):
         """Undo `accept_local` for one range or address."""
 
     async def lead_pods_through_node(self) -> None:
-        """From now on, packets between pods of this node pass its packet filter, as all others do."""
+        """Make packets between pods of this node pass its packet filter from now on, as all others do."""

@@ -29,7 +29,7 @@ class SecondFamily:
     reached: tuple[IPv6Network, ...]
 
     def leading_out(self) -> SecondFamily:
-        """The same with a way to everywhere."""
+        """Return a copy that also has the default route."""
         return replace(self, reached=(*self.reached, IPv6Network("::/0")))
 
     @property
@@ -37,23 +37,25 @@ class SecondFamily:
         return IPv6Interface(f"{self.pods[1]}/{self.pods.prefixlen}")
 
     def of_pod(self, address: str, pods: IPv4Network) -> IPv6Interface:
-        """That of the pod which has this IPv4 address in the range of the same node."""
+        """Return the IPv6 address of the pod that has this IPv4 address in the same node's range."""
         offset = int(IPv4Address(address)) - int(pods.network_address)
         return IPv6Interface(f"{_like(self.pods, offset)}/{self.pods.prefixlen}")
 
 
 def of_node(number: int) -> str:
-    """fd00:172:30::1N for node N, as 172.30.0.1N."""
+    """Return a node's IPv6 address: fd00:172:30::1N for node N, to match 172.30.0.1N."""
     return str(_like(FABRIC_ADDRESS.network, 10 + number))
 
 
 def _like(network: IPv6Network, number: int) -> object:
-    """The address that ends with the decimal digits of the number."""
+    """Return the address in `network` whose last hex digits read like the decimal digits of `number`."""
     return network[int(str(number), 16)]
 
 
 def split(text: str) -> tuple[str, str]:
-    """What a flag says of IPv4 and of IPv6: an address or range each, in any order. Raises ValueError."""
+    """Split a flag's comma-separated addresses or ranges into the IPv4 and the IPv6 one. Raises ValueError if a
+    family has more than one.
+    """
     parts = [each for each in text.split(",") if each]
     four, six = ([each for each in parts if (":" in each) is is_six] for is_six in (False, True))
     if len(four) > 1 or len(six) > 1:
@@ -62,7 +64,9 @@ def split(text: str) -> tuple[str, str]:
 
 
 def second_family(node_ip: str, pod_cidr: str, ranges: Iterable[str]) -> SecondFamily | None:
-    """From flags that may name both families; None where none names IPv6. Raises ValueError."""
+    """Build the node's IPv6 settings from flags that may name both families, or return None if they name no IPv6.
+    Raises ValueError if they are invalid or incomplete.
+    """
     node, pods = split(node_ip)[1], split(pod_cidr)[1]
     if not node and not pods:
         return None
@@ -75,7 +79,7 @@ def second_family(node_ip: str, pod_cidr: str, ranges: Iterable[str]) -> SecondF
 
 
 def missing() -> str:
-    """Why this machine has no IPv6; empty: it has."""
+    """Return why this machine has no IPv6, or "" if it has."""
     try:
         socket.socket(socket.AF_INET6, socket.SOCK_STREAM).close()
     except OSError as error:

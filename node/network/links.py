@@ -34,7 +34,9 @@ POD_SYSCTLS = {  # as containerd 2 sets them: a pod's network is its own, so any
 
 
 def sysctl(name: str, *values: str) -> None:
-    """The first value that the kernel takes. /proc/sys/net shows the namespace of the thread that opens it."""
+    """Set a sysctl to the first of `values` that the kernel accepts. /proc/sys/net shows the namespace of the
+    thread that opens it.
+    """
     for value in values:
         try:
             Path("/proc/sys", name).write_text(value)
@@ -46,8 +48,9 @@ def sysctl(name: str, *values: str) -> None:
 
 
 def _hardware_address(address: ipaddress.IPv4Interface) -> bytes:
-    """One that stays: a bridge without takes the lowest of its ports', which changes as pods come and go, and those
-    that know the previous one lose connectivity for seconds."""
+    """Derive a fixed MAC address for a bridge. Without one it takes the lowest of its ports', which changes as pods
+    come and go, and peers that know the previous one lose connectivity for seconds.
+    """
     return b"\x0a\x58" + address.ip.packed
 
 
@@ -58,7 +61,7 @@ def _bridge(ip: Rtnetlink, name: str, address: ipaddress.IPv4Interface) -> None:
 
 
 def set_up_fabric(address: ipaddress.IPv4Interface) -> None:
-    """In the fabric."""
+    """Create the fabric's bridge and turn on forwarding. Call this in the fabric's namespace."""
     with Rtnetlink() as ip:
         ip.set_up("lo")
         _bridge(ip, FABRIC_BRIDGE, address)
@@ -76,15 +79,18 @@ def _lead_out(ip: Rtnetlink, address: ipaddress.IPv4Interface, gateway: str) -> 
 
 
 def limit_mtu(gateway: str, mtu_bytes: int) -> None:
-    """In a node or a pod: send no larger packets than fit between machines. It is the route that says so, since the
-    ports of one bridge must not differ, and pods may be older than the limit."""
+    """Limit packets to the size that fits between machines. Call this in a node's or a pod's namespace. The limit
+    is set on the route, since the ports of one bridge must not differ, and pods may be older than the limit.
+    """
     with Rtnetlink() as ip:
         ip.route_via("0.0.0.0/0", gateway, mtu_bytes=mtu_bytes)
         ip.limit_bursts(UPLINK, BURST_BYTES)
 
 
 def plug_node(port: str, node_namespace: str, node_ip: str, pod_cidr: str) -> None:
-    """In the fabric: a veth pair from the bridge into the node, and the way to the node's pods."""
+    """Connect a node to the fabric's bridge by a veth pair, and route its pod CIDR. Call this in the fabric's
+    namespace.
+    """
     with Rtnetlink() as ip:
         _plug(ip, port, FABRIC_BRIDGE, node_namespace)
         ip.route_via(pod_cidr, node_ip)
@@ -96,7 +102,7 @@ def set_up_node(
     pod_cidr: str,
     balancers: ipaddress.IPv4Network | None = None,
 ) -> None:
-    """In the node, after plug_node."""
+    """Set up the node's uplink, routes and pod bridge. Call this in the node's namespace, after `plug_node`."""
     with Rtnetlink() as ip:
         _lead_out(ip, address, gateway)
         pods = ipaddress.IPv4Network(pod_cidr)
@@ -108,14 +114,16 @@ def set_up_node(
 
 
 def plug_pod(port: str, pod_namespace: str) -> None:
-    """In the node."""
+    """Connect a pod to the node's bridge by a veth pair. Call this in the node's namespace."""
     with Rtnetlink() as ip:
         _plug(ip, port, POD_BRIDGE, pod_namespace)
 
 
 def await_pod(port: str) -> None:
-    """In the node, after set_up_pod: the kernel opens the port a moment after the pod's end is up, and until then
-    drops what is sent there; a pod whose first packet has no answer asks again after a second."""
+    """Wait until the pod's port passes packets. Call this in the node's namespace, after `set_up_pod`. The kernel
+    drops packets for a moment after the pod's end is up, and a pod whose first packet is lost retries only after a
+    second.
+    """
     with Rtnetlink() as ip:
         deadline_s = time.monotonic() + OPEN_TIMEOUT_S
         while not ip.is_running(port) and time.monotonic() < deadline_s:
@@ -123,7 +131,7 @@ def await_pod(port: str) -> None:
 
 
 def unplug_pod(port: str) -> None:
-    """In the node."""
+    """Delete a pod's veth pair. Call this in the node's namespace."""
     with Rtnetlink() as ip:
         ip.delete_link(port)
 
@@ -131,7 +139,7 @@ def unplug_pod(port: str) -> None:
 def set_up_pod(
     address: ipaddress.IPv4Interface, gateway: str, balancers: ipaddress.IPv4Network | None = None
 ) -> None:
-    """In the pod, after plug_pod."""
+    """Set up the pod's address, routes and sysctls. Call this in the pod's namespace, after `plug_pod`."""
     with Rtnetlink() as ip:
         _lead_out(ip, address, gateway)
         if balancers is not None:
@@ -143,20 +151,23 @@ def set_up_pod(
 
 
 def make_local(cidr: str, node_ip: str) -> None:
-    """In the node: every address of the range is its own (an AnyIP route), so that it can be listened on.
-    The node's programs send there from `node_ip`."""
+    """Make every address of the range local (an AnyIP route), so that it can be listened on. The node's programs
+    send there from `node_ip`. Call this in the node's namespace.
+    """
     with Rtnetlink() as ip:
         ip.route_to_self(cidr, source=node_ip)
 
 
 def release_local(cidr: str) -> None:
-    """In the node: undo `make_local`, for either IP family."""
+    """Undo `make_local`, for either IP family. Call this in the node's namespace."""
     with Rtnetlink() as ip:
         ip.delete_route(cidr, TABLE_LOCAL)
 
 
 def lead_to_loopback(mark: int, table: int) -> None:
-    """In the node: packets with this mark are for the node itself, whatever their destination."""
+    """Deliver packets with this mark to the node itself, whatever their destination. Call this in the node's
+    namespace.
+    """
     sysctl("net/ipv4/icmp_ratelimit", "0")  # else few are told that an address is not reached
     with Rtnetlink() as ip:
         ip.route_to_self("0.0.0.0/0", table)
@@ -164,15 +175,18 @@ def lead_to_loopback(mark: int, table: int) -> None:
 
 
 def spare_bridges() -> None:
-    """In the node: where the machine has br_netfilter, which Docker loads, the rules for routed packets see bridged
-    ones too, before they are routed; a socket that a rule gives to a packet is lost on the way."""
+    """Turn off br_netfilter, which Docker loads, in the calling thread's namespace. With it, the rules for routed
+    packets also see bridged ones before they are routed, and the socket that a rule assigns to a packet is lost.
+    """
     with contextlib.suppress(FileNotFoundError):
         for family in ("iptables", "ip6tables"):
             sysctl(f"net/bridge/bridge-nf-call-{family}", "0")
 
 
 def _plug(ip: Rtnetlink, port: str, bridge: str, namespace: str) -> None:
-    """A port that exists is left as it is: a fault may have taken it off the bridge."""
+    """Connect a namespace to a bridge by a veth pair. An existing port is left as it is, because a fault may have
+    taken it off the bridge.
+    """
     fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:
         ip.add_veth(port, bridge, UPLINK, MTU_BYTES, fd)

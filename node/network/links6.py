@@ -16,7 +16,9 @@ LINK_LOCAL = IPv6Network("fe80::/64")
 
 
 def plug_node(family: SecondFamily) -> None:
-    """In the fabric: the first node that has IPv6 brings it along."""
+    """Give the fabric its IPv6 address, and route the node's IPv6 pod range. Call this in the fabric's
+    namespace.
+    """
     with Rtnetlink() as ip:
         _give(ip, FABRIC_BRIDGE, FABRIC_ADDRESS, _of_link(FABRIC_ADDRESS))
         ip.route_via(str(family.pods), str(family.node.ip))
@@ -24,7 +26,7 @@ def plug_node(family: SecondFamily) -> None:
 
 
 def set_up_node(family: SecondFamily) -> None:
-    """In the node."""
+    """Set up the node's IPv6 addresses, routes and forwarding. Call this in the node's namespace."""
     with Rtnetlink() as ip:
         _give(ip, UPLINK, family.node, _of_link(family.node))
         _give(ip, POD_BRIDGE, family.gateway, _of_link(family.gateway))
@@ -33,14 +35,14 @@ def set_up_node(family: SecondFamily) -> None:
 
 
 def set_up_pod(address: IPv6Interface, family: SecondFamily) -> None:
-    """In the pod."""
+    """Set up the pod's IPv6 address and routes. Call this in the pod's namespace."""
     with Rtnetlink() as ip:
         _give(ip, UPLINK, address)
         _lead(ip, (*family.reached, FABRIC_ADDRESS.network), str(family.gateway.ip))
 
 
 def lead_to_loopback(mark: int, table: int) -> None:
-    """In the node."""
+    """Deliver IPv6 packets with this mark to the node itself. Call this in the node's namespace."""
     sysctl("net/ipv6/icmp/ratelimit", "0")
     with Rtnetlink() as ip:
         ip.route_to_self("::/0", table)
@@ -48,7 +50,9 @@ def lead_to_loopback(mark: int, table: int) -> None:
 
 
 def make_local(network: str, node_ip: str) -> None:
-    """In the node: an AnyIP route, as for IPv4. Of IPv6 a program may not listen at such an address by itself."""
+    """Add an AnyIP route as for IPv4, and allow non-local binds, without which IPv6 cannot listen on such an
+    address. Call this in the node's namespace.
+    """
     sysctl("net/ipv6/ip_nonlocal_bind", "1")
     with Rtnetlink() as ip:
         ip.route_to_self(network, source=node_ip)
@@ -62,7 +66,9 @@ def _give(ip: Rtnetlink, name: str, *addresses: IPv6Interface) -> None:
 
 
 def _of_link(address: IPv6Interface) -> IPv6Interface:
-    """Who passes packets on asks for its neighbours with such an address. The kernel's own takes a second."""
+    """Derive a link-local address. A router needs one for neighbour discovery, and the kernel's own takes
+    a second.
+    """
     return IPv6Interface(f"{LINK_LOCAL[int(address.ip) & int(LINK_LOCAL.hostmask)]}/{LINK_LOCAL.prefixlen}")
 
 

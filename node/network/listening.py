@@ -26,9 +26,11 @@ class Listening(NamedTuple):
 
 
 def of_pods(directory: Path, addresses: Container[str]) -> dict[str, list[Listening]]:
-    """By the pod's first address. Pods that cannot be looked into are left out. `directory` is the fabric's.
+    """Return the listening sockets of pods, by each pod's first address. Pods that cannot be inspected are left
+    out. `directory` is the fabric's.
 
-    A child looks, because an ordinary user cannot leave the cluster's user namespace again."""
+    A child looks, because an ordinary user cannot leave the cluster's user namespace again.
+    """
     reader, writer = os.pipe()
 
     def child() -> None:

@@ -90,20 +90,20 @@ class LoopbackNetwork:
         return await finish_connect(made, to_loopback(address), port, source, timeout_s)
 
     async def connect_pod(self, sandbox_id: str, port: int, timeout_s: float = 5.0) -> socket.socket:
-        """At the pod's address only: 127.0.0.1 is the host's."""
+        """Connect to a port at the pod's address only, because 127.0.0.1 is the host's."""
         address = self._addresses.get(sandbox_id)
         if address is None:
             raise ConnectionRefusedError(errno.ECONNREFUSED, "the pod has no network")
         return await self.connect(address, port, socket.SOCK_STREAM, timeout_s=timeout_s)
 
     async def accept_local(self, cidr: str) -> None:
-        """127/8 is local as it is."""
+        """Do nothing, because 127/8 is local already."""
 
     async def release_local(self, cidr: str) -> None:
-        """Nothing was taken."""
+        """Do nothing, because `accept_local` took nothing."""
 
     async def lead_pods_through_node(self) -> None:
-        """They have no packets of their own."""
+        """Do nothing, because pods share the host's network and have no packets of their own."""
 
     def _save(self) -> None:
         temporary = self._file.with_suffix(".tmp")
@@ -112,7 +112,7 @@ class LoopbackNetwork:
 
 
 def to_loopback(address: str) -> str:
-    """The address of 127/8 that stands for one of the cluster's ranges; 0.0.0.0 stays as it is."""
+    """Map an address of the cluster's ranges to the one in 127/8 that stands for it. 0.0.0.0 stays as it is."""
     parsed = ipaddress.IPv4Address(address)
     if parsed.is_loopback or parsed.is_unspecified:
         return address

@@ -95,7 +95,7 @@ class Visitor:
 
 
 def bound_socket(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
-    """A non-blocking socket bound to the address; TCP listens."""
+    """Return a non-blocking socket bound to the address, listening if it is TCP."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     made = socket.socket(family, kind)
     try:
@@ -118,7 +118,7 @@ def unbound_socket(address: str, kind: socket.SocketKind) -> socket.socket:
 
 
 def socket_in(path: str, address: str, port: int, kind: socket.SocketKind) -> socket.socket:
-    """`bound_socket`, made inside the namespace at `path`."""
+    """Create a `bound_socket` inside the network namespace at `path`."""
     return run_in(path, lambda: bound_socket(address, port, kind))
 
 
@@ -142,7 +142,7 @@ class HolderClient:
             return linux.peer_pid(connection)
 
     def open(self, name: str, label: Any = None) -> Namespace:
-        """The namespace of that name, made when there is none; `label` is kept with a new one."""
+        """Return the namespace of that name, creating it if needed. `label` is stored with a new one."""
         with self._connect() as connection:
             answer = _ask(connection, {"op": "open", "name": name, "label": label})
             path = f"/proc/{linux.peer_pid(connection)}/fd/{answer['fd']}"

@@ -44,8 +44,10 @@ class NetnsNetwork:
         second: SecondFamily | None = None,
         mtu_bytes: int = 0,
     ) -> None:
-        """`directory` is the fabric's. Without `outside` pods reach the cluster only. `balancers`: the range of the
-        load balancers of this machine. `mtu_bytes`: of the way to other machines, if there is one."""
+        """Describe a node's network. `directory` is the fabric's. Without `outside`, pods reach only the cluster.
+        `balancers` is the range of this machine's load balancers, and `mtu_bytes` the MTU to other machines, if
+        there are any.
+        """
         self._mtu_bytes = mtu_bytes
         self.limits = ""  # what does not work, for an event
         self.node_ip = node_ip
@@ -67,7 +69,7 @@ class NetnsNetwork:
         self._egresses: list[WayOut] = []
 
     async def start(self) -> None:
-        """Raises HolderGone when there is no fabric."""
+        """Set up the node's namespace and connect it to the fabric. Raises HolderGone if there is no fabric."""
         fabric = self._holder.list().get(FABRIC)
         if fabric is None:
             raise HolderGone("the cluster's fabric does not exist")
@@ -121,7 +123,7 @@ class NetnsNetwork:
             await inside(partial(links6.set_up_node, self.second))
 
     async def close(self) -> None:
-        """The namespaces stay: pods go on."""
+        """Close the spare sockets and the egress. The namespaces stay, so pods keep running."""
         self._spare.close()
         while self._egresses:
             await self._egresses.pop().close()
@@ -216,7 +218,9 @@ class NetnsNetwork:
                 )
 
     def _gateways(self, ips: tuple[str, ...]) -> list[ipaddress.IPv4Interface | ipaddress.IPv6Interface]:
-        """A pod that is older than the cluster's IPv6 has one address."""
+        """Return a pod's gateway for each IP family. A pod that is older than the cluster's IPv6 has only one
+        address.
+        """
         gateway = self._pool.interface(self._pool.gateway)
         return [gateway, self.second.gateway] if self.second is not None and len(ips) > 1 else [gateway]
 
@@ -258,7 +262,9 @@ async def finish_connect(
 
 
 def _connects_at_once(made: socket.socket, address: tuple[str, int]) -> bool:
-    """Who is on this machine answers before the first call returns; the second one tells. Refusals are raised."""
+    """Start to connect, and return whether that has already succeeded. A peer on this machine answers before the
+    first call returns, and the second call reports it. A refusal raises OSError.
+    """
     for _ in range(2):
         error = made.connect_ex(address)
         if error not in (0, errno.EINPROGRESS, errno.EALREADY):
@@ -267,5 +273,5 @@ def _connects_at_once(made: socket.socket, address: tuple[str, int]) -> bool:
 
 
 def port_name(kind: str, owner: str) -> str:
-    """A name for the bridge's end of a veth pair; interface names have at most 15 bytes."""
+    """Return a name for the bridge's end of a veth pair, within the 15 bytes that interface names may have."""
     return kind + hashlib.sha256(owner.encode()).hexdigest()[:12]

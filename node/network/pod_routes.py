@@ -18,7 +18,9 @@ from node.network.rtnetlink import Rtnetlink
 
 
 def lead_pod(gateways: Iterable[IPv4Interface | IPv6Interface]) -> None:
-    """In a pod: only the gateway is a neighbour. `gateways`: with the range of the node's pods."""
+    """Route all of a pod's traffic through its gateways, even that for its own subnet. Call this in the pod's
+    namespace. Each of `gateways` comes with the prefix of the node's pod range.
+    """
     _write("ipv6", UPLINK, "accept_redirects", "0")
     with Rtnetlink() as ip:
         for each in gateways:
@@ -27,7 +29,9 @@ def lead_pod(gateways: Iterable[IPv4Interface | IPv6Interface]) -> None:
 
 
 def set_up_node() -> None:
-    """In the node: it does not tell pods that there is a shorter way."""
+    """Stop the node from sending ICMP redirects, which would let pods bypass it. Call this in the node's
+    namespace.
+    """
     for interface in ("all", POD_BRIDGE):
         _write("ipv4", interface, "send_redirects", "0")
     # Otherwise a late segment passes untranslated, and its receiver resets the connection.

@@ -26,7 +26,7 @@ class PortMapping(NamedTuple):
 
     @property
     def place(self) -> tuple[str, int, str]:
-        """What it takes of this machine."""
+        """Return the address, port and protocol that the mapping occupies on this machine."""
         return self.address, self.port, self.protocol
 
     @property
@@ -35,7 +35,7 @@ class PortMapping(NamedTuple):
 
     @property
     def is_node_port(self) -> bool:
-        """Whether the service proxy serves just this already."""
+        """Return whether the service proxy already serves exactly this mapping as a node port."""
         return self.address == _LOOPBACK and self.port == self.node_port and self.port in NODE_PORTS
 
 

@@ -43,7 +43,7 @@ class TcpRelay:
         self._server = await loop.create_server(lambda: _Side(self), sock=listening, backlog=LISTEN_BACKLOG)
 
     async def close(self) -> None:
-        """Connections that are established go on until they end, as with kube-proxy."""
+        """Stop accepting. Established connections go on until they end, as with kube-proxy."""
         if self._server is not None:
             self._server.close()
             self._server = None
@@ -78,7 +78,7 @@ class TcpRelay:
                 return pairs
 
     async def attach(self, pair: Pair) -> None:
-        """Go on copying between two sockets."""
+        """Resume copying between two sockets that are already connected."""
         loop, sides = asyncio.get_running_loop(), []
         try:
             for each in pair:
@@ -192,7 +192,7 @@ class _Side(asyncio.Protocol):
         return client, server
 
     def _ends_with_reset(self, yes: bool) -> None:
-        """How the connection ends when it is closed, or with this process."""
+        """Choose whether the connection ends with a reset when it is closed or this process exits."""
         if self._raw is not None and self._resets is not yes:
             with contextlib.suppress(OSError):
                 self._raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", yes, 0))

@@ -72,7 +72,7 @@ class Rtnetlink:
         return bool(self._ask(RTM_GETLINK, 0, _link(name), fine=(errno.ENODEV,)))
 
     def is_running(self, name: str) -> bool:
-        """Whether the interface passes packets, which it does a moment after both of its ends are up."""
+        """Return whether the interface passes packets, which it does a moment after both of its ends are up."""
         found = wire.attributes(self._ask(RTM_GETLINK, 0, _link(name))[_LINK.size :])
         return found[IFLA_OPERSTATE][0] == IF_OPER_UP
 
@@ -83,7 +83,7 @@ class Rtnetlink:
     def add_veth(
         self, name: str, bridge: str, peer: str, mtu_bytes: int, peer_namespace_fd: int | None = None
     ) -> None:
-        """One end is up, and a port of the bridge if one is named; its peer is down."""
+        """Create a veth pair. The end `name` is up, and a port of `bridge` if one is named; its peer is down."""
         mtu = _number(IFLA_MTU, mtu_bytes)
         place = b"" if peer_namespace_fd is None else _number(IFLA_NET_NS_FD, peer_namespace_fd)
         other = nested(IFLA_INFO_DATA, attribute(VETH_INFO_PEER, _link(peer) + mtu + place))
@@ -125,7 +125,7 @@ class Rtnetlink:
         self._ask(RTM_DELLINK, wire.ACK, _link(name), fine=(errno.ENODEV,))
 
     def add_address(self, name: str, address: IPv4Interface | IPv6Interface) -> None:
-        """The address is usable at once: the kernel does not search for a duplicate first."""
+        """Add an address that is usable at once, without duplicate address detection."""
         flags = IFA_F_NODAD if address.version == 6 else 0
         header = _ADDRESS.pack(FAMILIES[address.version], address.network.prefixlen, flags, self._index(name))
         self._add(RTM_NEWADDR, header + attribute(IFA_LOCAL, address.packed))
@@ -173,7 +173,9 @@ class Rtnetlink:
     def add_rule(
         self, priority: int, table: int | None, to: str = "0.0.0.0/0", interface: str = "", mark: int = 0
     ) -> None:
-        """Route by this table what matches; without a table, drop it. `interface` is where it has come in."""
+        """Add a rule that routes matching packets by `table`, or drops them if it is None. `interface` is the
+        incoming one.
+        """
         matches = text(FRA_IIFNAME, interface) if interface else b""
         matches += _number(FRA_FWMARK, mark) if mark else b""
         self._add(RTM_NEWRULE, _rule(priority, table, to) + matches)
@@ -194,7 +196,9 @@ class Rtnetlink:
         self._ask(kind, wire.ACK | wire.CREATE | NLM_F_EXCL, body, fine=(errno.EEXIST,))
 
     def _ask(self, kind: int, flags: int, body: bytes, fine: Container[int] = ()) -> bytes:
-        """The kernel answers each of these requests with one message."""
+        """Send a request and return the kernel's single answer. Raises OSError for an error code that is not in
+        `fine`.
+        """
         self._socket.send(wire.request(kind, 1, flags, body))
         [(answered, _, answer)] = wire.messages(self._socket.recv(ANSWER_BYTES))
         if answered != wire.ERROR:
@@ -210,7 +214,7 @@ def _link(name: str, flags: int = 0, changed: int = 0) -> bytes:
 
 
 def _route(destination: str, table: int, author: int = 0, scope: int = SCOPE_NOWHERE, kind: int = 0) -> bytes:
-    """The defaults match any route to the destination."""
+    """Encode a route message. The defaults match any route to the destination."""
     network = ip_network(destination, strict=False)
     header = _ROUTE.pack(FAMILIES[network.version], network.prefixlen, author, scope, kind)
     return header + attribute(RTA_DST, network.network_address.packed) + _number(RTA_TABLE, table)

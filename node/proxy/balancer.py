@@ -18,7 +18,7 @@ class Balancer:
     def __init__(
         self, rule: Rule, now_s: Callable[[], float], admits: Callable[[str, Backend], bool] = lambda *_: True
     ) -> None:
-        """`admits`: whether a client may reach a backend at all."""
+        """Set up the balancer for a rule. `admits` tells whether a client may reach a backend at all."""
         self.admits = admits
         self._now_s = now_s
         self._turn = 0
@@ -35,8 +35,9 @@ class Balancer:
             self._clients.clear()
 
     def pick(self, client: str, failed: frozenset[Backend] = frozenset()) -> Backend | None:
-        """None when every backend has failed or there is none, and for clients that are not admitted, by the
-        service or by the backend whose turn it is."""
+        """Choose a backend for a client. Return None if there is none that has not failed, or if the Service or the
+        chosen backend does not admit the client.
+        """
         if not self.rule.admits(client):
             return None
         backend = self._choose(client, failed)

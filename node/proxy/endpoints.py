@@ -48,7 +48,7 @@ class Endpoint:
 
 
 def of_port(slices: Iterable[Object], port_name: str, protocol: str, family: str) -> list[Endpoint]:
-    """In a stable order. `family` is "IPv4" or "IPv6"."""
+    """Return the endpoints of one Service port in a stable order. `family` is "IPv4" or "IPv6"."""
     found: dict[Backend, Endpoint] = {}
     for each in slices:
         if each.get("addressType", "IPv4") != family:
@@ -63,7 +63,9 @@ def of_port(slices: Iterable[Object], port_name: str, protocol: str, family: str
 
 
 def _parse(endpoint: Object, port: int) -> Endpoint:
-    """Conditions that are not there mean ready, serving as ready, and not terminating."""
+    """Convert an endpoint of an EndpointSlice. Absent conditions mean ready, serving if ready, and not
+    terminating.
+    """
     conditions = endpoint.get("conditions") or {}
     ready = conditions.get("ready") is not False
     serving = conditions.get("serving")
@@ -80,7 +82,7 @@ def _parse(endpoint: Object, port: int) -> Endpoint:
 
 
 def usable(endpoints: Sequence[Endpoint], local: bool, where: Where) -> list[Endpoint]:
-    """Those that traffic may go to; `local` is the traffic policy."""
+    """Return the endpoints that traffic may go to. `local` is true for the traffic policy Local."""
     if local:
         endpoints = [endpoint for endpoint in endpoints if endpoint.node == where.node_name]
     ready = [endpoint for endpoint in endpoints if endpoint.ready]

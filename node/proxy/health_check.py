@@ -32,10 +32,10 @@ class HealthCheck:
         await self._http.shutdown(timeout=0)
 
     def end_forbidden(self) -> None:
-        """It leads to no backend."""
+        """Do nothing, because a health check leads to no backend."""
 
     def abort(self) -> None:
-        """`close` has ended everything."""
+        """Do nothing, because `close` has ended everything."""
 
     async def _answer(self, _: web.BaseRequest) -> web.Response:
         rule = self.balancer.rule

@@ -94,7 +94,9 @@ class HostOwner:
 
 
 async def _until_free(lock: Path) -> None:
-    """Block on the lock in a thread of its own, which the end of the process does not wait for as for a pool's."""
+    """Wait until the file lock is free. This uses a daemon thread, because the process would wait for a pool's
+    thread when it exits.
+    """
     loop, free = asyncio.get_running_loop(), asyncio.Event()
 
     def wait() -> None:

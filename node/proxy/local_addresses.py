@@ -16,7 +16,9 @@ from node.network.interface import Network
 
 class LocalAddresses:
     def __init__(self, network: Network, service_cidr: str, cluster_cidr: str) -> None:
-        """Each CIDR may be two ranges with a comma between them, one of each IP family."""
+        """Set up the node's local addresses. Each CIDR may be two ranges with a comma between them, one of each IP
+        family.
+        """
         self._network = network
         self._services = [ip_network(each, strict=False) for each in service_cidr.split(",")]
         owned = (*cluster_cidr.split(","), FABRIC_ADDRESS, str(ipv6.FABRIC_ADDRESS))
@@ -28,13 +30,13 @@ class LocalAddresses:
             await self._network.accept_local(str(each))
 
     def external(self, addresses: Set[str]) -> frozenset[str]:
-        """Those that the node has to take one by one."""
+        """Return the addresses outside the cluster's ranges, which the node has to make local one by one."""
         ranges = (*self._services, *self._owned)
         parsed = (each for each in map(ip_address, addresses) if not each.is_loopback)
         return frozenset(str(each) for each in parsed if not any(each in network for network in ranges))
 
     def is_of_others(self, address: str) -> bool:
-        """Whether another node or a pod has it."""
+        """Return whether the address belongs to another node or to a pod."""
         parsed, second = ip_address(address), self._network.second
         is_own = address == self._network.node_ip or (second is not None and parsed == second.node.ip)
         return not is_own and not parsed.is_loopback and any(parsed in each for each in self._owned)

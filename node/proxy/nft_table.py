@@ -101,7 +101,9 @@ class NftTable:
     # ---- batches
 
     def create(self, batch: Batch) -> None:
-        """The table, in which nothing happens yet. The kernel sees each kind of rule that there will be."""
+        """Add the table to the batch, not yet hooked to any traffic. The kernel sees each kind of rule that there
+        will be.
+        """
         batch.add_table(self.name)
         batch.add_map(self.name, "doors", DOOR, CHAINS)
         batch.add_map(self.name, "node-ports", (PROTOCOL, PORT), CHAINS)
@@ -120,7 +122,7 @@ class NftTable:
             self._prepare_chain(batch, 1, affinity_s)
 
     def open(self, batch: Batch, others: Iterable[str] = ()) -> None:
-        """From now on packets go through it, and no more through the `others`."""
+        """Hook the table into the packet path, and delete the tables in `others` in the same batch."""
         for other in others:
             batch.delete_table(other)
         accept = verdict(Verdict.ACCEPT)
@@ -137,7 +139,9 @@ class NftTable:
         self._add_refusal(batch)
 
     def changes(self, gone: Table, come: Table) -> Iterator[Batch]:
-        """`gone` as it was; both have what stays and differs. Each batch is whole in itself."""
+        """Yield the batches that replace the old rules in `gone` by those in `come`. A changed listener is in both.
+        Each batch is consistent by itself.
+        """
         listeners = list(dict.fromkeys((*gone, *come)))
         start = count = 0
         for end, listener in enumerate(listeners, 1):
@@ -147,7 +151,9 @@ class NftTable:
                 start, count = end, 0
 
     def sockets(self, gone: Iterable[Listener], come: Iterable[Listener]) -> Batch:
-        """At addresses of services, programs of this node serve these."""
+        """Return a batch that updates the listeners at Service addresses which programs of this node serve
+        themselves.
+        """
         batch = Batch(self._family)
         batch.delete_entries(self.name, "sockets", map(door, gone))
         batch.add_entries(self.name, "sockets", {door(each): b"" for each in come})
@@ -193,7 +199,9 @@ class NftTable:
             yield ("node-ports", key[4 * self._words :]), _chain(*kind, of_node=True)
 
     def _prepare(self, batch: Batch, listener: Listener, rule: Rule) -> None:
-        """The chains that the rule needs, and the pods that would ask themselves."""
+        """Add the chains that the rule needs, and hairpin entries for the local pods that could reach
+        themselves.
+        """
         for of_node in {False, rule.on_every_node}:
             self._prepare_chain(batch, len(rule.backends), rule.affinity_timeout_s, of_node)
         if rule.clients:
@@ -210,7 +218,7 @@ class NftTable:
             self._chains.add(name)
 
     def _prepare_guard(self, batch: Batch, chain: str, clients: tuple[Network, ...]) -> None:
-        """A chain that lets only these clients go on to the other one."""
+        """Add a chain that lets only these clients go on to `chain`, unless it exists already."""
         if (chain, clients) in self._guards:
             return
         name = self._guards[chain, clients] = f"guard-{len(self._guards)}"
@@ -257,7 +265,7 @@ class NftTable:
         batch.add_rule(self.name, name, *server, *first, lead)  # the number has become smaller just now
 
     def _add_masquerade(self, batch: Batch) -> None:
-        """Only where the answer would not come back through this node."""
+        """Add the rules that masquerade a connection only if its replies would not come back through this node."""
         table, chain, elsewhere = self.name, "leaving", is_led_elsewhere()
         both = source(self._family, self._client), destination(self._family, self._server)
         not_own = source(self._family), in_set("own", inverted=True)
@@ -269,7 +277,9 @@ class NftTable:
             batch.add_rule(table, chain, *elsewhere, *not_own, *sources, masquerade())
 
     def _add_refusal(self, batch: Batch) -> None:
-        """Programs of this node that listen at every address are no services."""
+        """Add rules that refuse unserved ports of Service addresses, which would otherwise reach programs of this
+        node that listen on every address.
+        """
         table, chain = self.name, "refused"
         batch.add_chain(table, chain, Hook.INPUT)
         batch.add_rule(table, chain, destination(self._family), in_set("own"), verdict(Verdict.ACCEPT))
@@ -292,7 +302,7 @@ def packed(address: str) -> bytes:
 
 
 def _port(number: int) -> bytes:
-    """As registers have it."""
+    """Encode a port as nftables registers hold it: big endian, padded to four bytes."""
     return struct.pack("!Hxx", number)
 
 

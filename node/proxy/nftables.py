@@ -52,7 +52,9 @@ class Nftables:
         userspace: Userspace,
         own: Callable[[], Iterable[Listener]],
     ) -> None:
-        """`own`: where the node itself serves at addresses of services."""
+        """Set up the nftables proxy. `own` returns the listeners at Service addresses that the node
+        serves itself.
+        """
         self._network = network
         self._userspace = userspace
         self._own = own
@@ -66,7 +68,9 @@ class Nftables:
         self._rest_in_node: dict[str, set[Listener]] = defaultdict(set)  # of those, by family
 
     async def start(self) -> None:
-        """Raises FilterError and OSError where the kernel lacks something; then `clean_up` is due."""
+        """Prepare the kernel's tables. Raises FilterError or OSError if the kernel lacks something; then call
+        `clean_up`.
+        """
         for each in self._kernel.values():
             await self._in_node(each.start)
         await self._network.lead_pods_through_node()
@@ -156,8 +160,9 @@ class _Kernel:
         self._in_force: NftTable | None = None
 
     def start(self) -> None:
-        """An earlier table serves until the services are known. Without one, an empty table is the trial: it spares
-        the time that the kernel takes to delete one."""
+        """Check that the kernel accepts the rules. An earlier table keeps serving until the Services are known.
+        Without one, the real, empty table is the trial, which saves the time that deleting a table takes.
+        """
         if any(name.startswith(PREFIX) for name in tables(self.place.family)):
             trial(self.place)
         else:
@@ -181,7 +186,7 @@ class _Kernel:
         _forget_flows(change, self.place)
 
     def _renew(self, sockets: set[Listener]) -> NftTable:
-        """A new table, then the step from the previous one."""
+        """Build a complete new table, then switch to it from the previous ones in one batch."""
         previous = [name for name in tables(self.place.family) if name.startswith(PREFIX)]
         name = next(name for each in count(1) if (name := f"{PREFIX}{each}") not in previous)
         made = NftTable(name, self.place)
@@ -197,12 +202,14 @@ class _Kernel:
 
 
 def is_loopback(address: str) -> bool:
-    """Pods are led by the kernel to load balancers there; the node's own packets never leave its loopback."""
+    """Return whether the address is a loopback one. The kernel leads pods to load balancers there, while the node's
+    own packets never leave its loopback.
+    """
     return address.startswith("127.") or address == "::1"
 
 
 def is_private(address: str) -> bool:
-    """A loopback address that no load balancer has."""
+    """Return whether the address is a loopback address that no load balancer can have."""
     return address.startswith("127.0.") or address == "::1"
 
 
@@ -217,12 +224,12 @@ def trial(place: Place) -> None:
 
 
 def try_kernel() -> None:
-    """In the calling thread's namespace, which may be any."""
+    """Check that the kernel accepts the proxy's rules, in the calling thread's namespace, which may be any."""
     trial(Place("172.30.0.11", ip_network("10.244.1.0/24"), (ip_network("172.30.0.0/24"),)))
 
 
 async def clean_up(network: Network) -> None:
-    """What an agent before has left, for who does not use it."""
+    """Delete the nftables tables that an earlier agent has left, when this one does not use them."""
     if network.host_netns_path is None:
         return
 
@@ -241,7 +248,7 @@ async def clean_up(network: Network) -> None:
 
 
 def _forget_flows(change: Change, place: Place) -> None:
-    """Clients by UDP move at once when their server is gone."""
+    """Delete the conntrack entries of UDP flows whose backend is gone, so that their clients move at once."""
     servers: dict[Address, set[Address]] = {}
     of_nodes: dict[int, set[Address]] = {}
     for listener in (*change.gone, *change.come):
@@ -265,7 +272,7 @@ def _forget_flows(change: Change, place: Place) -> None:
 
 
 def _places(network: Network) -> list[Place]:
-    """The node's, by family; IPv4 first."""
+    """Return the node's addresses and ranges for each IP family, IPv4 first."""
     gateway, host = (ip_network(each) for each in (FABRIC_ADDRESS.partition("/")[0], HOST_ADDRESS))
     nodes = without(ip_network(FABRIC_ADDRESS, strict=False), gateway, host, *API_SERVERS)
     found = [Place(network.node_ip, ip_network(network.pod_cidr), tuple(nodes))]

@@ -34,7 +34,9 @@ class PublishedPorts:
         ingress: Mapping[int, int],
         warn: Callable[[str], None],
     ) -> None:
-        """`ingress` has the controller's ports at 127.0.0.1, by the node's port for which they stand."""
+        """Set up the published ports. `ingress` has the controller's ports at 127.0.0.1, by the node's port for
+        which they stand.
+        """
         self._network = network
         self._held = held
         self._ingress = ingress

@@ -69,7 +69,7 @@ def family_of(address: str) -> str:
 
 
 def for_service(service: Object, slices: Iterable[Object], where: Where) -> dict[Listener, Rule]:
-    """Everything to listen on for one Service, in a stable order of backends."""
+    """Return all listeners of one Service with their rules, whose backends are in a stable order."""
     if not is_proxied(service):
         return {}
     found: dict[Listener, Rule] = {}
@@ -83,14 +83,16 @@ def for_service(service: Object, slices: Iterable[Object], where: Where) -> dict
 
 
 def addresses_of(service: Object) -> set[str]:
-    """At which the node serves it, or refuses it while it has no endpoints."""
+    """Return the addresses at which the node serves a Service, or refuses it while it has no endpoints."""
     return (
         {*_cluster_addresses(service["spec"]), *_outside_addresses(service)} if is_proxied(service) else set()
     )
 
 
 def is_proxied(service: Object) -> bool:
-    """Not headless, not an alias, not another proxy's."""
+    """Return whether this proxy serves the Service: it is not headless, not an ExternalName, and not another
+    proxy's.
+    """
     spec = service["spec"]
     if spec.get("type") == "ExternalName" or spec.get("clusterIP") in (None, "", "None"):
         return False
@@ -130,14 +132,14 @@ def _for_port(
 
 
 def _fits(listener: Listener, family: str, spec: Object) -> bool:
-    """On the host, the service's first family is served."""
+    """Return whether the listener serves this IP family. On the host, the Service's first family is served."""
     return family == (family_of(spec["clusterIP"]) if listener.on_host else listener.family)
 
 
 def _balanced(
     service: Object, number: int, protocol: str, everywhere: Rule, where: Where
 ) -> dict[Listener, Rule]:
-    """The load balancer of this machine."""
+    """Return the listeners of this machine's load balancer for one port of the Service."""
     made = {}
     for each in load_balancers.served(service):
         if (each.port, each.protocol) == (number, protocol):
@@ -184,7 +186,9 @@ def _cluster_addresses(spec: Object) -> list[str]:
 
 
 def _outside_addresses(service: Object) -> list[str]:
-    """IPv6 has several spellings, so they are normalized."""
+    """Return the Service's external and virtual addresses. External IPs are normalized, as IPv6 has several
+    spellings.
+    """
     return [
         *(str(ip_address(each)) for each in service["spec"].get("externalIPs") or ()),
         *_virtual_addresses(service),

@@ -54,7 +54,7 @@ class Proxier(Protocol):
         """Return what cannot be served, and why; it is tried again. `changed`: all that may differ from before."""
 
     def end_forbidden(self) -> None:
-        """NetworkPolicies have changed."""
+        """End the connections that changed NetworkPolicies now forbid."""
 
     async def close(self) -> None: ...
 
@@ -63,12 +63,14 @@ class StandIn(Protocol):
     """Something of the node's own that serves at the address of a service as long as the service cannot."""
 
     def listeners(self) -> Iterable[Listener]:
-        """Where it would serve."""
+        """Return the listeners that the stand-in would serve."""
 
     async def give_way(self, taken: Container[Listener]) -> None: ...
 
     async def stand_in(self, taken: Container[Listener]) -> dict[Listener, str]:
-        """Where it cannot listen, and why; it is tried again."""
+        """Serve the listeners that are not `taken`. Return those that failed, with the reasons; they are tried
+        again.
+        """
 
     async def close(self) -> None: ...
 
@@ -90,9 +92,10 @@ class ServiceProxy:
         external_ips: Iterable[str] = (),
         held: HeldSockets | None = None,
     ) -> None:
-        """`host_lock`: the file whose owner serves node ports and load balancers on the host; None: nobody does.
-        `cluster_cidr`: the range of all pods. `external_ips`: where that owner serves node ports besides.
-        `held`: the supervisor's sockets, with which every agent can stand in for the owner."""
+        """Set up the service proxy. The owner of the file `host_lock` serves node ports and load balancers on the
+        host, and node ports also at `external_ips`; without that file nobody does. `cluster_cidr` is the range of
+        all pods. `held` has the supervisor's sockets, with which every agent can stand in for the owner.
+        """
         self._stands_in = held is not None and host_lock is not None
         self._external_ips = [each for each in external_ips if each != LOOPBACK]
         self._network = network
@@ -160,7 +163,9 @@ class ServiceProxy:
             await self._stand_in.close()
 
     async def _choose(self) -> None:
-        """The mode that was asked for, or else the one that works everywhere."""
+        """Switch to nftables if that was asked for and works. Otherwise stay in userspace, which works
+        everywhere.
+        """
         if self._mode == NFTABLES and self._network.host_netns_path is not None:
             own = self._stand_in.listeners if self._stand_in is not None else tuple
             kernel = Nftables(self._network, self._cluster_cidr, self._userspace, own)
@@ -184,12 +189,12 @@ class ServiceProxy:
             await self._status.start(self._network)
 
     def listeners(self) -> dict[Listener, Rule]:
-        """What is served now."""
+        """Return the listeners that are served now, with their rules."""
         unserved = self._failed | self._unapplied
         return {listener: rule for listener, rule in self._wanted.table.items() if listener not in unserved}
 
     def failures(self) -> dict[Listener, str]:
-        """What cannot be listened on, and why; it is tried again."""
+        """Return the listeners that could not be opened, with the reasons. They are tried again."""
         return dict(self._failed)
 
     # events
@@ -340,7 +345,9 @@ class ServiceProxy:
         return served
 
     def _serves_on_host(self, listener: Listener) -> bool:
-        """On the loopback network the node's own address may be the host's already."""
+        """Return whether to open this listener on the host. On the loopback network the node's own address may be
+        the host's already.
+        """
         return self._listens_on_host() and listener.address != self._network.node_ip
 
     def _listens_on_host(self) -> bool:

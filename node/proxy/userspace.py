@@ -39,7 +39,7 @@ class Running(Protocol):
     async def close(self) -> None: ...
 
     def end_forbidden(self) -> None:
-        """Clients that may not reach their backend any more lose it."""
+        """End the connections of clients that may no longer reach their backend."""
 
     def abort(self) -> None: ...
 
@@ -72,7 +72,7 @@ class Userspace:
         self._sticky: dict[tuple[str, str], dict[Listener, Balancer]] = {}  # by service port and family
 
     async def take_over(self) -> None:
-        """Go on with the connections that the previous agent has left."""
+        """Resume the connections that the previous agent has handed over."""
         if self._held is None:
             return
         try:

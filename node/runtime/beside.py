@@ -47,7 +47,9 @@ class PartOfNetwork:
 
 class WithBuiltIn:
     def __init__(self, usual: Runtime, make: Callable[[], Runtime], has_pods: bool) -> None:
-        """`make` the built-in one; `has_pods`: an agent before us has left it some."""
+        """Wrap the node's usual runtime. `make` creates the built-in one, and `has_pods` says whether an earlier
+        agent has left pods in it.
+        """
         self.name, self.version = usual.name, usual.version
         self._usual = usual
         self._make = make
@@ -95,7 +97,7 @@ class WithBuiltIn:
         return [self._usual, *([self._built_in] if self._built_in else [])]
 
     def _of(self, number: str) -> Runtime:
-        """Whose sandbox or container that is."""
+        """Return the runtime that has the sandbox or container with this ID."""
         return self._built_in if self._built_in and number in self._its else self._usual
 
     async def let_go(self, path: Path) -> None:
@@ -186,8 +188,9 @@ class WithBuiltIn:
         return await (await self._by(handler)).pull_image(image, has_command, request)
 
     async def list_images(self) -> list[HeldImage]:
-        """The built-in one's are those of `balsa image ls`, which all clusters share; it manages them all the
-        same."""
+        """List the usual runtime's images. Those of the built-in one are the images of `balsa image ls`, which all
+        clusters share; it is asked too, because it still manages them.
+        """
         found = [await runtime.list_images() for runtime in self._running()]
         return found[0]
 

@@ -69,7 +69,9 @@ def reset() -> None:
 
 
 def reset_signals() -> None:
-    """Python ignores some signals, and a shell ignores others in the commands that it runs in the background."""
+    """Restore the default handling of all signals, and unblock them. Python ignores some, and a shell ignores
+    others in the commands that it runs in the background.
+    """
     for number in signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}:
         signal.signal(number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
@@ -91,6 +93,8 @@ def _is_below(limit: int, other: int) -> bool:
 
 
 def _may(capability: int) -> bool:
-    """Those of a user namespace do not count for this."""
+    """Return whether we have the capability in the initial user namespace. Those of another namespace do
+    not count.
+    """
     with open("/proc/self/uid_map") as file:  # noqa: PTH123 shims do without pathlib
         return file.read().split() == ["0", "0", str(0xFFFFFFFF)] and linux.is_capable(capability)

@@ -268,12 +268,12 @@ class TerminalSize:
 
 class Source(Protocol):
     async def read(self) -> bytes:
-        """Some bytes; b"" when there are no more."""
+        """Return the next bytes, or b"" at the end."""
 
 
 class Sink(Protocol):
     async def write(self, data: bytes) -> None:
-        """Waits while the reader is slow. What it raises ends the exec or attach that writes to it."""
+        """Write data, waiting while the reader is slow. An exception ends the exec or attach that writes here."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,7 +327,7 @@ class Runtime(Protocol):
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]
     ) -> None:
-        """Other limits and annotations for a running container; raises UpdateError, and then nothing changed."""
+        """Change a running container's limits and annotations. If it raises UpdateError, nothing has changed."""
 
     async def remove_container(self, container_id: str) -> None: ...
 
@@ -336,7 +336,9 @@ class Runtime(Protocol):
     async def container_status(self, container_id: str) -> ContainerStatus: ...
 
     async def writable_layer(self, container_id: str) -> DiskUsage:
-        """What the container has written outside of its volumes; nothing for one that is gone."""
+        """Return the disk usage of what the container has written outside its volumes, which is zero once it is
+        gone.
+        """
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult: ...
 
@@ -349,8 +351,9 @@ class Runtime(Protocol):
         ends the container's when it was created with stdin_once and without a terminal; else it ends the call."""
 
     async def image_status(self, image: str, has_command: bool, handler: str = "") -> ImageStatus | None:
-        """None: it is not here. `has_command` and `handler` as for `pull_image`. Raises ImageError for what is no
-        name."""
+        """Return the image's status, or None if it is absent. `has_command` and `handler` are as for `pull_image`.
+        Raises ImageError for an invalid name.
+        """
 
     async def pull_image(
         self, image: str, has_command: bool, request: PullRequest = NOBODY, handler: str = ""

@@ -10,7 +10,7 @@ CONTAINERD, BUILT_IN = "containerd", "runtime"  # their directories in the node'
 
 
 def end_pods(node_root: Path) -> None:
-    """Blocks until they are gone."""
+    """End the node's pods in both runtimes, and block until they are gone."""
     end_processes(node_root)
     end_containerd(node_root)
 
@@ -33,7 +33,9 @@ def keepers(node_root: Path) -> list[int]:
 
 
 def end_processes(node_root: Path, but: str = "") -> bool:
-    """`but`: the handler of pods that stay. Whether there are such."""
+    """Kill the pods of the built-in runtime, except those with the handler `but`. Return whether any were
+    spared.
+    """
     from node.runtime.process.runtime import kill_all  # most commands end no pod
 
     root = node_root / BUILT_IN

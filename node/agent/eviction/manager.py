@@ -81,7 +81,9 @@ class EvictionManager:
                 await self._parts.clock.sleep(self._settings.interval_s)
 
     async def round(self) -> list[PodWorker]:
-        """Who was evicted."""
+        """Check storage limits and eviction thresholds once, and return the workers of the pods that were
+        evicted.
+        """
         verdict, observations = self.look()
         active = {uid(each.pod): each for each in self._workers() if each.occupies and _has_run(each)}
         evicted = await self._beyond_their_limits(active)
@@ -128,7 +130,9 @@ class EvictionManager:
         worker.end(Outcome("Failed", ranking.REASON, message, grace_s, disruption))
 
     async def _wait_until_released(self, evicted: list[PodWorker]) -> None:
-        """Until then the memory and the disk are as short as before, and another pod would go for nothing."""
+        """Wait, up to a timeout, until the evicted pods are cleaned up. Until then memory and disk are as short as
+        before, and another pod would be evicted needlessly.
+        """
         clock = self._parts.clock
         deadline_s = clock.monotonic() + CLEANUP_TIMEOUT_S
         while not all(each.is_released for each in evicted) and clock.monotonic() < deadline_s:

@@ -50,7 +50,7 @@ class PodUse:
 
     @property
     def disk_bytes(self) -> int:
-        """Local ephemeral storage."""
+        """Return the bytes of local ephemeral storage that the pod uses."""
         own = sum(each.log_bytes + each.rootfs_bytes for each in self.containers.values())
         return own + sum(size for name, size in self.volumes.items() if name not in self.memory_volumes)
 
@@ -65,7 +65,7 @@ def used(use: PodUse, resource: str) -> int:
 
 
 def rank(uses: Iterable[PodUse], resource: str) -> list[PodUse]:
-    """The first to go first."""
+    """Sort pods in the order of eviction: those above their request first, then by low priority, then by excess."""
 
     def key(use: PodUse) -> tuple[bool, int, int]:
         excess = used(use, resource) - qos.pod_requests(use.pod).get(resource, ZERO).value()
@@ -79,12 +79,12 @@ def priority(pod: Obj) -> int:
 
 
 def is_critical(pod: Obj) -> bool:
-    """Such a pod is neither evicted nor turned away."""
+    """Return whether the pod is critical, and so is neither evicted nor rejected under pressure."""
     return is_static(pod) or is_mirror(pod) or priority(pod) >= SYSTEM_CRITICAL_PRIORITY
 
 
 def check_admission(pod: Obj, conditions: frozenset[str]) -> None:
-    """A node that is short of something takes no more of those that make it worse. Raises Rejected."""
+    """Raise Rejected if the node is under pressure that this pod would make worse."""
     if not conditions or is_critical(pod):
         return
     if conditions == {"MemoryPressure"}:
@@ -124,7 +124,7 @@ def shown(amount: int, resource: str) -> str:
 
 
 def over_its_limits(use: PodUse) -> str | None:
-    """Local storage that a pod has used beyond its own limits: the message of its eviction."""
+    """Return the eviction message if the pod uses more local storage than its own limits allow, else None."""
     for volume in use.pod["spec"].get("volumes") or []:
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and use.volumes.get(volume["name"], 0) > qos.amounts({"": limit})[""].value() > 0:
@@ -149,7 +149,7 @@ def _storage_limits(containers: Sequence[Obj]) -> dict[str, Quantity]:
 
 
 def has_storage_limits(pod: Obj) -> bool:
-    """Whether there is anything to look for in `over_its_limits`."""
+    """Return whether the pod has any limit that `over_its_limits` would check."""
     volumes = pod["spec"].get("volumes") or []
     return bool(_storage_limits(main_containers(pod))) or any(
         (each.get("emptyDir") or {}).get("sizeLimit") for each in volumes

@@ -60,7 +60,7 @@ class Threshold:
 def parse_thresholds(
     hard: str = DEFAULT_HARD, soft: str = "", soft_grace: str = "", min_reclaim: str = ""
 ) -> tuple[Threshold, ...]:
-    """Raises ValueError with what is wrong."""
+    """Parse the eviction flags into thresholds. Raises ValueError with what is wrong."""
     graces = {signal: parse_duration(value) for signal, value in _pairs(soft_grace, "=")}
     reclaims = {signal: _amount(signal, value) for signal, value in _pairs(min_reclaim, "=")}
     made = [
@@ -74,14 +74,14 @@ def parse_thresholds(
 
 
 def hard_amount(thresholds: Sequence[Threshold], signal: str, capacity: int) -> int:
-    """What the hard threshold of `signal` keeps back from what pods may ask for."""
+    """Return the amount that the hard threshold of `signal` withholds from the node's allocatable."""
     return max(
         (each.amount.of(capacity) for each in thresholds if each.signal == signal and each.is_hard), default=0
     )
 
 
 def _statements(text: str) -> list[tuple[str, Amount]]:
-    """0% and 100% switch a threshold off, as for kubelet."""
+    """Parse a list of `signal<amount`. As in the kubelet, 0% and 100% switch a threshold off."""
     found = [(signal, _amount(signal, value)) for signal, value in _pairs(text, "<")]
     return [(signal, amount) for signal, amount in found if amount.fraction not in (0.0, 1.0)]
 

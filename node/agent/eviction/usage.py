@@ -55,7 +55,7 @@ def measure(
     pods_root: Path,
     log_root: Path,
 ) -> list[PodUse]:
-    """`layers`: what containers have written, by their ids."""
+    """Measure what each pod uses. `layers` has the usage of each container's writable layer, by container ID."""
     processes = stats.read_processes()
     return [_pod(pod, containers, layers, processes, pods_root, log_root) for pod, containers in pods]
 
@@ -92,7 +92,7 @@ def _pod(
 
 
 def _memory_volume_bytes(running: Sequence[ContainerStatus], directory: Path) -> int | None:
-    """None: the directory is on a disk, or nobody has it mounted."""
+    """Return the bytes used in a memory-backed volume, or None if it is on a disk or no container mounts it."""
     for status in running:
         for mount in status.config.mounts:
             if mount.host_path == str(directory):
@@ -104,7 +104,7 @@ def _memory_volume_bytes(running: Sequence[ContainerStatus], directory: Path) ->
 
 
 def _is_tmpfs(path: Path) -> bool:
-    """Whether the state directory itself is kept in memory: then no volume is a filesystem of its own."""
+    """Return whether `path` is on a tmpfs. If the state directory is, no volume is a filesystem of its own."""
     try:
         device = path.stat().st_dev
     except OSError:

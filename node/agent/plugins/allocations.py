@@ -29,7 +29,7 @@ class Allocations:
         self.resources: set[str] = set()
 
     def load(self) -> None:
-        """A damaged file counts as none."""
+        """Load the saved allocations. A damaged file counts as empty."""
         try:
             document = json.loads(self._file.read_bytes())
             self._all = [Allocation(**each) for each in document["allocations"]]
@@ -54,7 +54,7 @@ class Allocations:
         self.save()
 
     def keep(self, pods: Collection[str]) -> None:
-        """Devices of other pods are free again."""
+        """Keep only the allocations of `pods`, which frees the devices of all others."""
         left = [each for each in self._all if each.pod in pods]
         if len(left) != len(self._all):
             self._all = left

@@ -23,7 +23,9 @@ Spec = Mapping[str, Any]
 
 
 def edits(names: Iterable[str], places: Places) -> Edits:
-    """Raises ConfigError for a device that no file describes."""
+    """Return the container edits of the named CDI devices. Raises ConfigError for a device that no file
+    describes.
+    """
     wanted = list(dict.fromkeys(names))
     if not wanted:
         return Edits()
@@ -51,7 +53,9 @@ def _find(specs: Iterable[Spec], kind: str, device: str) -> tuple[Spec | None, S
 
 
 def _specs(directories: Iterable[Path]) -> Iterable[Spec]:
-    """A file that cannot be read has no devices; who asks for them hears that they are missing."""
+    """Yield the CDI specs in the directories. An unreadable file is skipped, so its devices are reported as
+    missing.
+    """
     for directory in directories:
         for path in sorted(directory.glob("*")) if directory.is_dir() else ():
             if path.suffix not in (".json", ".yaml") or path.stat().st_size > MAX_FILE_BYTES:

@@ -43,7 +43,9 @@ class Claims:
         came: Callable[[], Awaitable[None]],
         changed: Callable[[], None] = lambda: None,
     ) -> None:
-        """`came` is called after a driver has registered, and `changed` when a device's health is another."""
+        """Set up the claims. `came` is called after a driver has registered, and `changed` when a device's health
+        changes.
+        """
         self._changed = changed
         self._health: dict[str, ClaimHealth] = {}  # by driver
         self._places = places
@@ -162,11 +164,13 @@ class Claims:
                         yield driver, device
 
     def pods(self) -> set[str]:
-        """The uids of those that have prepared claims."""
+        """Return the UIDs of the pods that have prepared claims."""
         return {pod for known in self._prepared.values() for pod in known["pods"]}
 
     async def release(self, pod_uid: str) -> None:
-        """The pod has ended. Raises ClaimError when a driver does not take its devices back."""
+        """Release the claims of an ended pod, and unprepare those that no other pod uses. Raises ClaimError if a
+        driver does not take its devices back.
+        """
         async with self._lock:
             for key, known in list(self._prepared.items()):
                 if pod_uid not in known["pods"]:

@@ -36,7 +36,9 @@ class CsiDriver:
         await self._connection.close()
 
     async def introduce(self) -> NodeInfo:
-        """Before anything else. Raises VolumeError."""
+        """Fetch the driver's node info and capabilities. Call this first. Raises VolumeError if the
+        driver fails.
+        """
         info = await self._call("NodeGetInfo", {}, "NodeGetInfoResponse")
         response = await self._call("NodeGetCapabilities", {}, "NodeGetCapabilitiesResponse")
         self._abilities = {each.get("rpc", {}).get("type", 0) for each in response.get("capabilities", ())}
@@ -44,14 +46,16 @@ class CsiDriver:
         return NodeInfo(info.get("node_id", ""), info.get("max_volumes_per_node", 0), topology)
 
     def lock(self, volume_id: str) -> asyncio.Lock:
-        """Pods that share a volume stage and unstage it one after the other."""
+        """Return the volume's lock, so that pods that share it stage and unstage it one after the other."""
         return self._locks.setdefault(volume_id, asyncio.Lock())
 
     def can(self, ability: int) -> bool:
         return ability in self._abilities
 
     async def mount(self, method: str, request: Fields, field: str, place: Path) -> None:
-        """NodeStageVolume or NodePublishVolume, whose `field` names where. Raises VolumeError."""
+        """Call NodeStageVolume or NodePublishVolume with `place` in the request's `field`, and take over the
+        driver's mount. Raises VolumeError if either step fails.
+        """
         await self._call(method, {**request, field: self.view(place)})
         try:
             pid = await asyncio.to_thread(owner_of, self._socket)
@@ -60,7 +64,9 @@ class CsiDriver:
             raise VolumeError(f"cannot take over the mount of driver {self.name}: {error}") from error
 
     async def unmount(self, method: str, volume_id: str, field: str, place: Path) -> None:
-        """NodeUnpublishVolume or NodeUnstageVolume. Raises VolumeError."""
+        """Unmount `place`, then call NodeUnpublishVolume or NodeUnstageVolume. Raises VolumeError if
+        either fails.
+        """
         try:
             await asyncio.to_thread(mounts.release, place)
         except OSError as error:
@@ -68,18 +74,18 @@ class CsiDriver:
         await self._call(method, {"volume_id": volume_id, field: self.view(place)})
 
     async def expand(self, request: Fields) -> int:
-        """The size that the volume has then, in bytes; 0: the driver does not say. Raises VolumeError."""
+        """Expand a volume and return its new size in bytes, or 0 if the driver does not say. Raises VolumeError."""
         answer = await self._call("NodeExpandVolume", request, "NodeExpandVolumeResponse")
         return int(answer.get("capacity_bytes", 0))
 
     async def usage(self, volume_id: str, place: Path) -> list[Fields]:
-        """One entry for bytes, one for inodes. Raises VolumeError."""
+        """Return a volume's usage, with one entry for bytes and one for inodes. Raises VolumeError."""
         request = {"volume_id": volume_id, "volume_path": self.view(place)}
         answer = await self._call("NodeGetVolumeStats", request, "NodeGetVolumeStatsResponse")
         return list(answer.get("usage", ()))
 
     def view(self, place: Path) -> str:
-        """The name by which the driver knows a place below the node's directory."""
+        """Return the path by which the driver knows a place below the node's directory."""
         if not self._sees_kubelet:
             return str(place)
         return str(KUBELET / place.relative_to(self._places.kubelet))

@@ -31,12 +31,14 @@ class CsiNode:
         self._name = name
 
     async def create(self) -> None:
-        """Every node has one, drivers or not."""
+        """Create the CSINode object if it is missing. Every node has one, even without drivers."""
         if await self._client.find(gvr.CSI_NODES, self._name) is None:
             await self._create()
 
     async def add(self, driver: str, info: NodeInfo) -> None:
-        """Raises VolumeError for what cannot be."""
+        """Record a driver in the Node and the CSINode. Raises VolumeError for an empty node ID or a topology label
+        that conflicts.
+        """
         if not info.node_id:
             raise VolumeError("error adding CSI driver node info: driverNodeID must not be empty")
         node = await self._client.get(gvr.NODES, self._name)

@@ -77,10 +77,10 @@ class Devices:
             self._allocations.save()
 
     async def deregister(self, name: str) -> None:
-        """Its list ends by itself."""
+        """Do nothing, because the plugin's stream of device lists ends by itself."""
 
     def counts(self) -> dict[str, tuple[int, int]]:
-        """Capacity and what of it can be given to pods, by resource."""
+        """Return the capacity and the allocatable count of each resource."""
         found = dict.fromkeys(self._allocations.resources, (0, 0))
         for name, plugin in self._plugins.items():
             if plugin.ended_at_s is None or asyncio.get_running_loop().time() < plugin.ended_at_s + GRACE_S:
@@ -90,7 +90,7 @@ class Devices:
     # ---- pods
 
     async def allocate(self, pod: Obj) -> None:
-        """Once for each pod. Raises Rejected."""
+        """Allocate the pod's devices unless it has them already. Raises Rejected if that fails."""
         wanted = list(self._wanted(pod))
         if not wanted:
             return
@@ -105,7 +105,9 @@ class Devices:
                 raise Rejected("UnexpectedAdmissionError", message) from error
 
     async def _allocate(self, pod: Obj, wanted: list[tuple[Obj, str, int]]) -> list[Allocation]:
-        """Devices of init containers are used again by those that follow."""
+        """Choose devices for each container. Those of an init container are reused by the containers that
+        follow.
+        """
         made: list[Allocation] = []
         lent: dict[str, set[str]] = {}
         inits = {id(each) for each in pod["spec"].get("initContainers") or () if not is_sidecar(each)}
@@ -145,7 +147,9 @@ class Devices:
         return answer
 
     async def edits(self, pod: Obj, container: Obj) -> Edits:
-        """What the container gets, each time it starts. Raises ConfigError."""
+        """Return what the devices add to the container, each time it starts. Raises ConfigError if a
+        plugin fails.
+        """
         found = self._allocations.of(uid(pod), container["name"])
         for each in found:
             plugin = self._plugins.get(each.resource)
@@ -185,7 +189,9 @@ class Devices:
         return Mount(mount["container_path"], path, read_only, of_node=own is not None)
 
     def _wanted(self, pod: Obj) -> Iterator[tuple[Obj, str, int]]:
-        """In the order in which they start."""
+        """Yield each container's device requests as (container, resource, count), in the order in which
+        they start.
+        """
         for _, container in containers_by_role(pod):
             for name, amount in ((container.get("resources") or {}).get("limits") or {}).items():
                 if name in self._allocations.resources and (count := parse(amount).value()):
@@ -193,7 +199,7 @@ class Devices:
 
 
 async def _asked(call: Awaitable[T], what: str = "") -> T:
-    """Raises ConfigError for a plugin that fails."""
+    """Await a call to a plugin, and raise ConfigError if it fails."""
     from control_plane.client.rpc import CallFailed
 
     try:

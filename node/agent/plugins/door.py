@@ -34,7 +34,7 @@ class Door:
         self._lock = asyncio.Lock()
 
     async def start(self) -> None:
-        """Plugins of before see their sockets vanish, and register again."""
+        """Listen for registrations. Old sockets are removed first, which makes their plugins register again."""
         self._directory = os.open(self._path, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
         for each in self._path.iterdir():
             if stat.S_ISSOCK(each.lstat().st_mode):
@@ -53,7 +53,7 @@ class Door:
             self._directory = -1
 
     def _short(self, name: str) -> str:
-        """Paths of sockets are limited to 108 bytes, state directories are not."""
+        """Return a short path to a socket in the directory, because socket paths are limited to 108 bytes."""
         return f"/proc/self/fd/{self._directory}/{name}"
 
     async def _lead(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

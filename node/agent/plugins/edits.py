@@ -17,7 +17,7 @@ class Edits:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
     def apply(self, config: ContainerConfig) -> ContainerConfig:
-        """Variables and mounts of the pod itself win."""
+        """Return `config` with these edits applied. The pod's own variables and mounts take precedence."""
         own = {name for name, _ in config.env}
         taken = {each.container_path for each in config.mounts}
         groups = tuple(dict.fromkeys((*config.security.supplemental_groups, *self.groups)))
@@ -32,7 +32,7 @@ class Edits:
 
 
 def together(every: Iterable[Edits]) -> Edits:
-    """The first that sets a variable wins; what two of them bring is there once."""
+    """Merge edits into one. The first that sets a variable wins, and duplicates appear once."""
     env: dict[str, str] = {}
     annotations: dict[str, str] = {}
     mounts: dict[str, Mount] = {}

@@ -49,7 +49,9 @@ class Plugins:
         self._watcher = Watcher(places.registry, handlers, client.clock)
 
     async def start(self) -> None:
-        """Drivers that an earlier agent knew are here again before the first pod asks for them."""
+        """Load the saved state and register existing drivers, so that they are back before the first pod needs
+        them.
+        """
         self.places.make()
         self.devices.load()
         self._claims.load()
@@ -87,7 +89,7 @@ class Plugins:
         await self._claims.release(pod_uid)
 
     async def release_orphans(self, known: Collection[str]) -> None:
-        """Claims of pods that went while the agent or a driver was away."""
+        """Release the claims of pods that went while the agent or a driver was away."""
         for pod_uid in self._claims.pods() - set(known):
             try:
                 await self._claims.release(pod_uid)

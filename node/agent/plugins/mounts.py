@@ -36,7 +36,7 @@ def separate() -> None:
 
 
 def is_mounted(path: Path | str, pid: int | str = "self") -> bool:
-    """`path` as that process sees it."""
+    """Return whether `path` is a mount point as the process `pid` sees it."""
     return any(point == str(path) for point, _ in linux.mounts(pid))
 
 
@@ -73,7 +73,7 @@ def mount_sysfs(netns_path: str, place: Path) -> bool:
 
 
 def release(path: Path) -> None:
-    """Whatever is mounted there."""
+    """Unmount everything that is mounted at `path`."""
     while is_mounted(path):
         linux.umount(str(path), linux.MNT_DETACH)
 

@@ -34,7 +34,7 @@ class Places:
 
     @property
     def pods(self) -> Path:
-        """The directory of volumes that drivers mount, and of nothing else."""
+        """Return the directory that holds only the volumes that drivers mount."""
         return self.kubelet / "pods"
 
     @property
@@ -47,7 +47,7 @@ class Places:
 
     @property
     def host(self) -> Path:
-        """The root of the hostPath volumes that the machine does not have."""
+        """Return the root of the hostPath volumes that the machine does not have."""
         return self.root / "host"
 
     @property
@@ -67,7 +67,7 @@ class Places:
             each.mkdir(mode=MODE, parents=True, exist_ok=True)
 
     def of_node(self, path: str) -> Path | None:
-        """What the node has in place of that path of a machine; None: the machine's own."""
+        """Return the node's private substitute for a host path, or None if the machine's own path is used."""
         wanted = Path(os.path.normpath(path))
         for named, own in ((KUBELET, self.kubelet), *((each, self.cdi) for each in CDI)):
             if wanted.is_relative_to(named):

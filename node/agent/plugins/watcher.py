@@ -96,7 +96,7 @@ class Watcher:
             await connection.close()
 
     async def _take(self, path: Path, seen: _Seen, info: dict[str, object]) -> str:
-        """Why not; empty: it is registered."""
+        """Register a plugin with the handler of its type. Return why that failed, or an empty string on success."""
         kind, name = str(info.get("type", "")), str(info.get("name", ""))
         handler = self._handlers.get(kind)
         if handler is None:
@@ -129,7 +129,7 @@ class Watcher:
 
 
 def _sockets(directory: Path) -> dict[Path, tuple[int, int]]:
-    """In its folders too; hidden ones are not meant."""
+    """Return the inode and ctime of each socket below `directory`, skipping hidden files and folders."""
     found: dict[Path, tuple[int, int]] = {}
     for folder, folders, names in os.walk(directory):
         folders[:] = [each for each in folders if not each.startswith(".")]

@@ -77,7 +77,9 @@ class Outcome:
         }
 
     def encode(self, version: int) -> bytes:
-        """For the error stream: a Status since version 4 of the protocols, words when it failed before."""
+        """Encode the outcome for the error stream: a Status since protocol version 4, and before that a failure's
+        text.
+        """
         status = self.status()
         if version >= 4:
             return json.dumps(status).encode()
@@ -85,7 +87,7 @@ class Outcome:
 
 
 async def outcome_of(run: Run, streams: Streams, what: str) -> Outcome:
-    """`what` begins the message when it could not be run."""
+    """Run the command and return its outcome. If it cannot be run, the error message begins with `what`."""
     try:
         return Outcome(code=await run(streams))
     except RuntimeError_ as error:
@@ -93,7 +95,7 @@ async def outcome_of(run: Run, streams: Streams, what: str) -> Outcome:
 
 
 async def terminal_sizes(source: Source) -> AsyncIterator[TerminalSize]:
-    """The sizes in a stream of JSON documents, one after another; what is none of them ends it."""
+    """Yield the terminal sizes in a stream of JSON documents. Anything that is not a size ends the stream."""
     decoder, text = json.JSONDecoder(), ""
     while data := await source.read():
         text += data.decode("ascii", "replace")

@@ -153,7 +153,7 @@ class Pipe:
         return data
 
     async def feed(self, data: bytes) -> None:
-        """Waits while too much is unread."""
+        """Add data for the reader, waiting first while too much is unread."""
         while len(self._unread) >= MAX_UNREAD_BYTES and not self._discarding:
             self._has_room.clear()
             await self._has_room.wait()
@@ -185,7 +185,7 @@ async def accept(request: web.Request, protocol: str) -> web.WebSocketResponse:
 
 
 async def receive(response: web.WebSocketResponse) -> bytes | None:
-    """The next message's bytes; None when the client has closed or gone."""
+    """Return the next message's bytes, or None if the client has closed the connection or gone."""
     message = await response.receive()
     if message.type is WSMsgType.BINARY:
         return bytes(message.data)

@@ -48,10 +48,10 @@ class Local(Protocol):
     async def write(self, data: bytes) -> None: ...
 
     async def end(self) -> None:
-        """The pod sends no more."""
+        """Tell the client that the pod sends no more."""
 
     async def reset(self) -> None:
-        """The pod's side, or the client's, is broken."""
+        """Abort the connection, because the pod's side or the client's is broken."""
 
 
 async def serve(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
@@ -189,7 +189,7 @@ class _StreamPair:
         await self.data.write(data)
 
     async def end(self) -> None:
-        """All is well: clients wait for that word before they close their side."""
+        """End both streams without an error. Clients wait for that before they close their side."""
         await self.data.end()
         await self.error.end()
 
@@ -276,7 +276,7 @@ class _ChannelConnection:
         self._input = channels.input(self._data)
 
     async def announce(self, port: int) -> None:
-        """The first message of each channel is its port, little endian."""
+        """Send the port, little endian, as the first message of each channel."""
         for channel in (self._data, self._error):
             await self._channels.write(channel, struct.pack("<H", port))
 
@@ -292,7 +292,7 @@ class _ChannelConnection:
         await self._channels.write(self._data, data)
 
     async def end(self) -> None:
-        """There is no word for it: the whole connection ends, or the client would wait for ever."""
+        """End the whole connection. The protocol has no half-close, so the client would otherwise wait forever."""
         raise StreamReset("the pod has ended the connection")
 
     async def reset(self) -> None: ...

@@ -133,14 +133,14 @@ class StreamingServer:
         return worker.pod
 
     async def _sandbox(self, request: web.Request) -> str:
-        """The newest that is ready; "" when there is none."""
+        """Return the ID of the pod's newest ready sandbox, or "" if there is none."""
         pod_uid = uid(self._pod(request))
         mine = [each for each in await self._runtime.list_pod_sandboxes() if each.config.uid == pod_uid]
         ready = [each for each in mine if each.state is SandboxState.READY]
         return max(ready, key=lambda each: each.created_at_ns).id if ready else ""
 
     async def _container(self, request: web.Request) -> str:
-        """The one of that name that runs; "" when there is none."""
+        """Return the ID of the running container that the request names, or "" if there is none."""
         sandbox_id = await self._sandbox(request)
         running = [
             each.id

@@ -71,7 +71,9 @@ def _fill(directory: Path, payload: Payload, group: int | None) -> None:
 
 
 def _give(path: Path, user: int | None, group: int | None) -> None:
-    """Without privileges all files are the agent's, and so are the pod's processes."""
+    """Set the path's owner and group. Without root, do nothing: files and the pod's processes are all the
+    agent's.
+    """
     if os.geteuid() == 0:
         os.chown(path, -1 if user is None else user, -1 if group is None else group)
     if path.is_dir():  # whatever the agent's umask
@@ -79,7 +81,7 @@ def _give(path: Path, user: int | None, group: int | None) -> None:
 
 
 def _show(volume: Path, payload: Payload) -> None:
-    """The names users see: links through `..data`; those of files that are gone go too."""
+    """Create the visible names as symlinks through `..data`, and remove those of files that are gone."""
     names = {path.partition("/")[0] for path in payload}
     for name in names:
         if not os.path.lexists(volume / name):  # another volume may be mounted there

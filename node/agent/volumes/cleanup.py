@@ -24,7 +24,7 @@ def remove(path: Path) -> None:
 
 
 def _make_writable(function: Callable[..., object], name: str, _why: object) -> None:
-    """A directory without the write bit keeps its entries: give it back and try once more."""
+    """Handle an error of `rmtree` by restoring the directory's permissions and trying once more."""
     parent = Path(name).parent
     parent.chmod(parent.stat().st_mode | 0o700)
     if Path(name).is_dir() and not Path(name).is_symlink():

@@ -131,7 +131,7 @@ def _inline(request: Request) -> Source:
 
 
 async def publish(request: Request, source: Source) -> Volume:
-    """Stage and publish; both again is fine. Raises VolumeError."""
+    """Stage and publish a CSI volume. Repeating this is harmless. Raises VolumeError if it fails."""
     services = request.services
     if services.storage is None or services.places is None:
         raise VolumeError(f"driver name {source.driver} not found in the list of registered CSI drivers")
@@ -190,7 +190,9 @@ async def _mount(driver: CsiDriver, source: Source, call: dict[str, Any], place:
 
 
 async def _attached(services: Services, source: Source, described: Obj) -> dict[str, str]:
-    """What the driver's attacher has to tell the node. Raises NotAttached."""
+    """Return the attachment metadata that the driver's attacher has left. Raises NotAttached until it is
+    attached.
+    """
     if not described["spec"].get("attachRequired", True):
         return {}
     if source.unique_name not in services.attached():
@@ -294,7 +296,7 @@ def record_files(pods: Path) -> Iterable[Path]:
 
 
 def in_use(pods: Path) -> list[str]:
-    """As the node's status names them."""
+    """Return the persistent CSI volumes in use, by the names that the node's status gives them."""
     lasting = (each for each in records(pods) if each["volumeLifecycleMode"] == "Persistent")
     return sorted({f"kubernetes.io/csi/{each['driverName']}^{each['volumeHandle']}" for each in lasting})
 
@@ -326,7 +328,9 @@ def _write(place: Path, source: Source, node: str) -> None:
 
 
 def _remove(directory: Path) -> None:
-    """Only when it is empty: what is still in it belongs to the volume. A device was mounted on a file."""
+    """Remove a mount point only if it is empty, because any content belongs to the volume. The mount point of a
+    block device is a file.
+    """
     try:
         if directory.is_file() and not directory.stat().st_size:
             directory.unlink()
@@ -339,6 +343,6 @@ def _remove(directory: Path) -> None:
 
 
 def remove_pod(directory: Path) -> None:
-    """The empty folders of a pod."""
+    """Remove a pod's empty CSI directories."""
     for each in (directory / "volumes" / DIRECTORY, directory / "volumes", directory):
         _remove(each)

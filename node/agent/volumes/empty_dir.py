@@ -45,8 +45,9 @@ PLUGIN = EmptyDirVolume()
 
 
 def in_memory(pod: Obj, pod_directory: Path, memory_bytes: int) -> list[MemoryVolume]:
-    """Those of the pod's volumes that its sandbox keeps in memory. Their size is the smallest of what the volume,
-    the containers' limits together and the node allow."""
+    """Return the pod's emptyDir volumes that its sandbox keeps in memory. The size of each is the smallest of its
+    own limit, the containers' limits together, and the node's memory.
+    """
     mounts = [
         each for _, container in containers_by_role(pod) for each in container.get("volumeMounts") or []
     ]
@@ -64,7 +65,7 @@ def in_memory(pod: Obj, pod_directory: Path, memory_bytes: int) -> list[MemoryVo
 
 
 def _limit(pod: Obj) -> int:
-    """The memory that the pod's containers may use together; 0 when one of them has no limit, nor the pod."""
+    """Return the memory that the pod's containers may use together, or 0 if that has no limit."""
     whole = qos.pod_limits(pod).get("memory")
     if whole is not None:
         return whole.value()

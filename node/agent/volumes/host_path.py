@@ -34,7 +34,7 @@ class HostPathVolume:
         return of_source(request.source, request.services)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        """The path belongs to the node."""
+        """Do nothing, because the path belongs to the node."""
 
 
 def of_source(source: Obj, services: Services) -> Volume:

@@ -16,7 +16,7 @@ class ImageVolume:
         return Volume(Path(), read_only=True, image=request.source.get("reference", ""))
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        """Nothing was made."""
+        """Do nothing, because setting up an image volume creates nothing."""
 
 
 PLUGIN = ImageVolume()

@@ -66,7 +66,7 @@ class Request:
 
     @property
     def source(self) -> Obj:
-        """The plugin's own part of the volume."""
+        """Return the part of the volume's spec that belongs to its plugin."""
         name = next(key for key in self.volume if key != "name")
         found: Obj = self.volume[name] or {}
         return found

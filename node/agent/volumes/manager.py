@@ -34,11 +34,11 @@ class VolumeManager:
         self._usage = VolumeUsage(services)
 
     def pod_directory(self, pod_uid: str) -> Path:
-        """Raises VolumeError for a UID that would lead elsewhere."""
+        """Return the pod's directory. Raises VolumeError for a UID that would lead elsewhere."""
         return self._root / "pods" / segment(pod_uid)
 
     async def set_up(self, pod: Obj) -> None:
-        """All volumes that a container uses. Raises VolumeError, named after the first that fails."""
+        """Set up all volumes that the pod's containers use. Raises VolumeError, naming the first that fails."""
         async with self._lock(uid(pod)):
             used = _used(pod)
             ready = self._volumes.setdefault(uid(pod), {})
@@ -49,7 +49,7 @@ class VolumeManager:
                     ready[volume["name"]] = made
 
     async def refresh(self, pod: Obj) -> None:
-        """What shows objects of the API, again. A failure leaves the last good content."""
+        """Rewrite the volumes whose content comes from the API. A failure leaves the last good content."""
         async with self._lock(uid(pod)):
             ready = self._volumes.get(uid(pod), {})
             for volume in pod["spec"].get("volumes") or []:
@@ -69,8 +69,9 @@ class VolumeManager:
     def mounts(
         self, pod: Obj, container: Obj, env: Mapping[str, str], seen: Mapping[Path, Path] | None = None
     ) -> list[Mount]:
-        """`seen`: where we see the volumes that only the sandbox has mounted. Raises VolumeError for a mount
-        without its volume, or a subPath that leaves it."""
+        """Return a container's mounts. `seen` says where the agent sees the volumes that only the sandbox has
+        mounted. Raises VolumeError for a mount without its volume, or a subPath that leaves it.
+        """
         ready = self._volumes.get(uid(pod), {})
         wanted = container.get("volumeMounts") or []
         made = [_mounts(ready, each, env, seen or {}) for each in wanted]
@@ -100,7 +101,7 @@ class VolumeManager:
         return found.path if found else None
 
     async def tear_down(self, pod_uid: str) -> None:
-        """Raises VolumeError when something cannot be removed yet."""
+        """Tear down all of the pod's volumes. Raises VolumeError if something cannot be removed yet."""
         async with self._lock(pod_uid):
             if places := self._services.places:
                 await self._tear_down_below(places.pods / segment(pod_uid) / "volumes")
@@ -119,7 +120,7 @@ class VolumeManager:
                         await plugin.tear_down(directory, self._services)
 
     async def tear_down_orphans(self, known: Collection[str]) -> None:
-        """What drivers have mounted for pods that are gone, while they or the agent were away."""
+        """Tear down what drivers have mounted for pods that went while the driver or the agent was away."""
         places = self._services.places
         for directory in sorted(places.pods.iterdir()) if places and places.pods.is_dir() else []:
             if directory.name not in known:
@@ -129,7 +130,7 @@ class VolumeManager:
                     log.warning("volume of a pod that is gone stays", pod=directory.name, reason=error)
 
     def forget(self, pod_uid: str) -> None:
-        """The pod is gone for good: its directory too."""
+        """Remove the directory and the state of a pod that is gone for good."""
         cleanup.remove(self.pod_directory(pod_uid))
         self._volumes.pop(pod_uid, None)
         self._locks.pop(pod_uid, None)
@@ -195,7 +196,7 @@ def _named(pod: Obj, field: str) -> set[str]:
 
 
 def _check_mode(pod: Obj, name: str, volume: Volume) -> None:
-    """Raises VolumeError for a file system that is wanted as a device, or the reverse."""
+    """Raise VolumeError if a filesystem volume is used as a block device, or the reverse."""
     mode, wrong = ("Block", "volumeMounts") if volume.is_block else ("Filesystem", "volumeDevices")
     if name in _named(pod, wrong):
         raise VolumeError(f"volume {name} has volumeMode {mode}, but is specified in {wrong}")

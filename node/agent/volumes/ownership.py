@@ -26,19 +26,20 @@ def _users_here() -> int:
 
 
 def exists(number: int | None) -> TypeGuard[int]:
-    """Whether files can be given to that user or group. Where they cannot, as in most user namespaces, a process of
-    the pod is the agent's own user under that number."""
+    """Return whether files can be given to that UID or GID. Where they cannot, as in most user namespaces, a
+    process of the pod is the agent's own user under that number.
+    """
     return number is not None and os.geteuid() == 0 and number < _users_here()
 
 
 def group_of(pod: Obj) -> int | None:
-    """None: files stay in the agent's own group."""
+    """Return the pod's `fsGroup`, or None if files stay in the agent's own group."""
     group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
     return group if exists(group) else None
 
 
 def user_of(pod: Obj) -> int | None:
-    """The one user that all containers run as, if the pod names one."""
+    """Return the one user that all containers run as, if the pod names one."""
     whole = pod["spec"].get("securityContext") or {}
     containers = [*init_containers(pod), *main_containers(pod)]
     users = {

@@ -36,7 +36,9 @@ def keys_of_secret(obj: Obj) -> dict[str, bytes]:
 def from_keys(
     keys: Mapping[str, bytes], items: Sequence[Obj] | None, mode: int, optional: bool, missing: str
 ) -> Payload:
-    """All keys by their names, or the listed ones by their paths. `missing`: what to say of others."""
+    """Build files from all keys under their names, or from the listed `items` under their paths. `missing` begins
+    the error for a listed key that is absent.
+    """
     if not items:
         return {clean(key): File(content, mode) for key, content in keys.items()}
     files: Payload = {}
@@ -60,7 +62,9 @@ def mode_of(given: Any, default: int = DEFAULT_MODE) -> int:
 
 
 def clean(path: str) -> str:
-    """A path inside the volume. No API server has checked those of static pods and saved clusters."""
+    """Normalize a path inside the volume, and raise VolumeError if it leads out. No API server has validated the
+    paths of static pods and saved clusters.
+    """
     parts = [part for part in path.split("/") if part not in ("", ".")]
     if not parts or ".." in parts or path.startswith("/") or parts[0].startswith(".."):
         raise VolumeError(f"invalid path: {path!r} must be relative, without '..'")

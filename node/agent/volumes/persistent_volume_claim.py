@@ -28,7 +28,7 @@ class ClaimVolume:
         return await _mount(request, request.source["claimName"], read_only, owner=None)
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        """The data belongs to the persistent volume."""
+        """Do nothing, because the data belongs to the PersistentVolume."""
 
 
 class EphemeralVolume:
@@ -43,7 +43,7 @@ class EphemeralVolume:
         return await _mount(request, claim, read_only=False, owner=uid(request.pod))
 
     async def tear_down(self, directory: Path, services: Services) -> None:
-        """The data belongs to the persistent volume."""
+        """Do nothing, because the data belongs to the PersistentVolume."""
 
 
 async def _mount(request: Request, claim_name: str, read_only: bool, owner: str | None) -> Volume:

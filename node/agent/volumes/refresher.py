@@ -27,7 +27,7 @@ class Refresher:
         self._wake.set()
 
     def pod_updated(self, old: Obj, new: Obj) -> None:
-        """Labels and annotations are what a pod may read of itself and can change."""
+        """Schedule a refresh if the pod's labels or annotations changed, since downward API volumes show them."""
         before, after = old["metadata"], new["metadata"]
         if any((before.get(key) or {}) != (after.get(key) or {}) for key in ("labels", "annotations")):
             self.mark(uid(new))

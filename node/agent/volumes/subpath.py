@@ -51,7 +51,9 @@ def _without_links(seen: Path, root: Path, path: str) -> Path:
 
 
 def _make_like(root: Path, below: Path) -> None:
-    """Whoever may write to the volume may write to what is made in it, whatever the agent's umask."""
+    """Create the directories of `below` with the mode of `root`, so that whoever may write to the volume may write
+    to them, whatever the agent's umask.
+    """
     mode = stat.S_IMODE(root.stat().st_mode)
     made = root
     for part in below.parts:

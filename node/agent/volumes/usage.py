@@ -98,7 +98,7 @@ def _of_file_system(path: str) -> dict[str, Any]:
 
 
 def metrics(volumes: Iterable[Obj]) -> str:
-    """Under kubelet's names. Pods that share a claim say the same of it."""
+    """Render volume usage under the kubelet's metric names. A claim that pods share is reported once."""
     by_claim = {(each["pvcRef"]["namespace"], each["pvcRef"]["name"]): each for each in volumes}
     lines = []
     for metric, key, says in _METRICS:

@@ -164,7 +164,7 @@ def _more_specific(listener: Listener, of_gateway: Iterable[Listener]) -> tuple[
 def _of_gateway(
     all_listeners: Iterable[Listener], reference: Object, namespace: str
 ) -> list[Listener] | None:
-    """None for a Gateway that is not ours, or no Gateway."""
+    """Return the listeners of the Gateway that a parentRef names, or None if it is not one of our Gateways."""
     wanted = _parent(reference, namespace)
     found = [
         each
@@ -177,7 +177,9 @@ def _of_gateway(
 def _fitting(
     candidates: Sequence[Listener], reference: Object, route: Object, kind: Kind, world: World
 ) -> tuple[list[tuple[Listener, list[str]]], Condition | None]:
-    """The listeners that take the route, with the hosts that both have; or why none does."""
+    """Return the listeners that accept the route, with their common hosts, or else a condition that says why none
+    does.
+    """
     named = [
         each
         for each in candidates
@@ -210,5 +212,7 @@ def _common(listener: str, hosts: Sequence[str]) -> Iterator[str]:
 
 
 def pattern(host: str) -> str:
-    """As the table of routes has it: here, a star stands for any number of labels."""
+    """Convert a Gateway API hostname to the route table's pattern, in which `**` stands for any number of
+    labels.
+    """
     return f"*{host}" if host.startswith("*.") else host

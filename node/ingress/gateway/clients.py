@@ -30,7 +30,9 @@ class Validation:
 
 
 def wanted(gateway: Object, listener: Object) -> Object:
-    """An entry for the port replaces the Gateway's default. `frontendValidation` is from before Gateway API 1.4."""
+    """Return a listener's settings for validating client certificates. An entry for the port replaces the Gateway's
+    default. `frontendValidation` is from before Gateway API 1.4.
+    """
     frontend = (gateway["spec"].get("tls") or {}).get("frontend") or {}
     of_port = (each for each in frontend.get("perPort") or () if each["port"] == listener["port"])
     chosen = next((each.get("tls") or {} for each in of_port), frontend.get("default") or {})

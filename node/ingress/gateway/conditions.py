@@ -20,7 +20,7 @@ class Condition:
 def written(
     conditions: Iterable[Condition], before: Sequence[Mapping[str, Any]] | None, generation: int, now: str
 ) -> list[Object]:
-    """As they stand in a status; one that says the same as before keeps its time."""
+    """Render conditions for a status. One whose status is the same as before keeps its transition time."""
     known = {each.get("type"): each for each in before or ()}
     found = []
     for each in conditions:

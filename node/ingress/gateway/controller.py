@@ -69,7 +69,7 @@ class GatewayController:
                     await self._config_maps.wait_synced()
 
     def read(self, taken: Mapping[int, str] | None = None) -> Served:
-        """What is to be served now. `taken`: the ports of Ingresses, with their schemes."""
+        """Compute what the Gateways serve now. `taken` has the ports of Ingresses, with their schemes."""
         if not self._api.is_known or self._api.gvr(watching.GATEWAYS) is None:
             return NOTHING
         self._bundles.clear()
@@ -122,7 +122,7 @@ class GatewayController:
     # ---- statuses
 
     async def tell(self, served: Served, address: str, places: FindPlaces) -> None:
-        """`address`: where all listeners are."""
+        """Write the statuses of all Gateway API objects. `address` is where all listeners are."""
         if not self._api.is_known:
             return
         await self._tell_classes()
@@ -216,7 +216,9 @@ class GatewayController:
         return written(conditions, (before or {}).get("conditions"), generation, now)
 
     async def _write(self, resource: str, about: Object, wanted: Object) -> None:
-        """Only what differs. Somebody else's change comes back as an event, and leads here again."""
+        """Patch an object's status if it differs. A conflict is ignored, because the other change triggers another
+        sync.
+        """
         status, which = about.get("status") or {}, self._api.gvr(resource)
         if which is None or all(status.get(key) == value for key, value in wanted.items()):
             return

@@ -199,7 +199,7 @@ class _Reader:
 
 
 def _of_method(method: Mapping[str, Any]) -> tuple[str, PathKind]:
-    """gRPC asks for /SERVICE/METHOD."""
+    """Convert a gRPC method match into a path match. gRPC requests have the path /SERVICE/METHOD."""
     service, name = method.get("service") or "", method.get("method") or ""
     if method.get("type") == "RegularExpression":
         return f"/{service or '[^/]+'}/{name or '[^/]+'}", PathKind.PATTERN
@@ -215,7 +215,9 @@ def _fits(pattern: str, kind: PathKind) -> Fits | None:
 
 
 def _pattern(text: str) -> Fits:
-    """A path or a parameter need not be UTF-8, and RE2 takes no surrogates."""
+    """Compile a regular expression into a matcher. Invalid UTF-8 in a value is replaced, as RE2 takes no
+    surrogates.
+    """
     compiled = re2.compile(text)
     return lambda value: compiled.fullmatch(value.encode("utf-8", "replace").decode())
 
@@ -227,7 +229,7 @@ def _condition(wanted: Object, lower: bool = False) -> Wanted:
 
 
 def _with_headers(changes: Changes, wanted: Object) -> Changes:
-    """`Host` is no line among the others."""
+    """Add a filter's changes of request headers. A `Host` that it sets is kept apart from the other headers."""
     host = next(
         (each["value"] for each in wanted.get("set") or () if each["name"].lower() == "host"), changes.host
     )
@@ -235,7 +237,7 @@ def _with_headers(changes: Changes, wanted: Object) -> Changes:
 
 
 def _headers(wanted: Object) -> HeaderChanges:
-    """Those that say where a message ends are ours alone."""
+    """Convert a header modifier. Headers that frame the message are the proxy's own, and cannot be set or added."""
 
     def pairs(key: str) -> Iterator[tuple[str, str]]:
         for each in wanted.get(key) or ():
@@ -262,7 +264,7 @@ def _one_line(text: str) -> str:
 
 
 def _escaped(path: str) -> str:
-    """Escape what a request line cannot hold, and begin with a slash; what is escaped already stays."""
+    """Escape what a request line cannot hold, and make the path begin with a slash. Existing escapes stay."""
     return quote(path if path[:1] in ("", "/") else f"/{path}", safe="/%:@!$&'()*+,;=?")
 
 

@@ -63,7 +63,7 @@ class Listener:
         return self.scheme == "https" and not self.pairs
 
     def conditions(self) -> list[Condition]:
-        """Every type is said, as the conformance tests want it."""
+        """Return the listener's conditions. Every type is present, as the conformance tests require."""
         found = [
             self.problems.get("Accepted") or Condition("Accepted", "Accepted"),
             self.problems.get("ResolvedRefs") or Condition("ResolvedRefs", "ResolvedRefs"),
@@ -75,7 +75,7 @@ class Listener:
         return [*found, Condition("Programmed", "Invalid", ok=False, message=why)]
 
     def allows(self, kind: Kind, namespace: str, labels: Callable[[str], Object]) -> bool:
-        """A route of this kind and namespace."""
+        """Return whether a route of this kind and namespace may attach to the listener."""
         if kind not in self.kinds:
             return False
         spec = _spec(self.gateway, self.name)
@@ -153,7 +153,7 @@ def _read_validation(listener: Listener, wanted: Object, grants: Grants, bundle:
 
 
 def _kinds(spec: Object) -> tuple[tuple[Kind, ...], str]:
-    """Those that may attach, and the name of one that is not known."""
+    """Return the route kinds that may attach, and the name of a requested kind that is unknown, if there is one."""
     wanted = (spec.get("allowedRoutes") or {}).get("kinds")
     if not wanted:
         return ROUTE_KINDS, ""
@@ -189,7 +189,9 @@ def _read_certificates(listener: Listener, tls: Object, grants: Grants, pair: Fi
 
 
 def _find_conflicts(listeners: Sequence[Listener]) -> None:
-    """Within a Gateway both sides have the conflict; between two, only the younger one."""
+    """Mark listeners that conflict on a port. Within a Gateway both are marked; between two, only the
+    younger one.
+    """
     for index, each in enumerate(listeners):
         for other in listeners[:index]:
             if each.port != other.port or not each.scheme or not other.scheme:

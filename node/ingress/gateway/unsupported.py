@@ -30,7 +30,9 @@ def of_class(gateway_class: Object) -> Condition | None:
 
 
 def of_gateway(obj: Object) -> Condition | None:
-    """A listener's fields refuse only that listener."""
+    """Return the condition that refuses a Gateway with unsupported fields, or None. A listener's fields refuse only
+    that listener.
+    """
     own = (each for each in gateway.in_object("Gateway", obj) if not each.path.startswith("spec.listeners"))
     return refusal(own, "InvalidParameters")
 

@@ -32,7 +32,7 @@ log = logs.get("gateway")
 
 class GatewayApi:
     def __init__(self, client: Client, informers: InformerFactory, changed: Callable[..., None]) -> None:
-        """`changed` is called as a handler of informers."""
+        """Watch for the Gateway API's CRDs. `changed` is called as the event handler of the informers."""
         self._client = client
         self._changed = changed
         self._watched: dict[GVR, tuple[InformerFactory, Informer]] = {}
@@ -41,7 +41,7 @@ class GatewayApi:
         self._definitions.add_handler(self._look, lambda _, new: self._look(new), self._look)
 
     def gvr(self, resource: str) -> GVR | None:
-        """None while it is not installed."""
+        """Return the GVR under which a resource is watched, or None while it is not installed."""
         return next((each for each in self._watched if each.resource == resource), None)
 
     def all(self, resource: str) -> list[Object]:
@@ -50,7 +50,7 @@ class GatewayApi:
 
     @property
     def is_known(self) -> bool:
-        """Every kind that is installed has been listed."""
+        """Return whether every installed kind has been listed."""
         return all(informer.synced for _, informer in self._watched.values())
 
     async def close(self) -> None:
@@ -95,7 +95,9 @@ class GatewayApi:
 
 
 def _outline(definition: Object) -> Object:
-    """Schemas are large, and nobody here reads them. Nothing is served before the names are established."""
+    """Strip a CRD down to its names and served versions, because schemas are large and unused here. No version
+    counts as served before the CRD is established.
+    """
     metadata, spec = definition["metadata"], definition["spec"]
     conditions = (definition.get("status") or {}).get("conditions") or ()
     is_established = any(each["type"] == "Established" and each["status"] == "True" for each in conditions)

@@ -35,10 +35,10 @@ class Taker(Protocol):
     def data(self, data: bytes, end: bool) -> None: ...
 
     def sent(self, size: int) -> None:
-        """So much of what was given to the stream has gone out."""
+        """Note that `size` bytes of what was given to the stream have been sent."""
 
     def reset(self, code: int) -> None:
-        """By the other side, or with the connection."""
+        """Handle a reset of the stream, by the peer or because the connection ended."""
 
 
 class Stream:
@@ -53,7 +53,7 @@ class Stream:
         self.ended = self.they_ended = False
 
     def send_headers(self, headers: Headers, end: bool) -> None:
-        """After data: trailers, which wait for these."""
+        """Send headers. After data they are trailers, which wait until the data is sent."""
         self._connection.send_headers(self, headers, end)
 
     def send_data(self, data: bytes, end: bool) -> None:
@@ -61,7 +61,7 @@ class Stream:
         self._connection.flush(self)
 
     def took(self, size: int) -> None:
-        """So much of its data has gone on: the other side may send as much again."""
+        """Note that `size` received bytes were passed on, so that the peer may send as many again."""
         self._connection.open_window(self, size)
 
     def reset(self, code: int) -> None:
@@ -70,7 +70,9 @@ class Stream:
 
 class Http2Connection(DataProtocol):
     def __init__(self, accept: Callable[[Stream], Taker] | None, closed: Callable[[], None]) -> None:
-        """`accept`: gives a new stream of a client its taker; None for our own connection to a server."""
+        """Set up a connection. `accept` returns the taker of a client's new stream; it is None for a connection to
+        a server.
+        """
         self._accept = accept
         self._closed = closed
         self._transport: asyncio.Transport | None = None
@@ -95,7 +97,7 @@ class Http2Connection(DataProtocol):
         return self._transport is not None and not self._going and len(self.streams) < self.max_streams
 
     def open(self, taker: Taker, headers: Headers, end: bool) -> Stream:
-        """A stream of our own."""
+        """Open a stream to the server and send its headers."""
         self._last += 2
         stream = self.streams[self._last] = Stream(self, self._last, self._initial_window)
         stream.taker = taker
@@ -111,7 +113,7 @@ class Http2Connection(DataProtocol):
             self._end(stream, ours=True)
 
     def flush(self, stream: Stream) -> None:
-        """As much as both windows and the socket take."""
+        """Send as much of the stream's pending data as both flow-control windows and the socket allow."""
         while stream.pending and not self._paused:
             data, end = stream.pending[0]
             size = min(len(data), self._window, stream.window, frames.MAX_FRAME_BYTES)
@@ -142,7 +144,7 @@ class Http2Connection(DataProtocol):
             self._write(frames.reset(stream.id, code))
 
     def go_away(self) -> None:
-        """No new streams; the connection ends with the last one."""
+        """Send GOAWAY and take no new streams. The connection closes when the last stream ends."""
         self._going = True
         self._write(frames.goaway(max(self._last, 0), ErrorCode.NO_ERROR))
         self._end_if_idle()

@@ -83,7 +83,7 @@ class Http2Client:
         self.proxy.closed(self)
 
     def check(self, now_s: float) -> None:
-        """An idle one costs little, and clients of gRPC keep theirs."""
+        """Do nothing: an idle HTTP/2 connection costs little, and gRPC clients keep theirs open."""
 
     def end_when_idle(self) -> None:
         self.connection.go_away()
@@ -243,7 +243,9 @@ class _Answer:
 
 
 def _request(headers: Headers, end: bool) -> Request:
-    """As if it had come by HTTP/1.1, so that the same is refused. Raises BadMessage."""
+    """Convert HTTP/2 headers to a request through the HTTP/1.1 parser, so that both refuse the same. Raises
+    BadMessage.
+    """
     pseudo = {name: value for name, value in headers if name.startswith(b":")}
     names = {name: value for name, value in headers if name in (b"host", b"content-length")}
     lines = [

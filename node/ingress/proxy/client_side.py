@@ -50,7 +50,9 @@ log = logs.get("proxy")
 
 class Proxy:
     def __init__(self, decide: Decide, pool: Pool, verify: _Verify = lambda _: b"") -> None:
-        """`verify` returns the authorities of a client's certificate; None: it needs one, and has none."""
+        """Set up the proxy. `verify` returns the authorities of a client's certificate, or None if one is required
+        and missing.
+        """
         self.decide = decide
         self.verify = verify
         self.pool = pool
@@ -61,11 +63,11 @@ class Proxy:
         self._http2_servers: Http2Servers | None = None
 
     def accept(self, entrance: Entrance) -> Callable[[], ClientConnection]:
-        """The protocol factory of a listening socket."""
+        """Return the protocol factory of a listening socket."""
         return lambda: ClientConnection(self, entrance)
 
     async def run(self) -> None:
-        """Ends what takes too long. For ever, until cancelled."""
+        """Enforce timeouts and close idle connections periodically, until cancelled."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
             now_s = time.monotonic()
@@ -93,7 +95,9 @@ class Proxy:
                 await self._changed.wait()
 
     async def drain(self, timeout_s: float) -> None:
-        """Nobody is accepted any more."""
+        """Close each connection when it is idle, and abort those left after `timeout_s`. The listeners are closed
+        already.
+        """
         self.draining = True
         for connection in list(self.connections):
             connection.end_when_idle()
@@ -107,7 +111,7 @@ class Proxy:
             self._http2_servers.abort()
 
     def http2_servers(self) -> Http2Servers:
-        """Loaded at their first use."""
+        """Return the pool of HTTP/2 connections to backends, importing HTTP/2 at its first use."""
         if self._http2_servers is None:
             from node.ingress.http2.relay import Http2Servers
 
@@ -187,7 +191,7 @@ class ClientConnection(DataProtocol):
                 self._give_up(error.status, str(error))
 
     def _become_http2(self) -> None:
-        """The client speaks it without asking, as those of gRPC do."""
+        """Switch the connection to HTTP/2, for a client that speaks it without an upgrade, as gRPC clients do."""
         from node.ingress.http2.relay import Http2Client
 
         transport, self._transport = self._transport, None
@@ -223,7 +227,7 @@ class ClientConnection(DataProtocol):
         self._surplus, self._surplus_bytes = None if body.done else body, 0
 
     def _skip(self, data: bytes) -> bytes:
-        """The rest of a body that nobody wants any more."""
+        """Discard the rest of a request body that is no longer wanted, and return the bytes that follow it."""
         assert self._surplus is not None
         try:
             taken = self._surplus.feed(data)
@@ -295,7 +299,9 @@ class ClientConnection(DataProtocol):
         self._go_on(request.keep_alive)
 
     def _give_up(self, status: int, why: str) -> None:
-        """Whatever else comes cannot be understood. It is read for a moment, so that the answer is."""
+        """Answer with an error and close, because later input cannot be parsed. Input is read a little longer, so
+        that the client gets the answer.
+        """
         self.write(_message(Answer(status, why), False, False, 1))
         self._end_politely()
 
@@ -319,7 +325,9 @@ class ClientConnection(DataProtocol):
             self._transport.close()
 
     def _end_politely(self) -> None:
-        """Closing while something is unread would be a reset, which can overtake the answer."""
+        """Half-close, and close after a delay. Closing with unread input sends a reset, which can overtake the
+        answer.
+        """
         self._closing = True
         if self._transport is not None:
             self.hold_back(False)
@@ -338,7 +346,7 @@ class ClientConnection(DataProtocol):
             self.abort()
 
     def check(self, now_s: float) -> None:
-        """Whether it takes too long."""
+        """Close the connection if the client has been silent too long, or answer 504 if the backend has."""
         silent_s = now_s - self._since_s
         exchange = self.exchange
         if exchange is None:
@@ -365,7 +373,9 @@ def _message(answer: Answer, is_head: bool, keep_alive: bool, minor: int) -> byt
 
 @lru_cache(1024)
 def _of_client(address: str, listening: Entrance) -> bytes:
-    """What a client says of itself in these headers is taken out: nobody stands before this proxy."""
+    """Build the X-Forwarded headers for a client. They replace the client's own, since no proxy stands before this
+    one.
+    """
     return (
         f"X-Forwarded-For: {address}\r\nX-Forwarded-Port: {listening.port}\r\n"
         f"X-Forwarded-Proto: {listening.scheme}\r\nX-Real-IP: {address}\r\n"

@@ -66,10 +66,10 @@ class Client(Protocol):
         """Read no more from it."""
 
     def answered(self, keep_alive: bool) -> None:
-        """The exchange is over."""
+        """Note that the exchange is over."""
 
     def refuse(self, status: int, why: str) -> None:
-        """There is no answer of a server; nothing was written yet."""
+        """Answer with an error because no backend answered. Nothing has been written to the client yet."""
 
     def abort(self) -> None: ...
 
@@ -101,12 +101,12 @@ class Exchange:
 
     @property
     def is_answered(self) -> bool:
-        """Its head has come."""
+        """Return whether the head of the response has arrived."""
         return self._answer is not None
 
     @property
     def rest(self) -> Body:
-        """What the client has still to send of the body."""
+        """Return the part of the request body that the client has still to send."""
         return self._body
 
     @property
@@ -114,12 +114,14 @@ class Exchange:
         return self._plan.timeout_s
 
     def is_forbidden(self) -> bool:
-        """By a policy that came after it began."""
+        """Return whether a NetworkPolicy that came after the exchange began now forbids it."""
         server = self._server
         return server is not None and not self._plan.balancer.admits(self._client.address, server.backend)
 
     def start(self, data: bytes) -> bytes:
-        """`data`: what came after the head. Returns what belongs to the next request."""
+        """Begin to forward the request. `data` is what came after its head. Return the bytes of the next
+        request.
+        """
         taken = self._body.feed(data) if data and not self._body.done else 0
         if taken:
             if self._refuses(taken):
@@ -131,7 +133,7 @@ class Exchange:
         return data[taken:]
 
     def from_client(self, data: bytes) -> bytes:
-        """More of the body. Returns what belongs to the next request."""
+        """Forward more of the request body, and return the bytes that belong to the next request."""
         if self.is_tunnel:
             assert self._server is not None
             self._server.transport.write(data)
@@ -160,7 +162,7 @@ class Exchange:
         return True
 
     def cancel(self) -> None:
-        """The client is gone."""
+        """Abort the exchange and its connection to the backend."""
         self._stop_timer()
         if self._connecting is not None:
             self._connecting.cancel()

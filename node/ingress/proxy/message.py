@@ -119,7 +119,9 @@ def read_response(head: bytes, method: bytes) -> Response:
 
 @lru_cache(MAX_KNOWN_HEADS)
 def _request_fields(minor: bytes, rest: bytes) -> tuple[int, _Fields]:
-    """Cached without the request line, because a client sends the same headers with most of its requests."""
+    """Parse a request's headers into its body length and fields. The cache key leaves out the request line, because
+    a client sends the same headers with most of its requests.
+    """
     head = parse_headers(rest, is_http_10=minor == b"0")
     if len(head.values(b"host")) > 1:
         raise BadMessage(400, "the header Host is repeated")
@@ -146,7 +148,7 @@ def _fields(head: ParsedHead, taken_out: frozenset[bytes]) -> _Fields:
 
 
 def _options(taken: dict[bytes, bytes]) -> frozenset[bytes]:
-    """What `Connection` says: names of headers of this connection only are among it."""
+    """Return the options in the `Connection` header, which include the names of hop-by-hop headers."""
     text = taken.get(b"connection")
     if not text:
         return _NO_OPTIONS
@@ -160,7 +162,7 @@ def _without(lines: list[bytes], options: frozenset[bytes]) -> list[bytes]:
 
 
 def _absolute(target: bytes) -> tuple[bytes, bytes]:
-    """As for a forward proxy: what it names counts, whatever `Host` says."""
+    """Split an absolute-form target into host and path. As for a forward proxy, its host overrides `Host`."""
     found = _ABSOLUTE.fullmatch(target)
     if found is None:
         raise BadMessage(400, "the target of the request is no path")

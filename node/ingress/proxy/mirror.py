@@ -19,7 +19,9 @@ class Mirrors:
         self._open: dict[Exchange, float] = {}  # since when
 
     def begin(self, address: str, request: Request, plan: Forward, body: bytes) -> Exchange | None:
-        """`address`: the client's. What else comes of the body is given to what is returned."""
+        """Begin to mirror a request of the client at `address`. Return the exchange that takes the rest of the
+        body, or None if too many are open.
+        """
         if len(self._open) >= MAX_MIRRORED:
             return None
         client = _Nobody(self, address)
@@ -48,7 +50,7 @@ class _Nobody:
     def write(self, data: bytes) -> None: ...
 
     def hold_back(self, yes: bool) -> None:
-        """A body that waits too long is given up."""
+        """Give up the mirrored request if its body would have to wait."""
         if yes:
             self._mirrors.end(self.exchange)
 

@@ -72,7 +72,7 @@ class ServerConnection(DataProtocol):
             taker.server_is_gone(error)
 
     def close(self) -> None:
-        """What was written is still sent."""
+        """Close the connection after what was written has been sent."""
         self.taker = None
         self.transport.close()
 
@@ -98,7 +98,9 @@ class Pool:
         return self._with_tls
 
     def take(self, backend: Backend, repeatable: bool) -> ServerConnection | None:
-        """An idle connection, the one used last first."""
+        """Return the most recently used idle connection, or None. A request that cannot be repeated gets only a
+        fresh one.
+        """
         idle = self._idle.get(backend)
         if not idle:
             return None

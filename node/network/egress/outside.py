@@ -18,8 +18,9 @@ MakeSocket = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
 
 
 def keep_alive(made: socket.socket) -> None:
-    """The pod's own probes end at the agent, so both halves have theirs: a silent connection stays known on its
-    way, and one whose other end has vanished ends."""
+    """Turn on TCP keepalive. The pod's own probes end at the agent, so both halves of a connection need theirs:
+    they keep a silent connection known to the routers between, and end one whose peer has vanished.
+    """
     made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in KEEPALIVE.items():
         made.setsockopt(socket.IPPROTO_TCP, option, value)
@@ -29,13 +30,15 @@ class Outside:
     def __init__(
         self, policy: Policy, make: MakeSocket = socket.socket, has_ipv6: Callable[[], bool] = has_ipv6
     ) -> None:
-        """`has_ipv6`: whether the machine has a way for it."""
+        """Set up egress under `policy`. `has_ipv6` tells whether the machine has an IPv6 default route."""
         self.policy = policy
         self.has_ipv6 = has_ipv6
         self._make = make
 
     async def connect(self, destination: Address, kind: socket.SocketKind) -> socket.socket:
-        """A connected, non-blocking socket. Raises OSError, before there is a socket when the way is closed."""
+        """Return a connected, non-blocking socket. Raises OSError; if the policy forbids the destination, no socket
+        is made.
+        """
         target = self.policy.target(destination[0])
         if target is None:
             raise OSError(errno.ENETUNREACH, os.strerror(errno.ENETUNREACH))

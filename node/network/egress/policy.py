@@ -56,7 +56,7 @@ class Policy:
         offline: bool = False,
         own_addresses: Callable[[], set[str]] = lambda: own_addresses(_text(ROUTES), _text(ADDRESSES_6)),
     ) -> None:
-        """`cluster`: the ranges of pods and services."""
+        """Set up the egress policy. `cluster` has the ranges of pods and services."""
         self.egress = egress
         self._offline = offline
         self._own_addresses = own_addresses
@@ -67,8 +67,9 @@ class Policy:
         )
 
     def target(self, address: str) -> str | None:
-        """Where a connection to `address` goes; None: nowhere. The packet filter has sorted out `inside` already;
-        it counts here again because this is what stands between pods and the host's loopback."""
+        """Return the address that a connection to `address` goes to, or None if it is forbidden. The packet filter
+        has excluded `inside` already; it is checked again because this guards the host's loopback from pods.
+        """
         if self.egress is Egress.OFF:
             return None
         if address == HOST_ADDRESS:
@@ -84,7 +85,9 @@ class Policy:
 
 
 def own_addresses(routes: str, of_ipv6: str = "") -> set[str]:
-    """From the text of /proc/net/fib_trie: an address, then the lines of its routes; and of if_inet6."""
+    """Return the machine's own addresses from the text of /proc/net/fib_trie, where each address is followed by its
+    routes, and of /proc/net/if_inet6.
+    """
     found, address = set(), ""
     for line in routes.splitlines():
         words = line.split()
@@ -96,11 +99,11 @@ def own_addresses(routes: str, of_ipv6: str = "") -> set[str]:
 
 
 def has_ipv6(routes: str | None = None) -> bool:
-    """Whether this machine knows a way for all of IPv6, from the text of /proc/net/ipv6_route."""
+    """Return whether this machine has an IPv6 default route, from the text of /proc/net/ipv6_route."""
     lines = (line.split() for line in (_text(ROUTES_6) if routes is None else routes).splitlines())
     return any(words[0] == "0" * 32 and words[1] == "00" and words[-1] != "lo" for words in lines)
 
 
 def _text(path: Path) -> str:
-    """Empty where the kernel has no IPv6."""
+    """Read a file of /proc, or return "" if it is missing, as where the kernel has no IPv6."""
     return path.read_text() if path.exists() else ""

@@ -59,7 +59,9 @@ class Doors:
 
 
 def table(inside: Iterable[Network], doors: Doors | None, version: int = 4) -> Batch:
-    """Everything but `inside` leads to the agent's two sockets; without them it is refused. `version`: of IP."""
+    """Build the nftables table for an IP `version` that sends all traffic but that for `inside` to the agent's two
+    sockets. Without the sockets, that traffic is refused.
+    """
     leaves = (
         *(destination(FAMILIES[version]), in_set(INSIDE, inverted=True)),
         *(destination_type(), compare(struct.pack("=I", LOCAL), UNEQUAL)),
@@ -80,7 +82,9 @@ def table(inside: Iterable[Network], doors: Doors | None, version: int = 4) -> B
 
 
 def _refuse(batch: Batch, matching: Iterable[bytes], code: int) -> None:
-    """The node's own processes get a reset: they would not be told of what ICMP says."""
+    """Add rules that reject the matching traffic. The node's own processes get a reset, as they would miss the ICMP
+    error.
+    """
     batch.add_rule(TABLE, "taken", *matching, *from_loopback(), reset())
     batch.add_rule(TABLE, "taken", *matching, unreachable(code))
 

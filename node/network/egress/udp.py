@@ -101,7 +101,7 @@ class _FromPod(asyncio.DatagramProtocol):
         self._flow.send(data)
 
     def error_received(self, _: Exception) -> None:
-        """The pod listens no more."""
+        """Close the flow, because the pod no longer listens."""
         self._flow.close()
 
 

@@ -69,14 +69,16 @@ class WayOut:
         return cls(tcp, udp, inside)
 
     async def close(self) -> None:
-        """The rules stay, so that pods that want to leave wait for the next agent."""
+        """Stop forwarding. The rules stay, so that the pods' outgoing connections wait for the next agent."""
         self._watching.cancel()
         self._udp.close()
         await self._tcp.close()
 
 
 async def _spare_bridges(inside: Inside) -> None:
-    """When br_netfilter is loaded it is at work in every namespace, also in those that are there already."""
+    """Wait until br_netfilter is loaded, then turn it off in the node. Loading it affects existing
+    namespaces too.
+    """
     while not links.BRIDGE_FILTERS.exists():  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(LOOK_INTERVAL_S)
     await inside(links.spare_bridges)
@@ -98,7 +100,9 @@ def _lead_to_loopback(version: int) -> None:
 
 
 def open_doors(policy: Policy, version: int = 4) -> _Sockets:
-    """In the node. Raises OSError and FilterError."""
+    """Open the transparent TCP and UDP sockets for egress, and install the rules that lead to them. Call this in
+    the node's namespace. Raises OSError or FilterError.
+    """
     _lead_to_loopback(version)
     links.spare_bridges()
     with ExitStack() as undo:
@@ -114,7 +118,9 @@ def open_doors(policy: Policy, version: int = 4) -> _Sockets:
 
 
 def _take_packets(policy: Policy, tcp_port: int, udp_port: int, version: int) -> HeldPackets | None:
-    """None where the kernel cannot hold packets. Raises FilterError where it can do nothing of this."""
+    """Install the egress rules, and return the queue of held packets, or None if the kernel cannot hold packets.
+    Raises FilterError if it does not accept the rules without the queue either.
+    """
     with suppress(OSError, FilterError), ExitStack() as undo:
         held = HeldPackets(rules.QUEUES[version], MAX_BEGINNING)
         undo.callback(held.close)
@@ -126,7 +132,7 @@ def _take_packets(policy: Policy, tcp_port: int, udp_port: int, version: int) ->
 
 
 def _stand_for(destination: Address, pod: Address) -> socket.socket:
-    """A socket that has the destination's address and is connected to the pod."""
+    """Return a UDP socket that has the destination's address and is connected to the pod."""
     version = 6 if ":" in destination[0] else 4
     made = socket.socket(socket.AF_INET6 if version == 6 else socket.AF_INET, socket.SOCK_DGRAM)
     try:

@@ -60,7 +60,7 @@ class Hook(IntEnum):
 
 class Batch:
     def __init__(self, family: int = IPV4) -> None:
-        """The tables of IPv4 and those of IPv6 know nothing of each other."""
+        """Begin an empty batch for one IP family. The tables of IPv4 and of IPv6 are independent."""
         self.family = family
         self._messages: list[bytes] = []
         self._names: list[str] = []  # of what each message does
@@ -69,7 +69,7 @@ class Batch:
         self._add(NEW_TABLE, f"table {table}", text(1, table))
 
     def delete_table(self, table: str) -> None:
-        """With all that is in it; fine when there is none."""
+        """Delete a table with all that is in it. A missing table is no error."""
         self.add_table(table)
         self._add(DELETE_TABLE, f"table {table}", text(1, table))
 
@@ -80,16 +80,18 @@ class Batch:
     def add_chain(
         self, table: str, chain: str, hook: Hook | None = None, priority: int = 0, kind: str = "filter"
     ) -> None:
-        """Without a hook it is reached by a JUMP only. `kind` is "filter", "route" or "nat"."""
+        """Add a chain. Without a hook it is reached only from other chains. `kind` is "filter", "route"
+        or "nat".
+        """
         place = (nested(4, number(1, hook), number(2, priority)), text(7, kind)) if hook is not None else ()
         self._add(NEW_CHAIN, f"chain {chain}", text(1, table), text(3, chain), *place)
 
     def add_rule(self, table: str, chain: str, *expressions: bytes) -> None:
-        """After those that are there."""
+        """Append a rule to a chain."""
         self._add(NEW_RULE, f"a rule of {chain}", text(1, table), text(2, chain), nested(4, *expressions))
 
     def add_set(self, table: str, name: str, networks: Iterable[Place] = ()) -> None:
-        """A set of address ranges."""
+        """Add a set of address ranges."""
         self._add(
             NEW_SET, f"set {name}", text(1, table), text(2, name), number(3, INTERVALS),
             number(4, ADDRESS_TYPES[self.family]), number(5, ADDRESS_BYTES[self.family]),
@@ -98,8 +100,9 @@ class Batch:
         self.add_elements(table, name, networks)
 
     def add_map(self, table: str, name: str, key: Parts, value: Parts = (), *, most_grown: int = 0) -> None:
-        """`value` is CHAINS, the parts of data, or empty for keys that lead to nothing. `most_grown`: packets
-        add entries themselves (`expressions.remember`), which have a lifetime, up to so many."""
+        """Add a map. `value` is CHAINS, the parts of the data, or empty for keys without values. With `most_grown`,
+        packets add up to that many expiring entries themselves (`expressions.remember`).
+        """
         flags = (MAP if value else 0) | (GROWS | TIMEOUTS if most_grown else 0)
         size = (nested(9, number(1, most_grown)),) if most_grown else ()
         self._add(
@@ -108,7 +111,7 @@ class Batch:
         )  # fmt: skip
 
     def add_entries(self, table: str, name: str, entries: Mapping[bytes, bytes | str]) -> None:
-        """Keys to data, to the name of a chain, or to b"" where the map leads to nothing."""
+        """Add entries that map keys to data, to the name of a chain, or to b"" in a map without values."""
         self._entries(NEW_ELEMENTS, table, name, [_entry(*each) for each in entries.items()])
 
     def delete_entries(self, table: str, name: str, keys: Iterable[bytes]) -> None:
@@ -118,11 +121,13 @@ class Batch:
         self._elements(NEW_ELEMENTS, table, name, networks)
 
     def delete_elements(self, table: str, name: str, networks: Iterable[Place]) -> None:
-        """As they were added."""
+        """Delete ranges from a set. They must be given as they were added."""
         self._elements(DELETE_ELEMENTS, table, name, networks)
 
     def commit(self) -> None:
-        """In the calling thread's namespace. Raises FilterError; then nothing has changed."""
+        """Apply the batch atomically in the calling thread's namespace. If it raises FilterError, nothing has
+        changed.
+        """
         begin = wire.message(BEGIN, 0, resource=NFTABLES)
         end = wire.message(END, len(self._messages) + 1, resource=NFTABLES)
         try:
@@ -143,7 +148,9 @@ class Batch:
         return sum(map(len, self._messages))
 
     def _layout(self, kind: int, parts: Parts) -> bytes:
-        """Two attributes: the type, by which `nft list` shows entries, and the length. Parts fill whole words."""
+        """Encode the two attributes that describe a key or value: its type, by which `nft list` shows entries, and
+        its length. Each part fills whole words.
+        """
         whole = length = 0
         for part in parts:
             whole = whole << TYPE_BITS | (ADDRESS_TYPES[self.family] if part == ADDRESS else part)
@@ -175,7 +182,7 @@ class Batch:
 
 
 def tables(family: int = IPV4) -> list[str]:
-    """Their names, in the calling thread's namespace."""
+    """List the names of the nftables tables in the calling thread's namespace."""
     with wire.open_socket() as netlink:
         netlink.send(wire.message(NFTABLES << 8 | GET_TABLE, 1, flags=wire.ALL, family=family))
         return [
@@ -186,7 +193,7 @@ def tables(family: int = IPV4) -> list[str]:
 
 
 def _ranges(places: Iterable[Place]) -> list[tuple[int, int]]:
-    """Each range's first address and the first beyond it; what touches is one."""
+    """Return each range as its first address and the first beyond it, merging ranges that touch."""
     merged: list[tuple[int, int]] = []
     for first, beyond in sorted(map(_range, places)):
         if merged and first <= merged[-1][1]:
@@ -204,7 +211,7 @@ def _range(place: Place) -> tuple[int, int]:
 
 
 def _interval(first: int, beyond: int, size_bytes: int) -> list[bytes]:
-    """The second is left out where there is none."""
+    """Encode a range as a start and an end element. The end is left out if the range reaches the last address."""
     elements = [_element(first.to_bytes(size_bytes, "big"))]
     if beyond < 1 << size_bytes * 8:
         elements.append(_element(beyond.to_bytes(size_bytes, "big"), INTERVAL_END))

@@ -38,7 +38,7 @@ class Connection:
 
 
 def existing() -> list[Connection]:
-    """Those by TCP in the calling thread's namespace."""
+    """List the TCP connections in the calling thread's namespace."""
     files = [HERE / name for name in ("tcp", "tcp6")]
     return parse("".join(each.read_text() for each in files if each.exists()))
 
@@ -57,7 +57,9 @@ def parse(text: str) -> list[Connection]:
 
 
 def _address(text: str) -> Address:
-    """Each four bytes of it are a number."""
+    """Parse an address and port of /proc/net/tcp, where each four bytes are a hex number in the machine's byte
+    order.
+    """
     address, _, port = text.partition(":")
     if address.startswith(IPV4_IN_IPV6):
         address = address[-8:]
@@ -67,7 +69,9 @@ def _address(text: str) -> Address:
 
 
 def remember(connections: Iterable[Connection]) -> None:
-    """In the calling thread's namespace. Those that the kernel knows stay as they are."""
+    """Add connections to conntrack in the calling thread's namespace. Those that it knows already stay as
+    they are.
+    """
     messages = [_message(count, each) for count, each in enumerate(connections, 1)]
     with wire.open_socket() as netlink:
         for start in range(0, len(messages), AT_ONCE):

@@ -58,7 +58,7 @@ def value(data: bytes) -> bytes:
 
 
 def verdict(code: Verdict, chain: str = "") -> bytes:
-    """The last expression of a rule; JUMP and GOTO need a chain."""
+    """Build the verdict that ends a rule. JUMP and GOTO need a chain."""
     target = (text(2, chain),) if chain else ()
     return _expression("immediate", number(1, VERDICT), nested(2, nested(2, number(1, code), *target)))
 
@@ -68,7 +68,9 @@ def load(data: bytes, register: int = FIRST) -> bytes:
 
 
 def compare(data: bytes, operator: int = EQUAL) -> bytes:
-    """Go on when the register begins with `data`, or compares with it otherwise."""
+    """Build a match that compares the start of the register with `data`, for equality unless `operator` says
+    otherwise.
+    """
     return _expression("cmp", number(1, FIRST), number(2, operator), nested(3, value(data)))
 
 
@@ -89,7 +91,7 @@ def mask(bits: bytes) -> bytes:
 
 
 def in_set(name: str, *, inverted: bool = False) -> bytes:
-    """Go on when what was loaded is in the set (or is not)."""
+    """Build a match for a loaded value that is in the set, or with `inverted` is not."""
     return _expression("lookup", text(1, name), number(2, FIRST), number(5, INVERTED if inverted else 0))
 
 
@@ -113,7 +115,7 @@ def protocol_number(register: int = FIRST) -> bytes:
 
 
 def random_below(count: int, register: int) -> bytes:
-    """In the machine's byte order."""
+    """Load a random number below `count` into a register, in the machine's byte order."""
     return _expression("numgen", number(1, register), number(2, count), number(3, 1))
 
 
@@ -127,13 +129,14 @@ def source_type() -> bytes:
 
 
 def follow(name: str, key: int, value: int = VERDICT) -> bytes:
-    """Go on where the map (`Batch.add_map`) leads from what begins in the register `key`: to a chain, or with data
-    in the register `value`. The rule ends where it leads nowhere."""
+    """Look up the key that begins in register `key` in a map (`Batch.add_map`), and go to the chain that it gives,
+    or load its data into register `value`. The rule ends if the key is absent.
+    """
     return _expression("lookup", text(1, name), number(2, key), number(3, value))
 
 
 def is_known(name: str, key: int, *, inverted: bool = False) -> bytes:
-    """`in_set` for several values."""
+    """Build a match like `in_set` for a key of several values, which begins in register `key`."""
     return _expression("lookup", text(1, name), number(2, key), number(5, INVERTED if inverted else 0))
 
 
@@ -148,7 +151,7 @@ def forget(name: str, key: int, value: int) -> bytes:
 
 
 def lead_to(address: int, port: int, family: int = socket.AF_INET) -> bytes:
-    """DNAT, to what is in these registers."""
+    """Build a DNAT to the address and port in these registers."""
     return _expression("nat", number(1, 1), number(2, family), number(3, address), number(5, port))
 
 
@@ -158,18 +161,18 @@ def masquerade() -> bytes:
 
 
 def is_led_elsewhere() -> tuple[bytes, ...]:
-    """Only packets of connections to which `lead_to` was applied."""
+    """Match packets of connections to which `lead_to` (DNAT) was applied."""
     status = _of_connection(CONNECTION_STATUS)
     return status, mask(struct.pack("=I", LED_ELSEWHERE)), compare(bytes(4), UNEQUAL)
 
 
 def protocol(number_: int) -> tuple[bytes, ...]:
-    """Only packets of this transport protocol, such as socket.IPPROTO_TCP."""
+    """Match packets of this transport protocol, such as socket.IPPROTO_TCP."""
     return protocol_number(), compare(bytes((number_,)))
 
 
 def first_of_connection() -> tuple[bytes, ...]:
-    """Only TCP packets that ask for a new connection."""
+    """Match TCP packets that open a connection: SYN without ACK."""
     flags = payload(TRANSPORT_HEADER, 13, 1)
     return (
         *protocol(socket.IPPROTO_TCP),
@@ -180,7 +183,7 @@ def first_of_connection() -> tuple[bytes, ...]:
 
 
 def from_loopback() -> tuple[bytes, ...]:
-    """Only packets that came in at the loopback interface, which is the first of every namespace."""
+    """Match packets that came in at the loopback interface, which has index 1 in every namespace."""
     return from_interface(1)
 
 
@@ -203,7 +206,7 @@ def is_related() -> tuple[bytes, ...]:
 
 
 def is_reply() -> tuple[bytes, ...]:
-    """Only packets from who was connected to, towards who has connected."""
+    """Match packets in the reply direction, from the server to the client."""
     return _of_connection(CONNECTION_DIRECTION), compare(b"\1")
 
 
@@ -248,7 +251,9 @@ def set_mark(mark: int) -> tuple[bytes, ...]:
 
 
 def to_socket(address: str, port: int) -> tuple[bytes, ...]:
-    """TPROXY: hand the packet, as it is, to the socket that listens there. The rule ends where there is none."""
+    """Hand the packet unchanged to the socket that listens at the address (TPROXY). The rule ends if
+    there is none.
+    """
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     return (
         load(socket.inet_pton(family, address), FIRST),
@@ -263,7 +268,7 @@ def reset() -> bytes:
 
 
 def unreachable(code: int) -> bytes:
-    """With this code of the ICMP of the table's family."""
+    """Reject the packet with this "unreachable" code of ICMP or ICMPv6, by the table's family."""
     return _expression("reject", number(1, 0), attribute(2, bytes((code,))))
 
 

@@ -31,7 +31,9 @@ class Flow:
 
 
 def forget(is_over: Callable[[Flow], bool], protocol: int, family: int = IPV4) -> int:
-    """In the calling thread's namespace. Returns how many there were."""
+    """Delete the conntrack flows for which `is_over` holds, in the calling thread's namespace, and return their
+    number.
+    """
     with wire.open_socket() as netlink:
         netlink.send(wire.message(CONNECTIONS << 8 | GET, 1, flags=wire.ALL, family=family))
         found = [identity for flow, identity in _flows(netlink, protocol) if is_over(flow)]
@@ -44,7 +46,7 @@ def forget(is_over: Callable[[Flow], bool], protocol: int, family: int = IPV4) -
 
 
 def _flows(netlink: socket.socket, protocol: int) -> Iterator[tuple[Flow, bytes]]:
-    """With what names each to the kernel."""
+    """Yield each flow of the protocol in a conntrack dump, with the attributes that identify it to the kernel."""
     for kind, body in wire.answers(netlink):
         if kind != CONNECTIONS << 8 | NEW:
             continue
@@ -56,7 +58,7 @@ def _flows(netlink: socket.socket, protocol: int) -> Iterator[tuple[Flow, bytes]
 
 
 def _way(data: bytes) -> tuple[int, Address, Address] | None:
-    """Protocol, source and destination; None where there are no ports."""
+    """Parse a conntrack tuple into protocol, source and destination, or return None if it has no ports."""
     tuple_ = attributes(data)
     addresses, ports = attributes(tuple_[1]), attributes(tuple_[2])
     if 2 not in ports:

@@ -39,7 +39,9 @@ class HeldPackets:
     """Made in a thread inside the namespace, used from anywhere."""
 
     def __init__(self, queue: int, most: int) -> None:
-        """`most` packets wait at a time; more are dropped. Raises FilterError."""
+        """Bind to a netfilter queue in which at most `most` packets wait; more are dropped. Raises FilterError if
+        it fails.
+        """
         self._queue = queue
         self.socket = wire.open_socket()
         try:
@@ -53,7 +55,7 @@ class HeldPackets:
             raise
 
     def receive(self) -> Iterator[Held]:
-        """Some of those that have come; none when there is nothing to read."""
+        """Yield a bounded number of the queued packets, and none if there is nothing to read."""
         for _ in range(AT_ONCE):
             try:
                 data = self.socket.recv(RECEIVE_BYTES)
@@ -70,7 +72,7 @@ class HeldPackets:
         self._decide(held, DROP)
 
     def close(self) -> None:
-        """What still waits is dropped."""
+        """Close the queue, which drops the packets that still wait."""
         self.socket.close()
 
     def _decide(self, held: Held, code: int, *attributes: bytes) -> None:

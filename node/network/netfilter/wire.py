@@ -47,7 +47,7 @@ def message(
 
 
 def request(kind: int, sequence: int, flags: int, body: bytes) -> bytes:
-    """The header is the same in every netlink protocol."""
+    """Build a netlink request. The header is the same in every netlink protocol."""
     return _HEADER.pack(_HEADER.size + len(body), kind, flags | REQUEST, sequence, 0) + body
 
 
@@ -63,7 +63,7 @@ def attributes(data: bytes) -> dict[int, bytes]:
 
 
 def messages(data: bytes) -> list[tuple[int, int, bytes]]:
-    """(kind, sequence, what follows the header) of each in what was received."""
+    """Split received data into messages, each as (kind, sequence, body)."""
     found, offset = [], 0
     while offset + _HEADER.size <= len(data):
         length, kind, _, sequence, _ = _HEADER.unpack_from(data, offset)
@@ -75,14 +75,14 @@ def messages(data: bytes) -> list[tuple[int, int, bytes]]:
 
 
 def open_socket() -> socket.socket:
-    """In the namespace of the calling thread."""
+    """Open a non-blocking netfilter netlink socket in the calling thread's namespace."""
     made = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, NETLINK_NETFILTER)
     made.setblocking(False)
     return made
 
 
 def answers(netlink: socket.socket) -> Iterator[tuple[int, bytes]]:
-    """(kind, what follows the header) of all that the kernel has to say."""
+    """Yield (kind, body) for each message that the kernel has sent so far."""
     while True:
         try:
             data = netlink.recv(1 << 16)
@@ -92,7 +92,9 @@ def answers(netlink: socket.socket) -> Iterator[tuple[int, bytes]]:
 
 
 def errors(netlink: socket.socket) -> dict[int, int]:
-    """What the kernel has answered by now, as sequence: errno; 0 is a success. It answers before `send` returns."""
+    """Return the kernel's answers so far as {sequence: errno}, with 0 for success. It answers before `send`
+    returns.
+    """
     found: dict[int, int] = {}
     while True:
         try:

@@ -38,7 +38,9 @@ class Overlay:
     """Its methods block for some milliseconds, and raise OSError and NetworkError."""
 
     def __init__(self, directory: Path, address: str, port: int, mtu_bytes: int, node_ip: str = "") -> None:
-        """`directory` is the fabric's. `node_ip` is that of a joined machine's own node."""
+        """Describe this machine's end of the overlay. `directory` is the fabric's. `node_ip` is that of a joined
+        machine's own node.
+        """
         self._fabric = Fabric.attach(directory)
         self._address, self._port, self._mtu_bytes, self._node_ip = address, port, mtu_bytes, node_ip
         self._peers: set[Peer] = set()

@@ -25,10 +25,12 @@ class Peer:
 
 
 def first_machine(address: str, cluster_cidr: str, is_relayed: bool) -> Peer:
-    """All that is not known to be elsewhere is sent there. Two halves win over the local bridge's whole range."""
+    """Return the first machine as the peer that gets all traffic not known to be elsewhere. Its range is routed as
+    two halves, which are more specific than the local bridge's route for the whole.
+    """
     return Peer(address, str(FIRST.ip), (*map(str, FIRST.network.subnets()), cluster_cidr), is_relayed)
 
 
 def hardware_address(address: str) -> bytes:
-    """That of a machine's VXLAN device holds the machine's address, so nobody has to be told of it."""
+    """Return the MAC address of a machine's VXLAN device. It contains the machine's IP, so peers can compute it."""
     return HARDWARE_PREFIX + socket.inet_aton(address)

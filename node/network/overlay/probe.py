@@ -26,7 +26,7 @@ ETHERNET_END, IP_BYTES = 22, 20  # the first counts VXLAN's header too
 
 class Probe:
     def __init__(self, address: str, first: tuple[str, int]) -> None:
-        """Raises OSError if the port is taken."""
+        """Bind the probe's UDP socket. Raises OSError if the port is taken."""
         self.address, self._first = address, first
         self.gateway = str(FIRST.ip)  # of the machine that is to answer
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)

@@ -51,7 +51,7 @@ class Enforcer:
         changed: Callable[[], None],
         judges_led: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`judges_led`: whether the node itself leads connections to services."""
+        """Set up the enforcer. `judges_led` tells whether the node's packet filter does the DNAT for Services."""
         self._filters_led = judges_led
         self._led: list[dict[Address, Openings]] = []  # the node's filters, by family
         self._network = network
@@ -81,7 +81,9 @@ class Enforcer:
         self._wake.set()
 
     def admits(self, client: str, server: str, protocol: str, port: int) -> bool:
-        """The server's family counts: this machine uses services of IPv6 from 127.0.0.1."""
+        """Return whether the policies allow a connection. The server's IP family decides, because this machine uses
+        IPv6 Services from 127.0.0.1.
+        """
         family = next((each for each in self.families if each.own((server,)) is not None), None)
         return family is None or family.table.admits(client, server, protocol, port)
 
@@ -128,7 +130,9 @@ class Enforcer:
         self._changed()
 
     async def _build(self, local: dict[str, PodNetwork], wanted: dict[str, tuple[Walls, ...]]) -> None:
-        """The marker is there before the first wall, and until after the last."""
+        """Install the packet filters of the pods whose rules differ. The marker file is created before the first
+        filter, and removed after the last.
+        """
         is_open = all(sides == self._open for sides in wanted.values())
         if not is_open:
             self._surroundings.marker.touch()
@@ -144,7 +148,9 @@ class Enforcer:
                 self._surroundings.marker.unlink(missing_ok=True)
 
     async def _filter_led(self, local: Sequence[Sequence[str]]) -> None:
-        """Before the pods' own filters, which rely on it. Raises FilterError and OSError."""
+        """Update the node's filters for connections to Services. This comes before the pods' own filters, which
+        rely on it. Raises FilterError or OSError.
+        """
         wanted = [each.egress(local) for each in self.families]
         if wanted != self._led:
             batches = [
@@ -156,7 +162,9 @@ class Enforcer:
             self._led = wanted
 
     async def _spare_newcomers(self, local: Sequence[Sequence[str]]) -> None:
-        """After the pods' own rules, so that a client is refused only by rules that know it."""
+        """Update the node's rules for new pods. This comes after the pods' own rules, so that a client is refused
+        only by rules that know it.
+        """
         if self._problem:
             return
         pairs = zip(self._newcomers, self.families, strict=True)
@@ -175,7 +183,7 @@ class Enforcer:
     async def _build_one(
         self, sandbox: str, pod: PodNetwork, sides: tuple[Walls, ...], batches: Sequence[Batch]
     ) -> str:
-        """What the kernel has against it."""
+        """Install one pod's packet filter, and return the kernel's error message, or "" on success."""
         assert pod.netns_path is not None
         is_first = sides != self._open and self._built.get(sandbox, self._unknown) in (None, self._open)
         try:
@@ -196,7 +204,7 @@ class Enforcer:
 
 
 def _families(network: Network, surroundings: Surroundings) -> list[Family]:
-    """IPv4 first."""
+    """Return the node's IP families, IPv4 first."""
     services = surroundings.services
     found = [Family(NODES, IPv4Network(network.pod_cidr)[1], services[0], (BALANCERS,))]
     if network.second is not None and len(services) > 1:
@@ -205,7 +213,9 @@ def _families(network: Network, surroundings: Surroundings) -> list[Family]:
 
 
 def _commit(batches: Sequence[Batch], is_first: bool) -> None:
-    """In the pod's namespace."""
+    """Commit the batches in the calling thread's namespace. Before a first filter, add existing connections to
+    conntrack.
+    """
     if is_first:
         with contextlib.suppress(OSError):  # a kernel that cannot be told: some connections may be cut
             connections.remember(connections.existing())

@@ -44,7 +44,7 @@ class Family:
 
     @property
     def trusted(self) -> tuple[Network, ...]:
-        """Who is let in everywhere."""
+        """Return the networks that every pod admits, whatever the policies say."""
         return self.nodes, ip_network(self.gateway), self.services
 
     @property
@@ -52,12 +52,12 @@ class Family:
         return self.nodes.version
 
     def own(self, addresses: Iterable[str]) -> Address | None:
-        """The one of this family."""
+        """Return the first of the addresses that belongs to this IP family, or None."""
         found = map(ip_address, addresses)
         return next((each for each in found if each.version == self.version), None)
 
     def starts(self, pod: Object, addresses: Iterable[str]) -> None:
-        """It has its addresses, and the API does not know them yet."""
+        """Record a starting pod whose addresses the API does not know yet."""
         address = self.own(addresses)
         starting = Pod.of(pod, str(address), self.version) if address is not None else None
         if starting is not None:
@@ -79,7 +79,9 @@ class Family:
         self._asking = tuple(without(self.services, *(ip_network(each.address) for each in self._servers)))
 
     def _name_servers(self, addresses: Iterable[str]) -> list[Pod]:
-        """For policies, this node's DNS is the pods that answer elsewhere. Where there are such, it does not."""
+        """Return stand-in pods for this node's DNS, so that policies that select the usual DNS pods match it.
+        Return none if real DNS pods exist.
+        """
         if any(pod.name for pod in self.table.selected(DNS_NAMESPACE, from_set(DNS_LABELS))):
             return []
         found = {ip_address(each) for each in addresses}

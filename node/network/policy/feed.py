@@ -25,7 +25,7 @@ class Feed:
         namespaces: Informer,
         wake: Callable[[], None],
     ) -> None:
-        """`wake` is called when `apply` has something to do."""
+        """Follow the informers' changes. `wake` is called when `apply` has something to do."""
         self._tables = tables
         self._wake = wake
         self._policies, self._pods, self._namespaces = policies, pods, namespaces

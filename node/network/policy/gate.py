@@ -30,7 +30,9 @@ class PolicyGate:
         self._policies = informers.informer(NETWORK_POLICIES, optional=True)
 
     def start(self) -> None:
-        """The network has started."""
+        """Watch for policies, and resume enforcing if an earlier agent left filters. The network must
+        have started.
+        """
         self._policies.add_handler(self._added, lambda _, new: self._added(new))
         if self._network.name == "netns" and self._surroundings.marker.exists():
             self._enforce().mark()
@@ -39,7 +41,7 @@ class PolicyGate:
         await self._policies.wait_synced()
 
     async def wait_known(self) -> None:
-        """Returns when `admits` answers by the policies that exist."""
+        """Wait until `admits` answers according to the policies that exist."""
         await self.wait_synced()
         if self._enforcer is not None:
             await self._enforcer.has_tables.wait()
@@ -49,26 +51,32 @@ class PolicyGate:
         return self._enforcer is not None
 
     async def close(self) -> None:
-        """What is closed stays closed."""
+        """Stop the enforcer. The installed packet filters stay in force."""
         if self._enforcer is not None:
             await self._enforcer.close()
 
     def judge_led(self) -> None:
-        """The node's packet filter leads connections to services from now on, and nobody asks `admits` for them."""
+        """Have the node's packet filter check connections to Services, because it does their DNAT from now on and
+        `admits` is no longer asked about them.
+        """
         self._filters_led = True
         if self._enforcer is not None:
             self._enforcer.mark()
 
     def on_change(self, listener: Callable[[], None]) -> None:
-        """Called when `admits` may answer otherwise: connections that are forbidden now can be ended."""
+        """Register a listener that is called when `admits` may answer differently, so it can end forbidden
+        connections.
+        """
         self._listeners.append(listener)
 
     def admits(self, client: str, server: str, protocol: str, port: int) -> bool:
-        """Whether a client may reach a port of a server, by their own addresses."""
+        """Return whether a client may reach a port of a server, by their own addresses."""
         return self._enforcer is None or self._enforcer.admits(client, server, protocol, port)
 
     async def pod_starts(self, pod: Object, sandbox_id: str) -> None:
-        """It has its address and no containers yet. Returns when its packet filter is installed."""
+        """Install the packet filter of a pod that has its address and no containers yet, and return when that is
+        done.
+        """
         if self._enforcer is not None:
             await self._enforcer.pod_starts(pod, sandbox_id)
 

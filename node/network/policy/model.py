@@ -33,7 +33,7 @@ class Pod:
 
     @classmethod
     def of(cls, pod: Object, address: str = "", version: int = 4) -> Pod | None:
-        """None for those that have no address of their own in this IP version."""
+        """Convert an API pod, or return None if it has ended or has no address of its own in this IP version."""
         metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
         address = address or _address_of(status, version)
         if not address or spec.get("hostNetwork") or status.get("phase") in ENDED:

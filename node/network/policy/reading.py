@@ -44,7 +44,7 @@ class Policy:
             vars(self).pop(name, None)
 
     def ingress(self, pod: Pod) -> Iterator[Opening]:
-        """Named ports are the pod's own."""
+        """Yield what the ingress rules allow into `pod`. Named ports are resolved on that pod."""
         for rule, (pods, blocks) in zip(self._spec.get("ingress") or (), self._sources, strict=True):
             wanted = rule.get("ports")
             ports = tuple(_ports(wanted, pod)) if wanted else None
@@ -53,7 +53,9 @@ class Policy:
 
     @cached_property
     def egress(self) -> Openings:
-        """Named ports are those of the pods that are reached: each may give the name to another number."""
+        """Return what the egress rules allow. Named ports are resolved on each destination pod, where numbers may
+        differ.
+        """
         return tuple(
             opening for rule in self._spec.get("egress") or () for opening in self._egress_rule(rule)
         )
@@ -89,7 +91,7 @@ class Policy:
 
 
 def _ports(wanted: Iterable[Object], pod: Pod | None = None) -> Iterator[Ports]:
-    """Names that the pod does not have are no port; without a pod, no name is."""
+    """Yield a rule's port ranges. A named port is skipped if the pod does not have it, or if there is no pod."""
     for each in wanted:
         protocol, port = each.get("protocol") or "TCP", each.get("port")
         if isinstance(port, str):
@@ -103,7 +105,7 @@ def _ports(wanted: Iterable[Object], pod: Pod | None = None) -> Iterator[Ports]:
 
 
 def _block(block: Object, version: int) -> list[Network]:
-    """What is left of it without its exceptions. Nobody in a table has an address of the other version."""
+    """Return the ranges of an ipBlock minus its exceptions, or none if it is of the other IP version."""
     whole = ip_network(block["cidr"], strict=False)
     holes = [ip_network(each, strict=False) for each in block.get("except") or ()]
     if whole == _FIRST_API_SERVER and version == 4:  # a connection to the API may be led to any of them

@@ -57,7 +57,7 @@ def table(walls: Walls, version: int = 4) -> Batch:
 
 
 def _between_neighbours() -> tuple[bytes, ...]:
-    """Only the questions by which hosts of IPv6 find each other on a link; they belong to no connection."""
+    """Match IPv6 neighbour discovery packets, which belong to no connection."""
     first, last = QUESTIONS_OF_NEIGHBOURS
     kind = payload(TRANSPORT_HEADER, 0, 1)
     return (
@@ -71,8 +71,9 @@ def _between_neighbours() -> tuple[bytes, ...]:
 def _add_base_chain(
     batch: Batch, name: str, hook: Hook, free: Iterable[tuple[bytes, ...]], begun: str, answered: str
 ) -> None:
-    """`free` comes through always. `begun` filters connections whose first packet comes this way, `answered` the
-    others."""
+    """Add a hook's chain that always accepts what `free` matches. The chain `begun` filters connections whose first
+    packet comes this way, and `answered` the others.
+    """
     batch.add_chain(TABLE, name, hook)
     for each in free:
         batch.add_rule(TABLE, name, *each, verdict(Verdict.ACCEPT))
@@ -88,7 +89,9 @@ def add_wall(
     other: bytes,
     port_between: Callable[[int, int], tuple[bytes, ...]] = server_port,
 ) -> None:
-    """`other` loads the address that counts, `port_between` matches the server's port."""
+    """Add rules that accept the `openings` and refuse everything else. `other` loads the peer's address, and
+    `port_between` matches the server's port.
+    """
     names: dict[tuple[frozenset[Address], tuple[Network, ...]], str] = {}
     for opening in openings:
         if not opening.pods and not opening.blocks:

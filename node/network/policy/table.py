@@ -38,7 +38,9 @@ class Table:
         nodes: Sequence[Network] = (),
         version: int = 4,
     ) -> None:
-        """`namespaces`: their labels. `nodes`: who is let in everywhere. `version`: of IP."""
+        """Index the policies and pods of one IP `version`. `namespaces` has each namespace's labels, and `nodes`
+        the networks that every pod admits.
+        """
         self.version = version
         self.came_or_went: set[Address] | None = None  # addresses, since somebody has set it to an empty set
         self._nodes = nodes
@@ -141,7 +143,7 @@ class Table:
         return found
 
     def admits(self, client: str, server: str, protocol: str, port: int) -> bool:
-        """Whether the client may connect to this port of the server; either can be outside the cluster."""
+        """Return whether the client may connect to this port of the server. Either can be outside the cluster."""
         question = client, server, protocol, port
         answer = self._answers.get(question)
         if answer is None:
@@ -193,7 +195,7 @@ class _Peers:
         self._of_namespaces: SelectorTable[Policy] = SelectorTable()
 
     def note(self, policy: Policy, pods: LabelSelector, namespaces: LabelSelector | None) -> None:
-        """`namespaces` is None for the policy's own."""
+        """Index the selectors of one peer of a policy. `namespaces` is None for the policy's own namespace."""
         name = policy, self._counts.get(policy, 0)
         self._counts[policy] = name[1] + 1
         self._of_pods.put(

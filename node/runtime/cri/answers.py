@@ -25,8 +25,9 @@ CONTAINER_STATES = (
 
 
 def sandbox(status: Fields, config: SandboxConfig, ips: Sequence[str] | None) -> SandboxStatus:
-    """`ips`: None when the node's network does not know it. Another runtime's sandbox outlives the cluster, but its
-    network does not."""
+    """Convert a CRI sandbox status. `ips` is None if the node's network does not know the sandbox, which is then
+    not ready: another runtime's sandbox outlives the cluster, but its network does not.
+    """
     state = SANDBOX_STATES[status.get("state", 0)]
     if ips is None and not config.host_network:
         state = SandboxState.NOT_READY
@@ -34,7 +35,9 @@ def sandbox(status: Fields, config: SandboxConfig, ips: Sequence[str] | None) ->
 
 
 def container(status: Fields, known: Container, pod: SandboxConfig) -> ContainerStatus:
-    """containerd notes the start when it is through with it, which may be after a short process has ended."""
+    """Convert a CRI container status. The start time is capped at the finish time, because containerd may record
+    the start after a short process has ended.
+    """
     started, finished = status.get("started_at", 0), status.get("finished_at", 0)
     return ContainerStatus(
         id=status["id"],

@@ -26,8 +26,9 @@ def own_containerd(
     engines: Sequence[Engine],
     node_name: str = "",
 ) -> CriRuntime:
-    """`name_server`: in the node's network. `hidden`: what pods must not see. Raises RuntimeError_ where there can
-    be none."""
+    """Create a runtime on a containerd of the node's own. `name_server` is an address in the node's network, and
+    `hidden` what pods must not see. Raises RuntimeError_ if containerd cannot run here.
+    """
     from node.runtime.cri.containerd import local
 
     if why := local.obstacle():
@@ -47,7 +48,7 @@ def own_containerd(
 
 
 async def at(endpoint: str, node_root: Path, network: Network, hidden: Sequence[Path]) -> CriRuntime:
-    """Raises RuntimeError_ when nobody answers there."""
+    """Create a runtime for an existing CRI endpoint. Raises RuntimeError_ if nothing answers there."""
     path = Path(endpoint.removeprefix(SCHEME))
     if not path.is_absolute():
         raise RuntimeError_(

@@ -39,7 +39,7 @@ _BOOT = (
 
 class CniServer:
     def __init__(self, directory: Path, network: Network) -> None:
-        """`bin` and `conf` in the directory are for the runtime."""
+        """Set up the CNI server in `directory`, whose `bin` and `conf` are read by the runtime."""
         self._directory = directory
         self._network = network
         self._listener: socket.socket | None = None
@@ -108,7 +108,7 @@ class CniServer:
                     os.close(each)
 
     async def _carry_out(self, command: str, sandbox_id: str) -> tuple[dict[str, Any], str | None]:
-        """What the plugin prints, and the namespace to use."""
+        """Run a CNI command, and return the result that the plugin prints and the path of the namespace to use."""
         if command == "ADD":
             made = await self._network.setup_pod(sandbox_id)
             interfaces = [{"name": "eth0", "sandbox": made.netns_path}]

@@ -15,12 +15,12 @@ EXEC_SLACK_S = 10.0  # past a command's time, for the runtime to kill it
 
 class Commands:
     def __init__(self, service: Service, dial: streaming.Dial) -> None:
-        """`dial` connects to the runtime's streaming server."""
+        """Set up commands in containers. `dial` connects to the runtime's streaming server."""
         self._service = service
         self._dial = dial
 
     async def run(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
-        """`timeout_s` 0 means no limit, as in CRI."""
+        """Run a command in a container and return its result. As in CRI, a `timeout_s` of 0 means no limit."""
         request = {"container_id": container_id, "cmd": list(command), "timeout": math.ceil(timeout_s)}
         limit_s = math.ceil(timeout_s) + EXEC_SLACK_S if timeout_s else None
         try:

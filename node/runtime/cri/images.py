@@ -25,7 +25,9 @@ class Sources(Protocol):
         """Give it the image if the user has loaded or built one, and say whether that is so. Raises ImageError."""
 
     def pulling(self, reference: str) -> AbstractAsyncContextManager[None]:
-        """Meanwhile it reaches the image's registries on this machine. Raises ImageError."""
+        """Return a context in which the runtime can reach the image's registries on this machine. Raises
+        ImageError.
+        """
 
 
 class Images:
@@ -34,7 +36,7 @@ class Images:
         self._sources = sources
 
     async def status(self, image: str) -> ImageStatus | None:
-        """None: it is not here. Raises ImageError."""
+        """Return the image's status, or None if the runtime does not have it. Raises ImageError."""
         reference = _normalised(image)
         is_local = self._sources is not None and await self._sources.supply(
             reference, lambda: self._id(reference)
@@ -63,8 +65,9 @@ class Images:
         return str((await self._describe(reference)).get("id", ""))
 
     async def pull(self, image: str, request: PullRequest) -> str:
-        """From its registry, also when it is here already. Whoever may pull it is tried in turn, as in kubelet.
-        Raises ImageError."""
+        """Pull the image from its registry, even if it is present. As in the kubelet, each matching credential is
+        tried in turn. Raises ImageError if all fail.
+        """
         reference = _normalised(image)
         request.asking()
         began = time.monotonic()
@@ -97,7 +100,9 @@ class Images:
         ]
 
     async def remove(self, image_id: str) -> int:
-        """How many bytes that frees. The runtime removes one that is in use too, so that is asked before."""
+        """Remove an image and return its size. The runtime also removes one that is in use, so the caller must
+        check that.
+        """
         size = next((each.size_bytes for each in await self.list() if each.id == image_id), 0)
         await self._call("RemoveImage", {"image": {"image": image_id}})
         return size

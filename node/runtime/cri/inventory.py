@@ -16,7 +16,9 @@ States = dict[str, tuple[str, int]]  # id -> its sandbox, its state
 
 class Inventory:
     def __init__(self, service: Service, root: Path) -> None:
-        """`root`: the node's directory for this runtime."""
+        """Set up the inventory. `root` is the node's directory for this runtime, from which the owner label is
+        derived.
+        """
         self._service = service
         self.labels = {OWNER_LABEL: hashlib.sha256(str(root).encode()).hexdigest()[:32]}
 
@@ -29,7 +31,9 @@ class Inventory:
         return {each["id"]: (each["pod_sandbox_id"], each.get("state", 0)) for each in found}
 
     async def everything(self) -> States:
-        """Raises RuntimeError_ at once when the runtime is not there."""
+        """Return the states of all sandboxes and containers. Raises RuntimeError_ at once if the runtime is not
+        there.
+        """
         return {**await self.sandboxes(wait=False), **await self.containers(wait=False)}
 
     async def _list(self, method: str, field: str, wait: bool) -> list[dict[str, Any]]:

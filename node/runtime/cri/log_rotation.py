@@ -21,7 +21,9 @@ INTERVAL_S = 10.0
 async def run(
     service: Service, running: Callable[[], Iterable[tuple[str, Path]]], own_log: Path | None
 ) -> None:
-    """For ever. `running`: containers and their logs; `own_log`: the runtime's, where it is the node's."""
+    """Rotate logs periodically, forever. `running` returns the containers with their logs, and `own_log` is the
+    runtime's log if the runtime is the node's own.
+    """
     while True:
         await asyncio.sleep(INTERVAL_S)
         await rotate(service, running())
@@ -32,7 +34,7 @@ async def run(
 async def rotate(
     service: Service, logs: Iterable[tuple[str, Path]], max_bytes: int = MAX_BYTES, max_files: int = MAX_FILES
 ) -> None:
-    """Those that are too long start over."""
+    """Rotate the logs that have outgrown `max_bytes`, and keep at most `max_files` files of each."""
     for container_id, path in logs:
         if _is_put_aside(path, max_bytes):
             with contextlib.suppress(RuntimeError_):  # it has ended meanwhile

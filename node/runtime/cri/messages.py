@@ -104,5 +104,5 @@ __all__ = ["Fields", "answer_of", "decode", "encode"]
 
 
 def answer_of(method: str) -> str:
-    """The message that a method answers with."""
+    """Return the name of the message that a method responds with."""
     return f"{method}Response" if _MESSAGES.has(f"{method}Response") else "Nothing"

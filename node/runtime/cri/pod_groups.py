@@ -22,7 +22,7 @@ class PodGroups:
             self._limiter = Limiter(1, CGROUP_ROOT / "memory" / name, CGROUP_ROOT / "cpu" / name)
 
     def path(self, pod_uid: str) -> str:
-        """As a runtime is told."""
+        """Return the pod's cgroup path, in the form that the runtime is given."""
         return f"{self._parent}/pod{pod_uid}"
 
     def limit(self, pod_uid: str, amounts: PodResources) -> None:
@@ -45,7 +45,7 @@ class PodGroups:
 
 
 def remove(path: str) -> None:
-    """With what is below, of every kind; the kernel keeps those that have a process."""
+    """Remove a cgroup and those below it, in every hierarchy. The kernel keeps those that still have a process."""
     for root in (CGROUP_ROOT, *CGROUP_ROOT.glob("*/")):
         group = root / path.lstrip("/")
         for each in [*group.glob("*/*/"), *group.glob("*/"), group]:

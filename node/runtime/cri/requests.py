@@ -63,8 +63,9 @@ _SIGNALS = [
 
 
 def sandbox(config: SandboxConfig, labels: dict[str, str], cgroup_parent: str, of_node: bool) -> Fields:
-    """`of_node`: it stays in the runtime's own network. Every sandbox may have privileged containers, since what
-    its containers are is known later; its own process waits, and does nothing with that."""
+    """Build the CRI config of a sandbox, which with `of_node` stays in the runtime's own network. Every sandbox is
+    privileged, since its containers are known only later; its own process only waits, and uses no privilege.
+    """
     spaces = _namespaces(config, of_node)
     return {
         "metadata": {
@@ -102,7 +103,7 @@ def container(
     of_node: bool,
     image: Fields | None = None,
 ) -> Fields:
-    """`image`: what the runtime says of the container's image."""
+    """Build the CRI config of a container. `image` is the runtime's description of the container's image."""
     spaces = _namespaces(pod, of_node)
     if config.target_container_id:
         spaces |= {"pid": TARGET, "target_id": config.target_container_id}
@@ -134,13 +135,15 @@ def container(
 
 
 def has_image_volumes(name: str, version: str) -> bool:
-    """One that has none takes the request for a volume without a path."""
+    """Return whether this runtime version supports image volumes. One that does not would see a volume without a
+    path.
+    """
     since = IMAGE_VOLUMES_SINCE.get(name)
     return since is None or tuple(map(int, re.findall(r"\d+", version)[:2])) >= since
 
 
 def resources(wanted: Resources) -> Fields:
-    """No limit is -1 for the processor and 0 for memory, as kubelet says it."""
+    """Convert resources to CRI. As in the kubelet, no limit is -1 for CPU and 0 for memory."""
     return {
         "cpu_shares": wanted.cpu_shares,
         "cpu_quota": wanted.cpu_quota_us or -1,

@@ -63,7 +63,7 @@ class OwnRuntime(images.Sources, Protocol):
     log: Path
 
     async def start(self, cni: CniServer) -> None:
-        """Unless it is there. Raises RuntimeError_."""
+        """Start the runtime unless it is running. Raises RuntimeError_ if it cannot start."""
 
     async def load_sandbox_image(self) -> None: ...
 
@@ -80,8 +80,9 @@ class CriRuntime:
         own: OwnRuntime | None = None,
         hidden: Sequence[Path] = (),
     ) -> None:
-        """`root` is this side's own directory. `own`: the runtime is the node's, which starts it. `hidden` is what
-        pods must not see besides `root`."""
+        """Set up a client of the CRI runtime at `endpoint`. `root` is the agent's own directory for it. `own` is
+        given if the node starts the runtime itself. `hidden` is what pods must not see besides `root`.
+        """
         self.name, self.version = name, version
         self._endpoint = endpoint
         self._node = root.parent
@@ -103,7 +104,7 @@ class CriRuntime:
 
     @property
     def problem(self) -> str:
-        """Why the runtime does not answer; empty when it does."""
+        """Return why the runtime does not answer, or "" if it does."""
         return self._watcher.problem
 
     async def start(self) -> None:
@@ -129,7 +130,9 @@ class CriRuntime:
         await self._cni.close()
 
     async def _forget_what_is_gone(self) -> None:
-        """And end what was only being made when the agent before us was killed."""
+        """Forget what the runtime no longer has, and remove what was half created when the previous agent was
+        killed.
+        """
         there = await self._inventory.sandboxes()
         for sandbox_id in there.keys() - self._records.sandboxes.keys():
             await self._remove_sandbox(sandbox_id)
@@ -172,7 +175,7 @@ class CriRuntime:
         return str(made["pod_sandbox_id"])
 
     def _is_of_node(self, config: SandboxConfig) -> bool:
-        """Whether the pod has no network namespace of its own."""
+        """Return whether the pod has no network namespace of its own."""
         return config.host_network or self._network.name == "loopback"
 
     def _cgroup_of(self, config: SandboxConfig) -> str:
@@ -199,7 +202,9 @@ class CriRuntime:
         self._records.forget_sandbox(sandbox_id)
 
     async def _stop_sandbox(self, sandbox_id: str) -> None:
-        """containerd fails to kill a container that ends in the same moment."""
+        """Stop a sandbox, with retries, because containerd fails to kill a container that ends at the
+        same moment.
+        """
         for attempt in range(STOP_ATTEMPTS):
             try:
                 await self._service.call("StopPodSandbox", {"pod_sandbox_id": sandbox_id})
@@ -265,7 +270,7 @@ class CriRuntime:
             self._groups.limit(pod.uid, resources.pod)
 
     def _hosts_file(self, pod: SandboxStatus, config: ContainerConfig) -> list[Mount]:
-        """The runtime brings the host's."""
+        """Write the pod's /etc/hosts and return its mount. Without it the runtime would use the host's."""
         text = etc_files.of(pod.config, pod.ips, config).get("/etc/hosts")
         if text is None:
             return []
@@ -276,7 +281,9 @@ class CriRuntime:
         return [Mount("/etc/hosts", str(path))]
 
     async def let_go(self, path: Path) -> None:
-        """What a storage driver has mounted there for a pod is about to go. Raises RuntimeError_."""
+        """Unmount `path` in the runtime's namespace before a storage driver removes the volume. Raises
+        RuntimeError_.
+        """
         try:
             await surroundings.let_go(self._endpoint, path)
         except OSError as error:
@@ -339,7 +346,9 @@ class CriRuntime:
         return status
 
     def _pid(self, container_id: str, pod: SandboxConfig, info: Mapping[str, str]) -> int:
-        """The number that a process has here is not the one that it has where a runtime of ours lives."""
+        """Return the container's PID in our namespace. A runtime of the node's own reports PIDs of another
+        namespace.
+        """
         if self._groups is not None:
             return self._groups.first_process(pod.uid, container_id)
         return int(json.loads(info.get("info") or "{}").get("pid") or 0)
@@ -367,7 +376,7 @@ class CriRuntime:
             raise NotRunning(f"container {container_id} is not running")
 
     async def _dial(self, host: str, port: int) -> socket.socket:
-        """The runtime's streaming server listens where the runtime lives."""
+        """Connect to the runtime's streaming server, in the network namespace in which the runtime runs."""
         if self._own is not None:
             return await self._network.connect(host, port, socket.SOCK_STREAM)
         made = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
@@ -386,7 +395,7 @@ class CriRuntime:
         return await self._images.pull(image, request)
 
     async def list_images(self) -> list[HeldImage]:
-        """Without that of the sandboxes, which is in use as long as the runtime is."""
+        """List the images, except the sandbox image, which is in use as long as the runtime is."""
         kept = self._own.sandbox_image if self._own is not None else ""
         return [each for each in await self._images.list() if kept not in each.names]
 
@@ -426,7 +435,7 @@ class CriRuntime:
 
 
 async def _known(asked: Iterable[Awaitable[T]]) -> list[T]:
-    """Without those that are gone meanwhile."""
+    """Gather the results, leaving out those whose objects have gone meanwhile."""
     found = await asyncio.gather(*asked, return_exceptions=True)
     for each in found:
         if isinstance(each, BaseException) and not isinstance(each, NotFound):

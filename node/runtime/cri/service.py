@@ -43,7 +43,9 @@ class Service:
         self._error: type[Exception] = Exception
 
     async def connect(self) -> Fields:
-        """What it says of itself. Raises Refused when nobody answers, or gRPC is not installed, and OSError."""
+        """Connect and return the runtime's version info. Raises Refused if it does not answer or gRPC is not
+        installed, and OSError if the socket's directory cannot be opened.
+        """
         try:
             import grpc
         except ImportError as error:
@@ -82,7 +84,9 @@ class Service:
         timeout_s: float | None = TIMEOUT_S,
         wait: bool = True,
     ) -> Fields:
-        """`wait`: for a runtime that is not there, or only starting. Raises NotFound, Refused."""
+        """Call a CRI method. With `wait`, wait for a runtime that is absent or still starting. Raises NotFound or
+        Refused.
+        """
         call = self._channel.unary_unary(f"{PACKAGE}{service}/{method}")
         data = messages.encode(f"{method}Request", request)
         starting_until = time.monotonic() + CONNECT_TIMEOUT_S
@@ -99,7 +103,9 @@ class Service:
             await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def events(self) -> AsyncIterator[Fields]:
-        """For ever. Raises Refused: UNIMPLEMENTED where the runtime has none."""
+        """Yield the runtime's container events forever. Raises Refused, with UNIMPLEMENTED if the runtime has no
+        events.
+        """
         call = self._channel.unary_stream(f"{PACKAGE}{RUNTIME}/GetContainerEvents")
         try:
             async for data in call(messages.encode("GetEventsRequest", {})):
@@ -109,7 +115,7 @@ class Service:
 
 
 def _may_be_repeated(method: str, refusal: RuntimeError_) -> bool:
-    """When the runtime has not looked at the request, or died over a mere question."""
+    """Return whether a retry is safe: the runtime was still starting, or went away during a read-only call."""
     is_gone = isinstance(refusal, Refused) and refusal.code == "UNAVAILABLE"
     return STARTING in str(refusal) or (
         is_gone and (method.startswith(QUESTIONS) or method.endswith("Status"))
@@ -124,5 +130,5 @@ def _refusal(error: Any) -> RuntimeError_:
 
 
 def _go_name(code: str) -> str:
-    """As Go's clients write it: DEADLINE_EXCEEDED is DeadlineExceeded."""
+    """Convert a gRPC code to the spelling of Go's clients: DEADLINE_EXCEEDED becomes DeadlineExceeded."""
     return "".join(word.capitalize() for word in code.split("_"))

@@ -77,7 +77,7 @@ def _request(path: str, host: str) -> bytes:
 
 
 async def _accepted(reader: asyncio.StreamReader) -> None:
-    """Raises StartError with what the server says instead."""
+    """Read the response to an upgrade request. Raises StartError with the server's message unless it is 101."""
     try:
         head = parse_response_head((await reader.readuntil(b"\r\n\r\n"))[:-4])
     except (asyncio.IncompleteReadError, asyncio.LimitOverrunError, BadMessage) as error:
@@ -88,7 +88,9 @@ async def _accepted(reader: asyncio.StreamReader) -> None:
 
 
 async def _join(session: Session, streams: Streams, ends_input: bool) -> int:
-    """The server waits for all streams before it starts the command."""
+    """Open the session's streams, copy their data, and return the exit code. The server waits for all streams
+    before it starts the command.
+    """
     error = await session.open({"streamtype": "error"})
     opened = {
         kind: await session.open({"streamtype": kind})
@@ -118,7 +120,7 @@ async def _join(session: Session, streams: Streams, ends_input: bool) -> int:
 
 
 async def _all_of(stream: Stream) -> bytes:
-    """The server may hang up when it has said all. Raises StreamReset when it has said nothing."""
+    """Read a stream to its end. A reset is fine after some data, but raises StreamReset if nothing came."""
     output = b""
     try:
         while piece := await stream.read():

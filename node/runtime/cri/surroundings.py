@@ -19,7 +19,7 @@ CLONE_FS = 0x200
 
 
 def owner_of(path: Path) -> int:
-    """The process that answers at a unix socket. Raises OSError."""
+    """Return the PID of the process that listens at a Unix socket. Raises OSError if none does."""
     with linux.short_path(path.parent, path.name) as short, socket.socket(socket.AF_UNIX) as made:
         made.connect(short)
         return linux.peer_pid(made)
@@ -38,7 +38,7 @@ async def mount_memory(endpoint: Path, volumes: Iterable[MemoryVolume]) -> None:
 
 
 async def unmount_memory(endpoint: Path, volumes: Iterable[MemoryVolume]) -> None:
-    """Those that are there."""
+    """Unmount the memory volumes in the runtime's namespace, ignoring those that are not mounted."""
 
     def unmount() -> None:
         for each in volumes:
@@ -64,7 +64,9 @@ async def show(endpoint: Path, node: Path, paths: Iterable[str]) -> None:
 
 
 async def let_go(endpoint: Path, path: Path) -> None:
-    """What is mounted here at `path` is about to go. Raises OSError."""
+    """Unmount `path` in the runtime's mount namespace, before it is unmounted here. Raises OSError if
+    that fails.
+    """
 
     def unmount() -> None:
         while any(point == str(path) for point, _ in linux.mounts("thread-self")):
@@ -75,7 +77,7 @@ async def let_go(endpoint: Path, path: Path) -> None:
 
 
 def _run_beside(endpoint: Path, work: Callable[[], None]) -> None:
-    """In the runtime's mount namespace, by a thread that ends there. Raises OSError."""
+    """Run `work` in the runtime's mount namespace, in a thread that ends afterwards. Raises OSError."""
     space = os.open(f"/proc/{owner_of(endpoint)}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
 
     def body() -> None:

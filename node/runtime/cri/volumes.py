@@ -13,7 +13,9 @@ from node.runtime.process.mounts import source_of
 
 class Volumes:
     def __init__(self, directory: Path, hidden: Sequence[Path]) -> None:
-        """`directory` is for what covers hidden files: something empty of either kind."""
+        """Set up the mounts of volumes. `directory` holds the empty file and the empty directory that cover hidden
+        paths.
+        """
         self._empty_directory, self._empty_file = directory / "directory", directory / "file"
         self._state = hidden
         self._hidden: list[str] = []
@@ -24,7 +26,9 @@ class Volumes:
         self._hidden = hidden_paths(self._state)
 
     def mounts(self, wanted: Sequence[Mount], pod_uid: str) -> Iterator[Mount]:
-        """Raises CreateError for what pods may not see."""
+        """Yield the mounts for the runtime, with covers over hidden paths. Raises CreateError for what pods may not
+        see.
+        """
         for mount in wanted:
             if mount.image:
                 yield mount
@@ -34,7 +38,9 @@ class Volumes:
             yield from self._covers(source.rstrip("/") + "/", mount.container_path.rstrip("/") + "/")
 
     def _covers(self, source: str, target: str) -> Iterator[Mount]:
-        """For the hidden paths that lie below, the outermost ones: in what is covered nothing can be covered."""
+        """Yield empty mounts over the hidden paths below `source`. Only the outermost are covered, since nothing
+        can be mounted inside a cover.
+        """
         below = [path for path in self._hidden if path.startswith(source)]
         for path in below:
             if not any(path.startswith(f"{other}/") for other in below):

@@ -28,7 +28,9 @@ class Watcher:
         changed: Callable[[str], None],
         revive: Callable[[], Awaitable[None]],
     ) -> None:
-        """`changed` is called with a sandbox's id, `revive` when the runtime does not answer."""
+        """Set up the watcher. `changed` is called with a sandbox's ID, and `revive` when the runtime does not
+        answer.
+        """
         self._service = service
         self._inventory = inventory
         self._changed = changed
@@ -40,11 +42,11 @@ class Watcher:
 
     @property
     def problem(self) -> str:
-        """Why the runtime does not answer, when it has not for PATIENCE_S: it may only be starting again."""
+        """Return why the runtime does not answer, but only after PATIENCE_S, because it may just be restarting."""
         return self._problem if time.monotonic() - self._since_s > PATIENCE_S else ""
 
     async def run(self) -> None:
-        """For ever."""
+        """Follow the runtime's events and poll its state, forever."""
         await asyncio.gather(self._follow_events(), self._keep_looking())
 
     async def _follow_events(self) -> None:

@@ -41,7 +41,7 @@ class Decisions:
         return found if found is not None and found.session == self._session else None
 
     def settle(self, reference: str, source: str, why: str = "") -> Decision:
-        """What holds from now on: what was decided before, if it was."""
+        """Record where an image comes from, unless that was decided before, and return the decision that holds."""
         with self._alone():
             if (known := self.of(reference)) is not None:
                 return known
@@ -61,7 +61,7 @@ class Decisions:
 
 
 def on_host(images: Path, supervisor: int, session: str = "") -> dict[str, str]:
-    """For the commands: the names whose containers run this machine's programs, with the reason."""
+    """Return the image names whose containers run this machine's programs, each with the reason, for the CLI."""
     session = session or session_of(supervisor)
     found = {}
     for each in sorted((images / FOLDER).glob("[!.]*")):
@@ -72,13 +72,13 @@ def on_host(images: Path, supervisor: int, session: str = "") -> dict[str, str]:
 
 
 def forget(images: Path, reference: str) -> None:
-    """The user has fetched the image by hand: from now on its containers run on its files."""
+    """Forget the decision about an image that the user has fetched, so that its containers now run on its files."""
     with suppress(OSError):
         (images / FOLDER / quote(reference, safe="")).unlink()
 
 
 def session_of(pid: int) -> str:
-    """The number alone is given to other processes later; with the time of its start it is not."""
+    """Identify a process by its PID and start time, because the PID alone is reused later."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:

@@ -20,7 +20,9 @@ LOCAL = (
 
 
 def of(sandbox: SandboxConfig, ips: Sequence[str], config: ContainerConfig) -> dict[str, str]:
-    """By path, without those that a volume brings."""
+    """Return the contents of a container's hostname, hosts and resolv.conf by path, except those that a volume
+    brings.
+    """
     files = {
         "/etc/hostname": sandbox.hostname + "\n",
         "/etc/hosts": _hosts(sandbox, ips),
@@ -44,7 +46,7 @@ def _hosts(sandbox: SandboxConfig, ips: Sequence[str]) -> str:
 
 
 def _of_host() -> str:
-    """A host without the file has no names to share."""
+    """Return the content of the host's hosts file, or "" if it cannot be read."""
     try:
         return HOST_FILE.read_text(errors="replace")
     except OSError:

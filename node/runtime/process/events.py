@@ -26,7 +26,7 @@ class Events:
             subscriber.wake.set()
 
     def subscribe(self) -> AsyncIterator[RuntimeEvent]:
-        """Subscribed from the call on, not from the first iteration."""
+        """Return an iterator of events. The subscription begins with this call, not with the first iteration."""
         subscriber = _Subscriber()
         self._subscribers.add(subscriber)
         return self._iterate(subscriber)

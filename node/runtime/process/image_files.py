@@ -13,13 +13,15 @@ OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 
 
 def find(layers: Sequence[str], path: str) -> Path | None:
-    """The file that `path`, from the image's root on, leads to. `layers`: the lowest first."""
+    """Return the file on disk that a path in the image leads to, or None. `layers` has the lowest first."""
     found = resolve(layers, path)
     return None if found is None else _topmost(layers, found)
 
 
 def resolve(layers: Sequence[str], path: str) -> list[str] | None:
-    """`path` without symbolic links, which lead to the image's own files; None when there is no such file."""
+    """Resolve the symlinks in `path` within the image, and return its components, or None if there is no
+    such file.
+    """
     done: list[str] = []
     rest, links = deque(path.split("/")), 0
     while rest:
@@ -61,7 +63,7 @@ def _topmost(layers: Sequence[str], parts: Sequence[str]) -> Path | None:
 
 
 def _is_opaque(directory: Path) -> bool:
-    """Whether a layer's directory stands alone, without what lower ones have in it."""
+    """Return whether a layer's directory is opaque, which hides what lower layers have in it."""
     for name in OPAQUE:
         try:
             if os.getxattr(directory, name) == b"y":

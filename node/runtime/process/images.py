@@ -42,8 +42,9 @@ class ImageStore:
         owner: Path | None = None,
         engines: Sequence[Engine] = (),
     ) -> None:
-        """`directory` is the cluster's, `store` the user's; `owner`: the directory of the node, which uses them;
-        `engines`: this machine's own, whose images are as if they were in the store."""
+        """Set up a node's images. `directory` is the cluster's, `store` the user's, and `owner` the node's
+        directory. The images of this machine's `engines` count as if they were in the store.
+        """
         self._directory = directory
         self._store = store
         self._mode = mode
@@ -79,7 +80,7 @@ class ImageStore:
         return on_host_files(reference, config, is_stand_in, self._why_not_pulled(decision))
 
     def resolve(self, image: str, has_command: bool) -> Image:
-        """For a container that is made now. Raises ImageError."""
+        """Return the image for a container that is being created. Raises ImageError if it is not available."""
         found, reference = self.volume(image), normalise(image)
         if found is not None:
             return found
@@ -96,14 +97,18 @@ class ImageStore:
         )
 
     def volume(self, image: str) -> Image | None:
-        """As `find`, for a container that is made now. Raises ImageError."""
+        """Find an image as `find` does, and record it as used by a container that is being created. Raises
+        ImageError.
+        """
         found = self.find(image)
         if found is not None and found.id and self._uses is not None:
             self._uses.add(found.id)
         return found
 
     def present(self, image: str, has_command: bool) -> Image | None:
-        """Without a pull: it has been set or unpacked, or another container ran as it. Raises ImageError."""
+        """Return the image if it needs no pull: it was set or unpacked, or another container ran as it. Raises
+        ImageError.
+        """
         found, reference = self.find(image), normalise(image)
         if found is None and has_command and (decision := self._decision(reference)):
             return self._only_a_name(reference, decision)
@@ -129,7 +134,7 @@ class ImageStore:
         return found or self._held(reference, (LOADED, BUILT))
 
     def _held(self, reference: str, sources: tuple[str, ...] = (PULLED, LOADED, BUILT)) -> Image | None:
-        """In the user's store; `sources`: only what came from there."""
+        """Return the image from the user's store if it came from one of `sources`, else None."""
         if self._mode is PullMode.OFF:
             sources = (LOADED,)
         if self._store is None or self.obstacle:
@@ -146,7 +151,9 @@ class ImageStore:
         return Image(*fields, pulled_with=self._store.pulled_with(found.id, reference))
 
     def _decision(self, reference: str) -> Decision | None:
-        """That this machine's programs run for it; None: they do not, or nobody has decided."""
+        """Return the decision that this machine's programs stand in for the image, or None if there is no such
+        decision.
+        """
         found = self._decisions.of(reference) if self._mode is PullMode.AUTO else None
         return found if found is not None and found.source == HOST else None
 
@@ -189,7 +196,9 @@ class ImageStore:
         raise ImageError("ErrImagePull", f'image "{reference}" cannot be unpacked; load it again: {why}')
 
     async def pull(self, image: str, has_command: bool, request: PullRequest = NOBODY) -> Image:
-        """The newest that there is. Raises ImageError."""
+        """Return the newest version of the image that can be had, pulling it if that is allowed. Raises
+        ImageError.
+        """
         reference = normalise(image)
         is_known = self._own(reference) or self._decision(reference)
         if is_known or self.obstacle or not self._may_ask(reference):
@@ -210,7 +219,7 @@ class ImageStore:
         return self.resolve(image, has_command)
 
     def _may_ask(self, reference: str) -> bool:
-        """Whether any source is asked for this image."""
+        """Return whether a registry may be asked for this image."""
         if self._store is None or self._mode is PullMode.OFF:
             return False
         if self._mode is PullMode.ALWAYS:
@@ -226,7 +235,9 @@ class ImageStore:
             return True  # whoever pulls says what is wrong with the configuration
 
     def _does_without(self, reference: str, has_command: bool, error: Unreachable) -> bool:
-        """Whether there is something to run all the same: what was pulled before, or programs of this machine."""
+        """Return whether a container can run although the registry is unreachable, on an earlier pull or on this
+        machine's programs.
+        """
         if self._mode is not PullMode.AUTO:
             return False
         if self._held(reference) is not None:
@@ -238,7 +249,9 @@ class ImageStore:
     # ---- managing them
 
     def keep_used(self, containers: Sequence[ContainerRecord]) -> None:
-        """All others may be removed. The names of image volumes may stand for newer ones by now."""
+        """Record the images that these containers use, so that all others may be removed. While one has an image
+        volume nothing is released, because its name may stand for a newer image by now.
+        """
         if self._uses is None or self._store is None:
             return
         known = {each.name: each.id for each in self._store.names()}
@@ -250,7 +263,7 @@ class ImageStore:
         return [] if self._store is None else await asyncio.to_thread(self._store.held)
 
     async def remove(self, image_id: str) -> int:
-        """How many bytes that frees; what is in use stays, and so does what cannot be pulled again."""
+        """Remove an image and return the bytes freed. One that is in use or cannot be pulled again stays."""
         if self._store is None or await asyncio.to_thread(self._store.is_only_copy, image_id):
             return 0
         try:
@@ -260,6 +273,6 @@ class ImageStore:
 
 
 def _error(error: ImagesError, remark: str = "") -> ImageError:
-    """As kubelet passes on what containerd answers."""
+    """Convert a pull error to an ImageError, worded as the kubelet passes on containerd's answer."""
     code = error.code if isinstance(error, PullFailed) else "Unknown"
     return ImageError("ErrImagePull", f"rpc error: code = {code} desc = {error}{remark}")

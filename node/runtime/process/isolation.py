@@ -46,7 +46,9 @@ class Isolation:
 
 
 def hidden_paths(state: Iterable[Path]) -> list[str]:
-    """Host paths that no pod may read, resolved: the state directories and the keys of the host's users."""
+    """Return the resolved host paths that no pod may read: the state directories and the keys of the
+    host's users.
+    """
     homes = [Path.home(), Path("/root"), *Path("/home").glob("*")]
     candidates = [*state, *map(Path, SECRET_FILES)]
     for pattern in SECRET_PATTERNS:

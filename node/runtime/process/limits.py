@@ -62,7 +62,9 @@ class Limiter:
         return plan | self._watch(resources)
 
     def change(self, container_id: str, resources: Resources, pod_uid: str = "") -> dict[str, Any]:
-        """Plan for a running container: every setting is written, since any may have had another value."""
+        """Plan new limits for a running container. Every setting is written, since any may have had
+        another value.
+        """
         plan = self._plan(container_id, resources, pod_uid, set_all=True) if self.version else NO_PLAN
         return plan | self._watch(resources)
 
@@ -74,14 +76,15 @@ class Limiter:
         }
 
     def of_pod(self, pod_uid: str, amounts: PodResources) -> Settings:
-        """What a pod may have as a whole, for a runtime that makes the groups of containers itself."""
+        """Return the settings of a pod's cgroup, for a runtime that creates the containers' cgroups itself."""
         pod = self._within(f"pod{pod_uid}")
         above = self._control() if self.version == 2 else []
         return [*above, *pod._settings(amounts, set_all=True)]
 
     def _plan(self, container_id: str, resources: Resources, pod_uid: str, set_all: bool) -> dict[str, Any]:
-        """The group of a container, within its pod's if that has limits of its own. Every container sets those:
-        whoever comes first makes the group."""
+        """Plan a container's cgroup, inside its pod's if the pod has limits of its own. Every container writes the
+        pod's settings, so whichever comes first creates that cgroup.
+        """
         own = self._within(container_id)
         settings, bounds, parents = self._control(), [own._bound("", resources)], [self]
         last: Settings = []
@@ -124,8 +127,9 @@ class Limiter:
         return [self.memory, self.cpu, *(each for each in others if each)]
 
     def _control(self) -> Settings:
-        """What hands the controllers to the groups below: each by itself, since one that is not ours to hand on
-        would keep the others back."""
+        """Return the settings that enable the controllers for child cgroups. Each is written separately, since one
+        that was not delegated to us would fail the others.
+        """
         if self.version == 2:
             return [(self.memory / SUBTREE_CONTROL, f"+{each}") for each in self.controllers]
         return self._own_cpuset()
@@ -140,7 +144,7 @@ class Limiter:
         return (_settings_v2 if self.version == 2 else _settings_v1)(self, amounts, set_all)
 
     def _bound(self, of: str, amounts: Amounts) -> list[Any]:
-        """What `refuse_below_usage` of the shim looks at."""
+        """Return the memory limit and the usage files that the shim's `refuse_below_usage` checks."""
         usage = "memory.current" if self.version == 2 else "memory.usage_in_bytes"
         return [of, amounts.memory_limit_bytes, str(self.memory / usage), str(self.memory / "memory.stat")]
 
@@ -171,14 +175,17 @@ def _settings_v2(group: Limiter, amounts: Amounts, set_all: bool) -> Settings:
 
 
 def weight_of(shares: int) -> int:
-    """cgroup v1 shares (2..262144) to v2 weight (1..10000) by the curve of current container runtimes, on which
-    the two defaults meet: 1024 is 100."""
+    """Convert cgroup v1 shares (2..262144) to a v2 weight (1..10000). As in current container runtimes, the curve
+    is quadratic in the logarithms, so that the minimums, the maximums and the defaults (1024 and 100) all meet.
+    """
     power = math.log2(min(max(shares, MIN_SHARES), 262144))
     return math.ceil(round(10 ** ((power * power + 125 * power) / 612 - 7 / 34), 6))
 
 
 def detect(owner: Path) -> Limiter:
-    """What this process may do; `owner` (the runtime's directory) names its groups."""
+    """Return a limiter for the cgroups that this process may create. `owner`, the runtime's directory,
+    names them.
+    """
     name = _name(owner)
     with contextlib.suppress(OSError, KeyError):  # KeyError: a kernel without that controller
         return _detect_v2(name) if is_unified() else _detect_v1(name)
@@ -255,7 +262,7 @@ def _cpuset(name: str) -> Cpuset | None:
 
 
 def _try(group: Path) -> None:
-    """Raises OSError where we may make none."""
+    """Check that the cgroup can be created. Raises OSError if it cannot."""
     group.mkdir(exist_ok=True)
     with contextlib.suppress(OSError):  # pods of an earlier agent are in it
         group.rmdir()

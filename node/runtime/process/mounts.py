@@ -33,7 +33,9 @@ def mounts_of(
     pod_uid: str,
     hidden: Sequence[str],
 ) -> list[dict[str, Any]]:
-    """`others`: the images of the pod's image volumes, None for one that is not here. Raises CreateError."""
+    """Return a container's mounts for the shim. `others` has the images of the pod's image volumes, with None for
+    one that is absent. Raises CreateError for an invalid mount.
+    """
     taken = {os.path.normpath(each.container_path) for each in config.mounts}
     declared = (image.config.get("Volumes") or {}) if image.layers else {}
     made = [

@@ -34,8 +34,9 @@ async def nowhere(source: Source) -> None:
 
 
 async def out_of(fd: int, sink: Sink, ended: asyncio.Event, is_terminal: bool) -> None:
-    """Hand on what `fd` brings until its end, or, once the process has ended, what it had written by then:
-    others that it left behind may hold the pipe open for ever."""
+    """Copy from `fd` to `sink` until EOF. Once the process has ended, copy only what is there already, because
+    children that it left behind may hold the pipe open forever.
+    """
     drained = False
     while True:
         try:

@@ -84,7 +84,7 @@ class Records:
         write_record(str(directory / "config.json"), dataclasses.asdict(record), durable=False)
 
     def load_sandboxes(self) -> Iterator[SandboxRecord]:
-        """Those that were completely written; the others are removed."""
+        """Yield the sandbox records that were completely written, and remove the others."""
         self._trash.empty()
         if not self.sandboxes.is_dir():
             return
@@ -109,7 +109,7 @@ class Records:
             yield ContainerRecord(**document)
 
     def load_status(self, record: ContainerRecord) -> dict[str, Any] | None:
-        """What the shim wrote; None before it tried to start the container."""
+        """Return the status that the shim wrote, or None before it tried to start the container."""
         return _read(self.container_directory(record.sandbox_id, record.id) / "status.json")
 
     def remove_sandbox(self, sandbox_id: str) -> None:
@@ -124,7 +124,7 @@ class Records:
         self._trash.throw(directory / WRITABLE, directory / VOLUMES)
 
     def written_by(self, sandbox_id: str, container_id: str) -> list[Path]:
-        """The directories in which lies what a container has changed of its root file system."""
+        """Return the directories that hold a container's changes to its root file system."""
         layer = self.container_directory(sandbox_id, container_id) / WRITABLE
         return [*layer.glob("*.upper"), *layer.glob("own/*")]
 

@@ -16,13 +16,13 @@ from pathlib import Path
 
 class Rubbish:
     def __init__(self, directory: Path) -> None:
-        """On the same file system as what is thrown away."""
+        """Set up the trash in `directory`, which must be on the same file system as what is thrown away."""
         self._directory = directory
         self._lock = threading.Lock()
         self._is_emptying = False
 
     def throw(self, *paths: Path) -> None:
-        """Absent ones are fine."""
+        """Move the paths to the trash, and start to empty it. Absent paths are ignored."""
         self._directory.mkdir(parents=True, exist_ok=True)
         for path in paths:
             with contextlib.suppress(FileNotFoundError):
@@ -49,7 +49,9 @@ class Rubbish:
 
 
 def _make_accessible(_function: Callable[..., object], name: str, _why: object) -> None:
-    """An overlay leaves a directory that nobody may enter, and programs make such too."""
+    """Handle an error of `rmtree` by opening up the directory and removing it again. An overlay leaves a directory
+    that nobody may enter, and so do some programs.
+    """
     path = Path(name)
     with contextlib.suppress(OSError):
         path.parent.chmod(0o700)

@@ -75,8 +75,9 @@ class ProcessRuntime:
         images: ImageStore | None = None,
         quick_stop: bool = False,
     ) -> None:
-        """`root` is this runtime's own directory; `hidden` is what pods must not see besides it. `quick_stop`: see
-        shim/quick_stop.py."""
+        """Set up the runtime in its own directory `root`. `hidden` is what pods must not see besides that. For
+        `quick_stop`, see shim/quick_stop.py.
+        """
         self._quick_stop = quick_stop
         self._root = root
         self._network = network
@@ -90,7 +91,7 @@ class ProcessRuntime:
         self._host = spec.Host(Isolation(False, reason="not started"), limits.Limiter(0), ())
 
     def isolation(self) -> str:
-        """For the node's condition and `balsa doctor`: what separates pods from the host here."""
+        """Describe what separates pods from the host here, for the node's condition and `balsa doctor`."""
         return f"{self._host.isolation}; limits by {self._host.limiter.explanation}"
 
     @property
@@ -280,7 +281,7 @@ class ProcessRuntime:
         return await asyncio.to_thread(_on_disk, paths)
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
-        """`timeout_s` 0 means no limit, as in CRI."""
+        """Run a command in a container and return its result. As in CRI, a `timeout_s` of 0 means no limit."""
         container = self._container(container_id)
         shim = self._sandbox(container.record.sandbox_id).shim
         output = ExecOutput()
@@ -393,7 +394,7 @@ def _on_disk(paths: Sequence[Path]) -> DiskUsage:
 
 
 def _memory_layer(pid: int) -> DiskUsage:
-    """The root, an overlay or not, tells of the file system that takes its changes."""
+    """Measure a writable layer in memory. `statvfs` of the root reports the file system that takes its changes."""
     try:
         found = os.statvfs(f"/proc/{pid}/root/")
     except OSError:

@@ -28,7 +28,7 @@ class Container:
         status: dict[str, Any] | None,
         ended: Callable[[ContainerRecord], None],
     ) -> None:
-        """`ended` is called when the container has ended, or at once."""
+        """Track a container. `ended` is called when it has ended, and at once if it already has."""
         self.record = record
         self.log_path = ""
         self._directory = directory
@@ -41,7 +41,9 @@ class Container:
         return ContainerState(self._status["state"])
 
     def update(self, status: dict[str, Any]) -> bool:
-        """An exit is final: a message that was under way cannot undo it. True when something changed."""
+        """Take a new status, and return whether anything changed. An exit is final, so a late message cannot undo
+        it.
+        """
         if self.state == ContainerState.EXITED or status == self._status:
             return False
         self._status = status
@@ -49,7 +51,9 @@ class Container:
         return True
 
     def lost(self) -> bool:
-        """The shim ended without a word about this container."""
+        """Mark the container as exited for an unknown reason, because its shim ended. Return whether that is a
+        change.
+        """
         if self.state == ContainerState.EXITED:
             return False
         now = time.time_ns()
@@ -135,7 +139,7 @@ class Sandbox:
         await self.shim.subscribe(self._heard, self.lost)
 
     def lost(self) -> None:
-        """The shim is gone, and with it every process of the pod."""
+        """Record that the shim is gone, and with it every process of the pod."""
         self.shim.close()
         was_ready, self.ready = self.ready, False
         on_disk = {cid: self._read_status(cid) for cid in self.containers}

@@ -45,7 +45,9 @@ class Image(UnpackedImage):
 
 
 def normalise(image: str) -> str:
-    """As in node.images.reference, but raises ImageError(InvalidImageName)."""
+    """Normalise an image name as node.images.reference does, but raise ImageError(InvalidImageName) for an invalid
+    one.
+    """
     try:
         return references.normalise(image)
     except InvalidName as error:

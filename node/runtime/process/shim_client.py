@@ -64,8 +64,9 @@ class Spawner:
         self._socket = ours
 
     async def close(self) -> None:
-        """It has nothing to finish: the shims that it forked are on their own, and one that only begins to start
-        would take its time to notice that it is not wanted any more."""
+        """Kill the spawner. It has nothing to finish, since its shims are independent, and one that is still
+        starting would be slow to notice that it is no longer wanted.
+        """
         if self._socket is not None:
             self._socket.close()
             self._socket = None
@@ -98,7 +99,7 @@ class Spawner:
             os.close(reader)
 
     def _send(self, data: bytes, fds: list[int]) -> None:
-        """One that was killed is replaced."""
+        """Send a request to the spawner, starting a new one if there is none or it was killed."""
         if self._socket is None:
             self.start()
         assert self._socket is not None
@@ -130,8 +131,9 @@ class ShimClient:
     async def subscribe(
         self, on_status: Callable[[dict[str, Any]], None], on_gone: Callable[[], None]
     ) -> None:
-        """Hear every status, those of now before this returns; `on_gone` once when the shim has ended. Raises
-        ShimGone."""
+        """Call `on_status` for every container status, and for the current ones before this returns. Call `on_gone`
+        once when the shim ends. Raises ShimGone if it has ended already.
+        """
         connection = self._subscription = self._connect({"op": "subscribe"})
         loop = asyncio.get_running_loop()
         synced: asyncio.Future[None] = loop.create_future()
@@ -165,7 +167,7 @@ class ShimClient:
             self._subscription = None
 
     def pid(self) -> int:
-        """The shim's process id, 0 when it is not there."""
+        """Return the shim's PID, or 0 if it is not running."""
         try:
             with contextlib.closing(self._connect()) as connection:
                 return linux.peer_pid(connection)
@@ -193,8 +195,9 @@ class Conversation:
         self._connection = connection
 
     async def receive(self) -> tuple[dict[str, Any], list[int]]:
-        """The next message and the descriptors that came with it, which are the caller's to close. Raises the
-        runtime's errors."""
+        """Return the next message and its descriptors, which the caller must close. Raises the error that the shim
+        reports.
+        """
         while True:
             await pumps.readable(self._connection.fileno())
             try:

@@ -48,8 +48,9 @@ def build(
     volumes: Mapping[str, UnpackedImage | None] = MappingProxyType({}),
     first_user: int = 0,
 ) -> dict[str, Any]:
-    """`volumes`: the images of the pod's image volumes; `first_user`: who is root in a pod with users of its own.
-    Raises CreateError."""
+    """Build the spec from which the shim launches a container. `volumes` has the images of the pod's image volumes,
+    and `first_user` is the host UID of root in a pod with its own users. Raises CreateError if it cannot run here.
+    """
     if image.layers and not host.isolation.isolated:
         raise CreateError(f"image {image.reference!r} needs namespaces: {host.isolation.reason}")
     if image.layers and host.isolation.without_overlays:
@@ -103,7 +104,9 @@ def _writable(isolation: Isolation) -> dict[str, Any]:
 
 
 def argv_of(config: ContainerConfig, image: UnpackedImage) -> list[str]:
-    """The rules of the API reference: a command replaces the image's entrypoint and drops its arguments."""
+    """Return the container's command line. As the API reference says, a command replaces the image's entrypoint and
+    drops its arguments.
+    """
     entrypoint, arguments = image.config.get("Entrypoint") or [], image.config.get("Cmd") or []
     if entrypoint == [""]:  # how a Dockerfile takes back that of its base image
         entrypoint = []
@@ -134,7 +137,7 @@ def environment(
 
 
 def _host_path() -> str:
-    """The usual directories first, then where the host's user has more programs."""
+    """Return a PATH with the usual directories first, followed by those of the host's user."""
     entries = DEFAULT_PATH.split(":") + os.environ.get("PATH", "").split(":")
     return ":".join(dict.fromkeys(entry for entry in entries if entry.startswith("/")))
 
@@ -147,7 +150,7 @@ def _capabilities(config: ContainerConfig) -> int:
 
 
 def _seccomp(config: ContainerConfig) -> str:
-    """The filter of its system calls in base 64; none for a privileged container, whatever it asks for."""
+    """Return the container's seccomp filter in base64. A privileged container gets none, whatever it asks for."""
     wanted = config.security.seccomp
     if not wanted or config.security.privileged:
         return ""
@@ -174,7 +177,7 @@ def _check_ids(identity: Identity, ids: int, has_own_users: bool) -> None:
 
 
 def _one_user(isolation: Isolation, identity: Identity) -> str:
-    """The filter that tells when an image's program changes its user, where there is no other."""
+    """Return the base64 filter that reports a program's attempt to change its user, or "" if other users exist."""
     if isolation.ids > 1:
         return ""
     from node.runtime.process.seccomp import one_user
@@ -183,7 +186,9 @@ def _one_user(isolation: Isolation, identity: Identity) -> str:
 
 
 def _no_new_privs(config: ContainerConfig, image: UnpackedImage) -> bool:
-    """Set-user-ID programs of the host have no effect in a pod; those of an image do."""
+    """Return whether to set no_new_privs. By default the host's setuid programs have no effect in a pod, and an
+    image's do.
+    """
     return not config.security.privileged and (config.security.no_new_privs or not image.layers)
 
 

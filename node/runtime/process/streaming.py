@@ -135,7 +135,9 @@ class _InputEnded(Exception):
 async def attach(
     shim: ShimClient, container_id: str, streams: Streams, ends_with_input: bool = False
 ) -> None:
-    """`ends_with_input`: the end of the caller's input detaches it, and the container goes on."""
+    """Connect the streams to a running container. With `ends_with_input`, the end of the caller's input detaches
+    it, and the container goes on.
+    """
     with _ends() as ends, contextlib.suppress(_InputEnded):
         wanted: list[tuple[str, Sink]] = []
         if streams.stdout is not None:
@@ -208,7 +210,7 @@ def _started(works: list[Work]) -> list[asyncio.Future[Any]]:
 
 
 async def _run(needed: list[asyncio.Future[Any]], feeds: list[asyncio.Future[Any]]) -> None:
-    """Until all `needed` have ended; the first error ends it. Nothing is left running."""
+    """Wait until all of `needed` have ended or any task fails, and then cancel whatever still runs."""
     every = [*needed, *feeds]
     try:
         waiting = set(every)

@@ -34,7 +34,7 @@ RESTART_DELAY_S, RESTART_DELAY_LIMIT_S, STABLE_S = 0.1, 10.0, 30.0
 
 
 def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
-    """Returns when the keeper is there, or another one was already."""
+    """Start the keeper of containerd in new PID and mount namespaces, unless one is running already."""
     lock = os.open(f"{directory}/{LOCK}", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -88,7 +88,7 @@ def _take_name(directory: str) -> None:
 
 
 def _keep(command: list[str], lifeline: int) -> None:
-    """Until the lifeline or SIGTERM ends it."""
+    """Run the command and restart it with backoff, until the lifeline or SIGTERM ends the keeper."""
     reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
     signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
     ended: list[int] = []
@@ -120,7 +120,7 @@ def _start(command: list[str]) -> int:
 
 
 def _reap() -> set[int]:
-    """Containers' shims become our children too."""
+    """Reap all exited children and return their PIDs. The containers' shims become our children too."""
     found = set()
     with contextlib.suppress(ChildProcessError):
         while (pid := os.waitpid(-1, os.WNOHANG)[0]) > 0:

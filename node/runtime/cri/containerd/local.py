@@ -55,8 +55,9 @@ class Containerd:
         engines: Sequence[Engine] = (),
         node_name: str = "",
     ) -> None:
-        """`name_server`: in the node's network, for names of registries. `store` and `engines` have the images
-        that the user has loaded or built."""
+        """Describe the node's own containerd. `name_server` is the address in the node's network that resolves
+        registries. `store` and `engines` have the images that the user has loaded or built.
+        """
         self.directory = directory
         self.cgroup_parent = _cgroup_of(directory)
         self.log = directory / keeper.LOG
@@ -71,7 +72,9 @@ class Containerd:
         return self.directory / keeper.DOOR / keeper.SOCKET
 
     async def start(self, cni: CniServer) -> None:
-        """Unless its keeper is there. Raises RuntimeError_."""
+        """Write containerd's settings and start it, unless its keeper is running. Raises RuntimeError_ if it cannot
+        start.
+        """
         assert self._network.host_netns_path is not None, "the network comes first"
         if is_kept(self.directory):
             return
@@ -123,7 +126,7 @@ class Containerd:
 
 
 async def load_image(directory: Path, archive: Path) -> None:
-    """From a file as `docker save` writes it, or an OCI layout. Raises RuntimeError_."""
+    """Import an archive of `docker save`, or an OCI layout, into containerd. Raises RuntimeError_ if that fails."""
     socket_directory = directory / keeper.DOOR
     if not (socket_directory / keeper.SOCKET).exists():
         raise RuntimeError_(f"containerd has no socket; see {directory / keeper.LOG}")
@@ -145,7 +148,7 @@ async def load_image(directory: Path, archive: Path) -> None:
 
 
 def obstacle() -> str:
-    """Why there can be none on this machine; empty when there can."""
+    """Return why containerd cannot run on this machine, or "" if it can."""
     is_outside = str(Path("/proc/self/ns/user").readlink()) == INITIAL_USER_NAMESPACE
     if os.geteuid() != 0 or not is_outside or not linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
         return "containerd needs root"
@@ -165,7 +168,7 @@ def version() -> str:
 
 
 def end(directory: Path) -> None:
-    """With all of its containers; fine when there is none. Blocks until they are gone, at most END_TIMEOUT_S."""
+    """Kill containerd with all of its containers, if it runs. Block until they are gone, at most END_TIMEOUT_S."""
     deadline = time.monotonic() + END_TIMEOUT_S
     while is_kept(directory) and time.monotonic() < deadline:
         with contextlib.suppress(OSError, ValueError):
@@ -175,7 +178,7 @@ def end(directory: Path) -> None:
 
 
 def is_kept(directory: Path) -> bool:
-    """Whether there is a keeper: only then is the number in its file its own."""
+    """Return whether a keeper is running. Only then does the PID in its file belong to it."""
     try:
         lock = os.open(directory / keeper.LOCK, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:

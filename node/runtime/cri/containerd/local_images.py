@@ -32,7 +32,7 @@ class LocalImages:
     def __init__(
         self, store: Store, engines: Sequence[Engine], load: Callable[[Path], Awaitable[None]]
     ) -> None:
-        """`load` gives an archive to containerd."""
+        """Set up the sources of local images. `load` imports an archive into containerd."""
         self._store = store
         self._engines = Finder(engines)
         self._load = load
@@ -40,8 +40,9 @@ class LocalImages:
         self._giving = asyncio.Lock()
 
     async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
-        """Whether this machine has the image; if so, containerd has the same now. `present_id` asks what containerd
-        has under the name. Raises ImageError."""
+        """Copy the image into containerd if this machine has it, and return whether it has. `present_id` returns
+        the ID that containerd has under the name. Raises ImageError if the import fails.
+        """
         name, supply = self._store.name_of(reference), partial(self._supply, reference, present_id)
         try:
             if name is not None and name.source == LOADED:
@@ -85,7 +86,7 @@ class LocalImages:
 
 
 async def _listed(image_id: str, present_id: Callable[[], Awaitable[str]]) -> None:
-    """containerd's CRI service learns of an import a moment later."""
+    """Wait until containerd's CRI service lists an imported image, which it does a moment after the import."""
     for _ in range(int(LIST_TIMEOUT_S / LIST_INTERVAL_S)):
         if await present_id() == image_id:
             return
@@ -100,7 +101,7 @@ def _exported(engine: Engine, reference: str, file: Path) -> Found:
 
 
 def _write(image: Found, reference: str, file: Path) -> None:
-    """As `docker save` does."""
+    """Write the image to an archive in the format of `docker save`."""
     layers = {f"layer-{number}": part for number, part in enumerate(image.layers)}
     listing = [{"Config": "config.json", "RepoTags": [reference], "Layers": list(layers)}]
     with tarfile.open(file, "w") as archive:

@@ -32,8 +32,9 @@ _MACHINES = {
 
 
 def archive() -> bytes:
-    """An OCI layout as a tar file, as `ctr images import` takes it. Raises KeyError on a machine that is not
-    known."""
+    """Build the pause image as an OCI layout in a tar file, for `ctr images import`. Raises KeyError on an unknown
+    CPU architecture.
+    """
     architecture, number, code = _MACHINES[platform.machine()]
     layer = _tar({"pause": _program(number, code)}, 0o755)
     config = {
@@ -65,7 +66,7 @@ def is_known_machine() -> bool:
 
 
 def _program(number: int, code: str) -> bytes:
-    """A static ELF program: headers, code, and the struct sigaction that ignores the signal."""
+    """Build a static ELF program: headers, code, and the struct sigaction that ignores the signal."""
     size = len(bytes.fromhex(code.format(action="00" * 8)))
     start = _LOAD_ADDRESS + _HEADERS_BYTES
     text = bytes.fromhex(code.format(action=struct.pack("<Q", start + size).hex()))

@@ -73,7 +73,9 @@ capabilities = ["pull", "resolve"]
 
 
 def write(directory: Path, *, cni_bin: Path, cni_conf: Path, offline: bool, can_raise_priority: bool) -> None:
-    """`can_raise_priority`: a container may be given a lower oom_score_adj than containerd's."""
+    """Write containerd's config.toml. With `can_raise_priority`, a container may be given a lower oom_score_adj
+    than containerd's.
+    """
     (directory / keeper.DOOR).mkdir(exist_ok=True, mode=0o700)
     text = _CONFIG.format(
         root=_quoted(directory / "root"),
@@ -138,7 +140,7 @@ def allow_offline(directory: Path, domain: str, path: str, endpoints: Sequence[E
 
 
 def _host(endpoint: Endpoint, path: str) -> tuple[str, str]:
-    """Its URL and its settings in `hosts.toml`."""
+    """Return an endpoint's quoted URL and its settings for `hosts.toml`."""
     settings = {
         "capabilities": [
             name for name, can in (("pull", endpoint.pulls), ("resolve", endpoint.resolves)) if can
@@ -163,5 +165,5 @@ def _registries(directory: Path, offline: bool) -> Path:
 
 
 def _quoted(value: object) -> str:
-    """A string of TOML: its escapes are JSON's."""
+    """Quote a value as a TOML string, whose escapes are those of JSON."""
     return json.dumps(str(value))

@@ -50,7 +50,9 @@ PERSONALITIES = (0x0, 0x8, 0x20000, 0x20008, 0xFFFFFFFF)  # Linux, 32 bits, and 
 
 
 def profile(known: Collection[str], capabilities: Collection[str]) -> dict[str, Any]:
-    """`known`: the names of all system calls; `capabilities`: of the container's bounding set, without CAP_."""
+    """Build the default seccomp profile. `known` has the names of all system calls, and `capabilities` the
+    container's bounding set without the CAP_ prefix.
+    """
     granted = {name for each in capabilities for name in WITH_CAPABILITY.get(each, "").split()}
     needing = {name for names in WITH_CAPABILITY.values() for name in names.split()}
     conditional = {"clone", "personality", "socket"}

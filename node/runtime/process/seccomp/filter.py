@@ -52,7 +52,9 @@ Instruction = tuple[int, int, int, int]  # code, how many to skip if true, if fa
 
 
 def assemble(architectures: Mapping[int, Decisions]) -> bytes:
-    """By the kernel's AUDIT_ARCH_…; another architecture's calls end the process. Raises ValueError."""
+    """Assemble a BPF program from the decisions for each AUDIT_ARCH_… value. A call of another architecture kills
+    the process. Raises ValueError if the program is too long.
+    """
     program: list[Instruction] = [(LOAD, 0, 0, ARCHITECTURE)]
     for token, decisions in architectures.items():
         section = _section(decisions)
@@ -64,7 +66,9 @@ def assemble(architectures: Mapping[int, Decisions]) -> bytes:
 
 
 def _section(decisions: Decisions) -> list[Instruction]:
-    """Each step is a comparison and what follows if the number is in the range: an answer, or a jump to a block."""
+    """Assemble the instructions for one architecture. Each step compares the call's number with the start of a
+    range, and is followed by that range's answer or by a jump to the block that checks the arguments.
+    """
     steps = [(X32_BIT, NO_SUCH_CALL, ()), (decisions.end, decisions.newer, ()), *_ranges(decisions)]
     blocks: list[Instruction] = []
     compared: list[Instruction] = []
@@ -80,7 +84,9 @@ def _section(decisions: Decisions) -> list[Instruction]:
 
 
 def _ranges(decisions: Decisions) -> list[tuple[int, int, Sequence[Rule]]]:
-    """(first number, answer, rules that depend on arguments), the highest first; the last starts at 0."""
+    """Group call numbers into ranges with the same decision, each as (first number, answer, rules that depend on
+    arguments). The highest comes first, and the last starts at 0.
+    """
     found: list[tuple[int, int, Sequence[Rule]]] = []
     for number in range(decisions.end):
         rules = decisions.rules.get(number, ())
@@ -102,8 +108,9 @@ def _block(rules: Sequence[Rule], otherwise: int) -> list[Instruction]:
 
 
 def _test(condition: Condition, rest: int) -> list[Instruction]:
-    """Fall through when it is met, else skip also the `rest` that follows. An argument has 64 bits, a comparison
-    32: the high half decides unless it is equal."""
+    """Assemble a test that falls through if the condition is met, and otherwise skips the `rest` instructions after
+    it. An argument has 64 bits and a comparison 32, so the high half decides unless it is equal.
+    """
     high_at = ARGUMENTS + 8 * condition.argument + 4
     high, low = condition.value >> 32, condition.value & LOW
     load_high, load_low = (LOAD, 0, 0, high_at), (LOAD, 0, 0, high_at - 4)

@@ -17,7 +17,9 @@ OF_GROUP = {"setgid": 0, "setregid": 1, "setresgid": 1}
 
 @cache
 def compile_filter(uid: int, gid: int) -> bytes:
-    """For a program that has this user and group; empty on a machine whose system calls are not known."""
+    """Compile the filter that reports when a program with this user and group tries to change them. It is empty on
+    a machine whose system calls are not known.
+    """
     architectures = {}
     for each in OF_MACHINE.get(platform.machine(), ()):
         column, token = ARCHITECTURES[each]

@@ -48,13 +48,13 @@ Obj = Mapping[str, Any]
 
 @cache
 def runtime_default(capabilities: frozenset[str]) -> bytes:
-    """The filter of RuntimeDefault for a container with these capabilities."""
+    """Return the filter of RuntimeDefault for a container with these capabilities."""
     known = {name for column in table().values() for name in column}
     return compile_profile(default.profile(known, capabilities))
 
 
 def compile_profile(profile: Obj) -> bytes:
-    """Raises ValueError for what is no profile, or one that cannot be carried out."""
+    """Compile a seccomp profile to BPF. Raises ValueError if it is invalid or cannot be enforced here."""
     native = OF_MACHINE.get(platform.machine())
     if native is None:
         raise ValueError(f"seccomp profiles are not supported on {platform.machine()}")
@@ -67,7 +67,7 @@ def compile_profile(profile: Obj) -> bytes:
 
 
 def load(path: Path) -> bytes:
-    """The filter of the profile in a file. Raises OSError, ValueError."""
+    """Compile the seccomp profile in a file. Raises OSError or ValueError."""
     return compile_profile(json.loads(path.read_bytes()))
 
 
@@ -113,7 +113,7 @@ def _answer(action: str, number: int | None) -> int:
 
 @cache
 def table() -> dict[str, dict[str, int]]:
-    """The numbers by architecture and name."""
+    """Return the numbers of system calls, by architecture and name."""
     lines = [line.split() for line in TABLE.read_text().splitlines()]
     columns: Sequence[str] = lines[1][2:]
     found: dict[str, dict[str, int]] = {column: {} for column in columns}
@@ -125,5 +125,5 @@ def table() -> dict[str, dict[str, int]]:
 
 
 def names_of(mask: int, names: Collection[str]) -> frozenset[str]:
-    """The capabilities of a mask, whose bits have these names."""
+    """Return the capabilities that are set in a mask, whose bits have these `names`."""
     return frozenset(name for bit, name in enumerate(names) if mask >> bit & 1)

@@ -18,7 +18,7 @@ STALL_S = 10.0
 
 class Attachment:
     def __init__(self, client: Any, outputs: dict[str, int], has_stdin: bool) -> None:
-        """Takes over the descriptors in `outputs`, by stream."""
+        """Attach a client, taking ownership of the descriptors in `outputs`, which are keyed by stream."""
         self.client = client
         self.has_stdin = has_stdin
         self.ending = False  # the container has ended: each pipe is closed once it is empty
@@ -38,7 +38,7 @@ class Attachment:
         return self.behind and time.monotonic() - self.progress_at >= STALL_S
 
     def waiting(self) -> list[int]:
-        """The pipes that have something to be written."""
+        """Return the pipes that have data waiting to be written."""
         return [fd for fd, buffer in self.pending.items() if buffer]
 
     def feed(self, stream: str, data: bytes) -> None:
@@ -72,7 +72,9 @@ class Attachment:
             self._finish(fd)
 
     def take_finished(self) -> list[int]:
-        """Descriptors that are of no more use: the caller stops watching and closes them."""
+        """Return and forget the descriptors that are no longer needed. The caller stops watching them and closes
+        them.
+        """
         finished, self._finished = self._finished, []
         return finished
 

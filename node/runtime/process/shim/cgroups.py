@@ -27,8 +27,9 @@ class BelowUsage(Exception):
 
 
 def refuse_below_usage(plan: dict[str, Any]) -> None:
-    """The kernel would kill the container, or refuse without saying by how much. What it could take back at once
-    (inactive pages of files) does not count."""
+    """Raise BelowUsage if a new memory limit is below the current usage, not counting inactive file pages, which
+    can be reclaimed at once. The kernel would kill the container, or refuse without saying by how much.
+    """
     for of, limit, current, stat in plan["bounds"]:
         if not limit:
             continue
@@ -86,7 +87,7 @@ def oom_killed(plan: dict[str, Any]) -> bool:
 
 
 def _field(path: str, wanted: str) -> int:
-    """One number of a file of `name number` lines; 0 where there is none."""
+    """Return one number from a file of `name number` lines, or 0 if it is not there."""
     with contextlib.suppress(OSError), open(path) as file:
         for line in file:
             name, _, value = line.partition(" ")

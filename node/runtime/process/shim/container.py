@@ -81,7 +81,7 @@ class Container:
 
     @property
     def has_own_pids(self) -> bool:
-        """Whether its first process is the first of a PID namespace."""
+        """Return whether the container's first process is the init of its own PID namespace."""
         return bool(self.spec["isolated"] and not self.spec["host_pid"] and not self.spec["share_pid"])
 
     def keep_mounts(self, sender: socket.socket) -> None:
@@ -110,7 +110,7 @@ class Container:
         return ends[0], ends[1], ends[2]
 
     def take_terminal(self, master: int) -> None:
-        """The container's streams are a terminal: one reader, and what is written to it is its input."""
+        """Use a terminal's master as the container's streams: it is the only output, and also takes the input."""
         self.readers[master] = ("stdout", LineSplitter())
         if self.spec["stdin"]:
             self.stdin = os.dup(master)

@@ -10,7 +10,9 @@ BLOCK_BYTES = 16 * 1024 * 1024
 
 
 def copy_directory(source: str, target: str) -> None:
-    """Content, owners, modes, times and extended attributes; `target` is an empty directory. Raises OSError."""
+    """Copy a tree into the empty directory `target`, with owners, modes, times and extended attributes. Raises
+    OSError.
+    """
     for entry in os.scandir(source):
         path = f"{target}/{entry.name}"
         mode = entry.stat(follow_symlinks=False).st_mode

@@ -23,7 +23,9 @@ STARTS_EMPTY = (("tmp", 0o1777), ("run", 0o755), ("var/tmp", 0o1777))
 
 class HostView:
     def __init__(self, layer: WritableLayer, root: str, hidden: list[str], targets: list[str]) -> None:
-        """`targets`: where volumes will be mounted."""
+        """Describe a container's view of the host's files. `targets` are the paths where volumes will be
+        mounted.
+        """
         self._layer = layer
         self._root = root
         self._hidden = hidden
@@ -97,7 +99,7 @@ class HostView:
 
 
 def _children(path: str, most: int) -> list[os.DirEntry[str]] | None:
-    """The entries of a directory small enough to be taken one by one, else None."""
+    """Return a directory's entries, or None if it has more than `most` or is no directory."""
     if not os.path.isdir(path):
         return None
     entries = list(os.scandir(path))
@@ -110,7 +112,7 @@ def _mounted_at_top() -> set[str]:
 
 
 def _data_mounts() -> list[str]:
-    """Where the host has other disks mounted, outermost first: an overlay of / does not show them."""
+    """Return the mount points of the host's other disks, outermost first. An overlay of / does not show them."""
     kinds = ("ext4", "ext3", "ext2", "xfs", "btrfs", "zfs", "nfs", "nfs4", "f2fs", "bcachefs", "fuseblk")
     points = [point for point, kind in linux.mounts() if kind in kinds and point != "/"]
     top = {"/" + name for name in OWN_TOP_LEVEL}

@@ -56,7 +56,9 @@ def mount(spec: dict[str, Any], root: str, shm: str) -> None:
 
 
 def make_place(path: str) -> None:
-    """A directory to mount on. An image may have a link there, which would lead to the host's files."""
+    """Create a directory to mount on. An image's symlink there is removed, because it would lead to the host's
+    files.
+    """
     if os.path.islink(path):
         os.unlink(path)
     os.makedirs(path, exist_ok=True)
@@ -74,7 +76,7 @@ def _mount_kernel(spec: dict[str, Any], root: str, name: str, flags: int) -> Non
 
 
 def _mount_groups(spec: dict[str, Any], target: str) -> None:
-    """The container's own cgroups, where runtimes look for their limits."""
+    """Mount the container's own cgroups where language runtimes look for their limits."""
     groups = spec["cgroups"]["directories"]
     if not groups or not os.path.isdir(target):
         return
@@ -91,7 +93,9 @@ def _mount_groups(spec: dict[str, Any], target: str) -> None:
 
 
 def _mount_dev(spec: dict[str, Any], dev: str, shm: str) -> None:
-    """Devices are bound, so that `nodev` holds for all that the container makes itself."""
+    """Build the container's /dev. Devices are bind mounts, so that `nodev` holds for all that the container makes
+    itself.
+    """
     linux.mount("tmpfs", dev, "tmpfs", SAFE, "mode=755,size=64m")
     for name in _all_devices() if spec["privileged"] else DEVICES:
         os.makedirs(os.path.dirname(f"{dev}/{name}"), exist_ok=True)
@@ -139,13 +143,13 @@ def _all_devices() -> Iterator[str]:
 
 
 def show_console(slave: int) -> None:
-    """/dev/console is the container's terminal."""
+    """Bind the container's terminal to /dev/console."""
     touch("/dev/console")
     linux.mount(f"/proc/self/fd/{slave}", "/dev/console", None, linux.MS_BIND)
 
 
 def mask() -> None:
-    """In the container's own root."""
+    """Mask sensitive kernel files, and make others read-only. Call this inside the container's own root."""
     for path in (*MASKED, *map(MASKED_OF_PROCESSOR.format, range(os.cpu_count() or 1))):
         if os.path.isdir(path):
             linux.mount("tmpfs", path, "tmpfs", SAFE | linux.MS_RDONLY, "size=4k")

@@ -74,7 +74,9 @@ def container_steps(
     one_user_door: socket.socket | None,
     users: int,
 ) -> None:
-    """`users`: a descriptor of the pod's own user namespace, -1 for none."""
+    """Turn this process into the container, and execute its program. `users` is a descriptor of the pod's own user
+    namespace, or -1 for none.
+    """
     os.setsid()
     join_cgroups(spec)
     if spec["isolated"]:
@@ -97,7 +99,7 @@ def container_steps(
 
 
 def give_streams(spec: dict[str, Any], stdio: Stdio) -> None:
-    """While we are root of the machine: to the user that the container's will be there."""
+    """Give the stdio pipes to the host UID of the container's user. Call this while still root of the machine."""
     for fd in stdio:
         _give_pipe(fd, spec["first_user"] + spec["uid"])
 
@@ -110,8 +112,9 @@ def exec_steps(spec: dict[str, Any], stdio: Stdio, console: socket.socket | None
 
 
 def terminal(spec: dict[str, Any], console: socket.socket) -> Stdio:
-    """A new terminal for our standard streams. It is opened here, inside, so that it has a name in the
-    container's /dev/pts; its master goes to the shim."""
+    """Open a terminal for the standard streams, and send its master to the shim. It is opened inside the container,
+    so that it has a name in the container's /dev/pts.
+    """
     master, slave = os.openpty()
     with contextlib.suppress(OSError):
         os.fchown(slave, spec["uid"], spec["gid"])
@@ -161,7 +164,9 @@ def become(spec: dict[str, Any], stdio: Stdio, in_own_user_namespace: bool) -> N
 
 
 def _give_pipe(fd: int, uid: int) -> None:
-    """Programs open /dev/stdout and /dev/stderr by name, which only a pipe's owner may do."""
+    """Make `uid` the owner of a pipe. Programs open /dev/stdout and /dev/stderr by name, which only the owner may
+    do.
+    """
     with contextlib.suppress(OSError):
         if stat.S_ISFIFO(os.fstat(fd).st_mode):
             os.fchown(fd, uid, -1)
@@ -178,7 +183,9 @@ def _set_limits(spec: dict[str, Any]) -> None:
 
 
 def _set_oom_score(wanted: int) -> None:
-    """A negative one needs CAP_SYS_RESOURCE. 0 is then the nearest, and better than that of the user's terminal."""
+    """Set oom_score_adj. A negative value needs CAP_SYS_RESOURCE; without that, use 0, which is the nearest and
+    better than the value inherited from the user's terminal.
+    """
     for value in (wanted, max(wanted, 0)):
         with contextlib.suppress(OSError):
             cgroups.write("/proc/self/oom_score_adj", str(value))
@@ -191,7 +198,9 @@ def _take_terminal() -> None:
 
 
 def _close_directories() -> None:
-    """By the name of such a descriptor in /proc a working directory, or a program, could lie outside."""
+    """Close all directory descriptors. Through their names in /proc, a working directory or a program could lie
+    outside the container.
+    """
     for name in os.listdir("/proc/self/fd"):
         with contextlib.suppress(OSError):  # that of the listing is closed already
             if stat.S_ISDIR(os.fstat(int(name)).st_mode):
@@ -241,7 +250,9 @@ def _filter_system_calls(spec: dict[str, Any]) -> None:
 
 
 def _take_host_identity(spec: dict[str, Any]) -> None:
-    """Without namespaces only root can become someone else; an ordinary user's pods are all that user's."""
+    """Switch to the container's user and apply its restrictions, without namespaces. Only root can switch, so an
+    ordinary user's pods all run as that user.
+    """
     if os.geteuid() == 0 and (spec["uid"], spec["gid"]) != (0, 0):
         os.setgroups(spec["groups"])
         os.setresgid(spec["gid"], spec["gid"], spec["gid"])
@@ -252,7 +263,9 @@ def _take_host_identity(spec: dict[str, Any]) -> None:
 
 
 def _take_ids_by_mapping(uid: int, gid: int) -> None:
-    """An id that does not exist in the cluster's user namespace is the namespace's root under a new name."""
+    """Take IDs that do not exist in the cluster's user namespace, by mapping its root to them in a nested
+    namespace.
+    """
     linux.unshare(linux.CLONE_NEWUSER)
     linux.map_one_user((0, 0), (uid, gid))
 
@@ -268,7 +281,9 @@ def _drop_bounding_set(mask: int) -> None:
 
 
 def _choose_apparmor_profile(wanted: str) -> None:
-    """For the program that follows. We load none: for RuntimeDefault it is containerd's, where that is loaded."""
+    """Choose the AppArmor profile for the next exec. We load none; RuntimeDefault is containerd's, if that is
+    loaded.
+    """
     if not wanted:
         return
     name = CONTAINERDS_PROFILE if wanted == "RuntimeDefault" else wanted
@@ -292,8 +307,9 @@ def lacks_default_profile(spec: dict[str, Any], pid: int) -> bool:
 
 
 def _execute(argv: list[str], env: dict[str, str]) -> None:
-    """As with runc, a program that is there has started, even if the kernel then refuses it: a missing interpreter
-    or a wrong format is told in the log, with exit code 1."""
+    """Execute the container's program. As with runc, one that exists counts as started even if the kernel refuses
+    it: a missing interpreter or a wrong format is reported in the log, with exit code 1.
+    """
     program = _find(argv[0], env.get("PATH", ""))
     try:
         os.execve(program, argv, env)

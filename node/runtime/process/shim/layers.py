@@ -53,7 +53,7 @@ class WritableLayer:
         _mount(names, self.place, target, linux.MS_NODEV, above)
 
     def directory(self, name: str, mode: int) -> str:
-        """An empty one, whose owner is the container's root."""
+        """Create an empty directory in the layer, owned by the container's root, and return its path."""
         path = f"{self.place}/own/{name}"
         os.makedirs(path)
         os.chmod(path, mode)
@@ -61,7 +61,7 @@ class WritableLayer:
 
 
 def show(lowers: Sequence[str], links: str, target: str, options: str, users: int = -1) -> None:
-    """The directories as one that nobody can write to; `links` is a directory for the links to them."""
+    """Mount the layers at `target` as one read-only directory. `links` is a directory for the links to them."""
     names = _name(lowers, links, 0, users)
     if len(lowers) == 1:
         linux.mount(f"{links}/{names[0]}", target, None, linux.MS_BIND)
@@ -70,7 +70,9 @@ def show(lowers: Sequence[str], links: str, target: str, options: str, users: in
 
 
 def _name(lowers: Sequence[str], links: str, number: int, users: int) -> list[str]:
-    """Below `links`: links, or mounts that show files as those of the pod's own users."""
+    """Give each layer a short name below `links`, and return the names. Each is a symlink, or an ID-mapped mount if
+    the pod has its own users.
+    """
     names = [f"{number}.{index}" for index in range(len(lowers))]
     for name, path in zip(names, lowers, strict=True):
         if users < 0:
@@ -92,7 +94,9 @@ def _mount(names: Sequence[str], links: str, target: str, flags: int, options: s
 
 
 def _lead_to(place: str, lower: str, upper: str) -> None:
-    """A directory that lies in both is shown as one, with the owner that it has above: us."""
+    """Create the parents of `place` in the upper layer if the lower one's owner is unmapped. A directory that lies
+    in both has the upper one's owner, which is us.
+    """
     if os.stat(lower).st_uid != OVERFLOW_ID:
         return
     path = ""

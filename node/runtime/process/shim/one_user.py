@@ -21,13 +21,17 @@ WHY_NO_OWNER = f"the program gives files to another user, {_BUT}"
 
 
 def watch(program: bytes, door: socket.socket) -> None:
-    """In the container's first process, before its program: send the shim what it can listen to."""
+    """Install the filter, and send its notification descriptor to the shim. Call this in the container's first
+    process, before its program starts.
+    """
     with contextlib.suppress(OSError):  # an older kernel, or one that allows no second listener
         socket.send_fds(door, [b"0"], [linux.notify_of_system_calls(program)])
 
 
 def take(door: socket.socket) -> int:
-    """After the program was started: the descriptor that can be read when it changes its user, -1 for none."""
+    """Receive the descriptor that becomes readable when the started program changes its user, or return -1 for
+    none.
+    """
     door.setblocking(False)
     with contextlib.suppress(BlockingIOError):
         _, fds, _, _ = socket.recv_fds(door, 1, 1)
@@ -36,7 +40,9 @@ def take(door: socket.socket) -> int:
 
 
 def is_waiting(listener: int) -> bool:
-    """Whether a program wants to change its user: the descriptor also wakes its reader when all have ended."""
+    """Return whether a program is waiting to change its user. The descriptor also wakes its reader when all have
+    ended.
+    """
     poll = select.poll()
     poll.register(listener, select.POLLIN)
     return any(events & select.POLLIN for _, events in poll.poll(0))

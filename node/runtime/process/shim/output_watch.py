@@ -20,12 +20,12 @@ class OutputWatch:
         self._selector = selector
 
     def start(self, container: Container) -> None:
-        """The container runs: follow its pipes."""
+        """Start to read the pipes of a running container."""
         for reader in container.readers:
             self._selector.register(reader, selectors.EVENT_READ, self._reader(container, reader))
 
     def stop(self, container: Container) -> None:
-        """It has ended; what is left in its pipes is read without waiting."""
+        """Stop watching the pipes of an ended container. What is left in them is then read without waiting."""
         for fd in () if container.is_held else container.readers:
             self._selector.unregister(fd)
         container.is_held = False

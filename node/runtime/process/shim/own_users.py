@@ -20,7 +20,7 @@ class NotMapped(OSError): ...
 
 
 def make(first: int) -> int:
-    """A descriptor of a user namespace whose root is user `first` of the machine."""
+    """Create a user namespace whose root is the machine's user `first`, and return a descriptor of it."""
     wait, done = os.pipe()
     ready, made = os.pipe()
 
@@ -47,14 +47,15 @@ def make(first: int) -> int:
 
 
 def build_for(first: int) -> None:
-    """What this process makes from now on belongs to the pod's root."""
+    """Make the files that this process creates from now on belong to the pod's root."""
     linux.prctl(linux.PR_SET_SECUREBITS, linux.SECBIT_NO_SETUID_FIXUP)  # it keeps its power over files
     linux.own_files_as(first, first)
 
 
 def mapped(path: str, users: int, below: bool = True) -> int:
-    """A descriptor of a mount of `path` for `move_mount`, in which files have the owners that they have on disk.
-    Raises NotMapped."""
+    """Return a descriptor of an ID-mapped mount of `path` for `move_mount`, in which the pod sees the owners that
+    files have on disk. Raises NotMapped if the mount cannot be mapped.
+    """
     tree = linux.clone_mounts(path, below)
     try:
         linux.map_owners(tree, users)
@@ -65,12 +66,12 @@ def mapped(path: str, users: int, below: bool = True) -> int:
 
 
 def enter(users: int) -> None:
-    """As their root."""
+    """Enter the pod's user namespace as its root."""
     linux.setns(users, linux.CLONE_NEWUSER)
     become_root()
 
 
 def become_root() -> None:
-    """After the namespace was entered, where one is nobody at first."""
+    """Become root of the user namespace that was just entered, in which a process is at first nobody."""
     os.setresgid(0, 0, 0)
     os.setresuid(0, 0, 0)

@@ -14,7 +14,7 @@ VOLATILE = ",volatile"
 
 
 def probe(directory: str) -> dict[str, Any]:
-    """Runs in a child of the spawner; the answer has the fields of Isolation."""
+    """Try which isolation works here, and return the fields of Isolation. This runs in a child of the spawner."""
     own_user_namespace = not linux.is_capable(linux.CAP_SYS_ADMIN)
     try:
         if own_user_namespace:
@@ -68,8 +68,9 @@ def _remove(place: str) -> None:
 
 
 def _overlays(place: str, options: str) -> dict[str, Any]:
-    """With which options an overlay can be made whose changes lie in `place`; if with none, they have to be kept in
-    memory, as when `place` itself is on an overlay."""
+    """Find the options with which an overlay can keep its changes in `place`. If none work, as when `place` is
+    itself on an overlay, the changes have to be kept in memory.
+    """
     for number, more in enumerate((options + VOLATILE, options)):
         if not _overlay_problem(f"{place}/{number}", more):
             return {"overlay_options": more, "layers_on_disk": True}

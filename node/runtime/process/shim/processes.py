@@ -114,7 +114,7 @@ class Console:
         self.outside, self.inside = socket.socketpair()
 
     def master(self) -> int:
-        """After the program was started: by then it has been sent."""
+        """Receive the terminal's master. Call this after the program was started, when it has been sent."""
         self.outside.settimeout(START_TIMEOUT_MS / 1000)
         _, fds, _, _ = socket.recv_fds(self.outside, 1, 1)
         if not fds:
@@ -125,7 +125,7 @@ class Console:
 
 
 def start_pause() -> int:
-    """The first process of a PID namespace shared by the pod's containers; it reaps what they leave."""
+    """Start the init process of a PID namespace that the pod's containers share. It reaps their orphans."""
 
     def pause() -> None:
         linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -202,8 +202,9 @@ def _scheduler_counters(pid: int) -> str:
 
 
 def change_limits(container: Container, plan: dict[str, Any]) -> None:
-    """Other limits for a running container; one that had no group until now is moved into its own. Raises
-    OSError, BelowUsage."""
+    """Apply new limits to a running container, and move it into its own cgroup if it had none. Raises OSError or
+    BelowUsage.
+    """
     cgroups.refuse_below_usage(plan)
     cgroups.create(plan)
     if container.spec["cgroups"]["directories"] != plan["directories"]:
@@ -212,8 +213,9 @@ def change_limits(container: Container, plan: dict[str, Any]) -> None:
 
 
 def _move(root: int, plan: dict[str, Any]) -> None:
-    """A process that forks between the look and its own move leaves the child outside: look until there is
-    nobody new."""
+    """Move a process tree into the cgroups. A process that forks before it is moved leaves its child outside, so
+    this repeats until it finds no new process.
+    """
     moved: set[int] = set()
     for _ in range(MOVE_PASSES):
         found = {root, *descendants(root)} - moved
@@ -266,7 +268,7 @@ def kill_tree(root: int) -> None:
 
 
 def descendants(root: int) -> list[int]:
-    """Children of children, and members of the session, by /proc."""
+    """Return the PIDs of the descendants of `root` and of the members of its session, as /proc shows them."""
     parents: dict[int, tuple[int, int]] = {}
     for name in os.listdir("/proc"):
         if name.isdigit() and len(parents) < MAX_WALK:

@@ -70,7 +70,9 @@ class Tree:
             os.chmod(self.new, 0o755)  # noqa: S103
 
     def _furnish(self, sources: list[int]) -> None:
-        """What is mounted by now is the root."""
+        """Mount the volumes into the new root, drop the old root, and make the new one read-only if the spec says
+        so.
+        """
         linux.mount("tmpfs", "/" + OLD_ROOT, "tmpfs", SAFE | linux.MS_RDONLY, "mode=0,size=4k")
         if not self.spec["layers"]:
             self._hide("", "/")
@@ -89,7 +91,7 @@ class Tree:
             linux.restrict(point, linux.MS_RDONLY)
 
     def _open(self, number: int, mount: dict[str, Any]) -> int:
-        """What is mounted, found before the root changes: files of the host, or those of an image."""
+        """Open the source of a mount, which is on the host or in an image, before the root changes."""
         if "own" in mount:
             own = f"{self.work}/{VOLUMES}/{number}"
             os.makedirs(own)
@@ -119,7 +121,9 @@ class Tree:
         return mounts
 
     def _unlink_etc_links(self) -> None:
-        """The host's resolv.conf may be a link into /run, which a volume can cover."""
+        """Remove symlinks where the /etc files will go. The host's resolv.conf may link into /run, which a volume
+        can cover.
+        """
         for path in filter(os.path.islink, self.spec["etc_files"]):
             with contextlib.suppress(OSError):  # bound read-only
                 os.unlink(path)
@@ -165,13 +169,13 @@ class Tree:
 
 
 def _mounts_of_root() -> list[str]:
-    """What a read-only root file system makes read-only: not /proc, /sys and /dev, and nothing of the old root."""
+    """Return the mounts that a read-only root file system covers: all but /proc, /sys, /dev and the old root."""
     kernel = ("/proc/", "/sys/", "/dev/", f"/{OLD_ROOT}/")
     return [point for point, _ in linux.mounts() if not (point + "/").startswith(kernel)]
 
 
 def depth(mount: dict[str, Any]) -> int:
-    """Order mounts so that parents come before what is mounted below them."""
+    """Return a mount's depth, as a sort key that puts parents before what is mounted below them."""
     return str(os.path.normpath(mount["target"])).rstrip("/").count("/")
 
 

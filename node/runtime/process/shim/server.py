@@ -87,7 +87,7 @@ class Shim:
         self._shut_down()
 
     def _handle(self, key: selectors.SelectorKey) -> None:
-        """A defect in handling one descriptor costs that descriptor, not the pod."""
+        """Run a descriptor's handler. If it raises, only that descriptor is dropped, and the pod goes on."""
         try:
             key.data()
         except Exception:
@@ -151,7 +151,9 @@ class Shim:
         return "/dev/shm" if container.spec.get("host_ipc") else self.directory + "/shm"  # noqa: S108
 
     def _refuse_change_of_user(self, container: Container) -> None:
-        """The descriptor stays open until the container has ended: closing it lets the waiting program go on."""
+        """Kill a container whose program tries to change its user. The descriptor stays open until the container
+        has ended, because closing it would let the waiting program go on.
+        """
         if container.change_of_user < 0:  # closed by an event of the same turn, its exit
             return
         self.selector.unregister(container.change_of_user)
@@ -167,7 +169,10 @@ class Shim:
             container.change_of_user = -1
 
     def _pid_owner(self, container: Container) -> int:
-        """Raises LaunchError. What an earlier agent wrote names no target."""
+        """Return the process whose PID namespace the container joins: its target, or else the pause process, if
+        any. Raises LaunchError if the target is not running. The spec of an earlier agent may lack the key
+        `target`.
+        """
         wanted = container.spec.get("target")
         if not wanted or self.pause_pid or container.spec["host_pid"]:
             return self.pause_pid
@@ -360,7 +365,9 @@ class Shim:
         return [pid for pid, (_, inside) in self.execs.items() if inside == cid]
 
     def _lose_lifeline(self) -> None:
-        """The cluster is being ended: how its containers end then says nothing about them."""
+        """Stop the shim because the cluster is being ended. The containers' exits are not recorded, as they mean
+        nothing.
+        """
         for container in self.containers.values():
             container.is_recorded = False
         self.stopping = True

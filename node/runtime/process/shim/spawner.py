@@ -63,7 +63,7 @@ def _child(agent: socket.socket, message: bytes, fds: list[int]) -> int:
 
 
 def _shim(directory: str, listener: int, ready: int) -> int:
-    """The life of one shim, from fork to exit."""
+    """Run one shim in a forked child, and return its exit status."""
     try:
         os.setsid()
         with open(directory + "/shim.log", "ab") as log:
@@ -119,7 +119,9 @@ def _enter_namespaces(directory: str, config: dict[str, Any]) -> None:
 
 
 def _set_sysctl(name: str, value: str) -> None:
-    """The kernel takes no range of groups that reaches beyond those of our user namespace. Raises OSError."""
+    """Set a sysctl, or raise OSError. `ping_group_range` is cut to our user namespace's groups, as the kernel
+    requires.
+    """
     if name == "net.ipv4.ping_group_range" and len(ends := value.split()) == 2 and ends[1].isdecimal():
         value = f"{ends[0]} {min(int(ends[1]), max(linux.mapped_ids() - 1, 0))}"
     try:
@@ -130,7 +132,9 @@ def _set_sysctl(name: str, value: str) -> None:
 
 
 def _mount_memory(path: str, size_bytes: int, group: int) -> None:
-    """In a user namespace only our own group exists; there every process of the pod is its owner."""
+    """Mount a tmpfs for a memory volume, with `group` if that exists. In a user namespace only our own group may
+    exist, and then every process of the pod is the owner.
+    """
     flags = linux.MS_NOSUID | linux.MS_NODEV
     if group:
         with contextlib.suppress(OSError):
