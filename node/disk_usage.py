@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 BLOCK_BYTES = 512  # the unit of st_blocks
-MAX_ENTRIES = 200_000  # of one tree; what is larger counts as what was seen of it
+MAX_ENTRIES = 200_000  # the limit for one tree; only that many entries of a larger one are counted
 
 
 def tree(root: Path) -> tuple[int, int]:

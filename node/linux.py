@@ -134,7 +134,7 @@ def pidfd_open(pid: int) -> int:
 
 
 def has_ended(pidfd: int, timeout_s: float | None = 0.0) -> bool:
-    """Report whether a process has exited, after waiting for that so long."""
+    """Report whether a process has exited, waiting up to the timeout for it to do so."""
     waiting = select.poll()
     waiting.register(pidfd, select.POLLIN)
     return bool(waiting.poll(None if timeout_s is None else timeout_s * 1000))

@@ -89,8 +89,9 @@ def _usermod(name: str, taken: Sequence[Range]) -> str:
 
 
 def enter_user_namespace(extra_flags: int = 0) -> str:
-    """Become root of a new user namespace, with our ranges in it if we have any; else why there is one user only.
-    The process must have one thread."""
+    """Become root of a new user namespace, with our ranges in it if we have any. Otherwise return why there is only
+    one user. The process must have one thread.
+    """
     ranges = find()
     if ranges.missing:
         linux.enter_user_namespace(extra_flags)
@@ -105,7 +106,9 @@ def enter_user_namespace(extra_flags: int = 0) -> str:
 
 
 def run_inside(work: Callable[[], None]) -> str:
-    """Call `work` in a child that is root of a namespace with our ranges; what went wrong, if anything did."""
+    """Call `work` in a child that is root of a namespace with our ranges, and return what went wrong, if
+    anything.
+    """
     reader, writer = os.pipe()
 
     def child() -> None:

@@ -1,4 +1,4 @@
-"""Who may ask what of the kubelet API: what a kubelet does with webhook authentication and authorization.
+"""Authenticates and authorizes callers of the kubelet API, as a kubelet does with its webhook modes.
 
 A caller shows a certificate of the cluster's client authority, or a bearer token, which the API server is asked
 about (TokenReview). What the caller may do follows from the path, as a right on the node's subresources

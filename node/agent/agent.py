@@ -81,21 +81,22 @@ class Options:
     register: bool = True
     keep_logs_s: float = ended_logs.KEEP_S
     seccomp_default: bool = False  # pods that ask for no profile get RuntimeDefault
-    unsafe_sysctls: Sequence[str] = ()  # that pods may have nevertheless
+    unsafe_sysctls: Sequence[str] = ()  # unsafe sysctls that pods may set on this node
     dns: DnsSettings = field(default_factory=DnsSettings)
-    name_servers: Callable[[], Sequence[Server]] = tuple  # who is asked for names that are not the cluster's
+    name_servers: Callable[[], Sequence[Server]] = tuple  # returns the upstream DNS servers
     service_cidr: str = "10.96.0.0/16"
     cluster_cidr: str = "10.244.0.0/16"
     proxy_mode: str = "nftables"  # "none": there is no service proxy
     manifests: Path | None = None  # the directory of static pods
     eviction: EvictionSettings = field(default_factory=EvictionSettings)
-    images: Path | None = None  # where the runtime keeps them
-    collection: CollectionPolicy = field(default_factory=CollectionPolicy)  # of images that nobody uses
-    client_authorities: Sequence[x509.Certificate] = ()  # of those who ask the kubelet API
+    images: Path | None = None  # where the runtime keeps its images
+    collection: CollectionPolicy = field(default_factory=CollectionPolicy)  # when unused images are removed
+    client_authorities: Sequence[x509.Certificate] = ()  # the CAs of the kubelet API's clients
     node_port_lock: Path | None = None  # whose holder serves NodePorts on the host; None: nobody does
     host_mounts: Sequence[HostMount] = ()
     published_ports: Sequence[PortMapping] = ()
-    ingress_ports: Mapping[int, int] = field(default_factory=dict)  # what stands in for the node's 80 and 443
+    # The ingress ports that stand in for the node's 80 and 443.
+    ingress_ports: Mapping[int, int] = field(default_factory=dict)
 
 
 class Agent:
@@ -232,8 +233,9 @@ class Agent:
                 await self._server.serve_on(listener, context)
 
     async def stop(self, with_containers: bool = False) -> None:
-        """Let go of everything. Containers go on, unless the whole node stops (`with_containers`); what was decided
-        about pods is written, within a moment."""
+        """Stop the agent. Containers keep running, unless the whole node stops (`with_containers`). Pending pod
+        statuses get a moment to be written.
+        """
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -253,7 +255,7 @@ class Agent:
         await self._network.close()
 
     async def _stop_containers(self) -> None:
-        """Stop them while services and names still work, and nothing starts them again."""
+        """Stop all containers while Services and DNS still work, and while nothing starts them again."""
         from node.agent import node_shutdown  # needed once at most
 
         await self._informers.stop()
@@ -310,7 +312,8 @@ class Agent:
             storage=self._plugins.storage,
             attached=self._attached,
             volumes_changed=lambda: self._node_status.changed(),
-            let_go=getattr(self._runtime, "let_go", kept_by_nobody),  # of one with mounts of its own
+            # Only a runtime with its own mount namespace has this.
+            let_go=getattr(self._runtime, "let_go", kept_by_nobody),
             netns_path=lambda: self._network.host_netns_path,
             host_mounts=self._options.host_mounts,
         )
@@ -429,7 +432,7 @@ class Agent:
     def _health(self) -> Health:
         isolated = getattr(self._runtime, "isolated", True)
         why = "" if isolated else str(getattr(self._runtime, "isolation", lambda: "")())
-        problem = getattr(self._runtime, "problem", "")  # of one that is a program of its own
+        problem = getattr(self._runtime, "problem", "")  # only an external runtime has this
         not_ready = f"container runtime is down: {problem}" if problem else ""
         if not self._ready:
             not_ready = "container runtime is starting"

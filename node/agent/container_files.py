@@ -1,4 +1,4 @@
-"""What the agent keeps on disk for a container: its log, and the file for its last words.
+"""Manages a container's files on disk: its log and its termination message.
 
 <log root>/<namespace>_<pod>_<uid>/<container>/<attempt>.log
 <log root>/../containers/<pod>_<namespace>_<container>-<id>.log     a link to it, as pods see /var/log/pods
@@ -105,7 +105,7 @@ def last_words(pod_directory: Path, container: Obj, ended: ContainerStatus) -> s
 def _read(path: Path) -> str:
     try:
         with path.open("rb") as file:
-            file.seek(max(0, file.seek(0, os.SEEK_END) - MAX_MESSAGE_BYTES))  # last words come last
+            file.seek(max(0, file.seek(0, os.SEEK_END) - MAX_MESSAGE_BYTES))  # keep the end of a long message
             return file.read(MAX_MESSAGE_BYTES).decode(errors="replace")
     except OSError:
         return ""

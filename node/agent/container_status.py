@@ -60,7 +60,8 @@ def _is_hidden(view: View, container: Obj, role: Role, latest: ContainerStatus, 
 
 def is_being_replaced(view: View, container: Obj, role: Role, old: Obj | None) -> bool:
     """Report whether the container shown is being replaced for a new image or size. A kubelet does that within one
-    sync, and reports only what came of it."""
+    sync, and reports only the result.
+    """
     latest = view.latest(container["name"])
     if latest is None or old is None or "running" not in old["state"]:
         return False

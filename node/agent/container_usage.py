@@ -19,9 +19,7 @@ UNIFIED = ""  # the controller that /proc/PID/cgroup names for version 2
 
 Figures = dict[str, float]  # by cAdvisor's name, without `container_`
 Pressure = dict[str, dict[str, dict[str, float]]]  # by resource, then "some" or "full": averages and total
-Keys = Mapping[
-    str, tuple[str, float]
-]  # a file's key -> the figure, and the file's units in one of the figure's
+Keys = Mapping[str, tuple[str, float]]  # maps a file's key to the metric's name and its divisor
 
 _THROTTLING: Keys = {
     "nr_periods": ("cpu_cfs_periods_total", 1),
@@ -226,7 +224,7 @@ def _rows(file: Path, is_wanted: Callable[[list[str]], bool]) -> list[list[str]]
 
 
 def _text(file: Path) -> str:
-    """Read a file that this kernel may lack, of a process that may have ended."""
+    """Read a file that may be missing, because this kernel lacks it or its process has ended."""
     try:
         return file.read_text(errors="replace")
     except OSError:

@@ -22,7 +22,9 @@ MAX_SEARCH_CHARACTERS = 2048
 
 @dataclass(frozen=True, slots=True)
 class DnsSettings:
-    """`host_server`: what asks the host's name servers for pods; empty: pods are told of these."""
+    """A node's DNS settings for pods. `host_server` forwards pods' queries to the host's name servers; if it is
+    empty, pods are given those servers directly.
+    """
 
     servers: Sequence[str] = ()  # the cluster's own
     domain: str = CLUSTER_DOMAIN

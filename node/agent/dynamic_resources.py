@@ -11,8 +11,8 @@ from node.agent.pod_spec import Obj
 class Use:
     claim: str  # the ResourceClaim's name
     name: str  # as the pod's containers call it
-    request: str = ""  # all when empty
-    container: str = ""  # the only one that has it, when not empty
+    request: str = ""  # empty means all of the claim's requests
+    container: str = ""  # if not empty, only this container uses it
 
 
 def stand_for(pod: Obj) -> set[str]:

@@ -41,13 +41,13 @@ class EndedLogs:
         self._bytes = sum(size for _, _, size in self._kept)
 
     def keep(self, pod: Obj, logs_of_pod: Path, now_s: float, keep_s: float = KEEP_S) -> None:
-        """Take them from where they are. Raises OSError."""
+        """Move a pod's logs into the directory of ended pods. Raises OSError if that fails."""
         size = _size_bytes(logs_of_pod)
         if not size:
             shutil.rmtree(logs_of_pod, ignore_errors=True)
             return
         self._directory.mkdir(parents=True, exist_ok=True)
-        place = self._directory / f"{logs_of_pod.name}.{now_s:.3f}"  # one that was brought back may end again
+        place = self._directory / f"{logs_of_pod.name}.{now_s:.3f}"  # a restored pod may end a second time
         logs_of_pod.rename(place)
         about = {"labels": pod["metadata"].get("labels") or {}, "ended": now_s}
         (place / ABOUT).write_bytes(orjson.dumps(about))

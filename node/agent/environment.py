@@ -32,7 +32,7 @@ class Sources:
     host_ips: tuple[str, ...]
     node: NodeFacts
     volume: Callable[[str], Path | None] = lambda _: None  # where a volume of the pod is
-    says_pod_ip: bool = False  # where pods share the host's loopback, POD_IP is what they must bind
+    says_pod_ip: bool = False  # set where pods share the host's loopback, and so must bind POD_IP
 
 
 def make(pod: Obj, container: Obj, sources: Sources) -> list[tuple[str, str]]:

@@ -249,7 +249,8 @@ def _network_flags(flags: Parser) -> None:
     )
     add(
         "--egress",
-        type=lambda text: {"true": "on", "false": "off"}.get(text, text),  # what a YAML file makes of them
+        # YAML turns on and off into booleans.
+        type=lambda text: {"true": "on", "false": "off"}.get(text, text),
         choices=["on", "off", "all"],
         default="on",
         help="access of pods to what this machine reaches; all includes 169.254.0.0/16, where machines of a "

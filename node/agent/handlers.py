@@ -18,7 +18,7 @@ from node.agent.pod_spec import Obj
 from node.network.interface import Network
 from node.runtime.interface import ExecTimeout, NotFound, Runtime, RuntimeError_
 
-SLACK_S = 1.0  # what an action gets to say itself that its time is up
+SLACK_S = 1.0  # extra time for an action to report its own timeout
 MAX_OUTPUT_BYTES = 10 * 1024
 USER_AGENT = f"kube-probe/{RELEASE}"
 HTTP_TIMEOUT_MESSAGE = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"

@@ -20,8 +20,9 @@ MAX_KERNEL_NAME = 64
 @dataclass(frozen=True, slots=True)
 class Names:
     kernel: str
-    of_address: tuple[str, ...]  # in /etc/hosts, the canonical one first
-    of_others: tuple[tuple[str, Sequence[str]], ...] = ()  # there too: an address and its names each
+    of_address: tuple[str, ...]  # the names of the pod's address in /etc/hosts, the canonical one first
+    # Further entries of /etc/hosts, each an address with its names.
+    of_others: tuple[tuple[str, Sequence[str]], ...] = ()
 
 
 def of_pod(pod: Obj, domain: str, node: str, node_ips: Sequence[str] = ()) -> Names:

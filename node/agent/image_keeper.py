@@ -20,8 +20,8 @@ log = logs.get("node.images")
 
 @dataclass(frozen=True, slots=True)
 class CollectionPolicy:
-    high_percent: int = 85  # of the disk: when more is used, images are removed
-    low_percent: int = 80  # until no more than this is
+    high_percent: int = 85  # images are removed when the disk is fuller than this
+    low_percent: int = 80  # removal stops when the disk is no fuller than this
     min_age_s: float = 120.0  # since an image came or was last used
 
 
@@ -30,11 +30,12 @@ class ImageKeeper:
     runtime: Runtime
     clock: Clock
     policy: CollectionPolicy
-    disk: Callable[[], Disk]  # on which images lie
-    warn: Callable[[str, str], None]  # an event of the node
-    changed: Callable[[], None]  # the node's status has to be written
+    disk: Callable[[], Disk]  # measures the disk that holds the images
+    warn: Callable[[str, str], None]  # records a Warning event about the node
+    changed: Callable[[], None]  # requests an update of the node's status
     images: Sequence[HeldImage] = ()
-    _last_used_s: dict[str, float] = field(default_factory=dict)  # by id; of one that never was: when it came
+    # By image ID; for an image that was never used, when it arrived.
+    _last_used_s: dict[str, float] = field(default_factory=dict)
     _is_short: bool = False
 
     async def run(self) -> None:

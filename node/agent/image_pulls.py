@@ -26,7 +26,7 @@ from store.component.ticks import until_tick
 
 ALWAYS, NEVER = "Always", "Never"
 LOOK_INTERVAL_S = 2.0
-_SECRET_KEYS = {  # by the type of the secret: where its document is, and whether that is whole
+_SECRET_KEYS = {  # by Secret type: the key of its document, and whether that is a whole config
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson", True),
     "kubernetes.io/dockercfg": (".dockercfg", False),
 }
@@ -36,7 +36,7 @@ _SECRET_KEYS = {  # by the type of the secret: where its document is, and whethe
 class Wanted:
     image: str
     policy: str
-    has_command: bool  # the container brings one
+    has_command: bool  # the container specifies its own command
     handler: str = ""  # of the pod's RuntimeClass
 
 
@@ -51,7 +51,7 @@ class Waiting(Protocol):
 
 @dataclass(slots=True)
 class _Pull:
-    """What is told of one, in events of the container that wants it."""
+    """Reports the progress of one pull, as events of the container that needs the image."""
 
     parts: Parts
     pod: Obj

@@ -47,12 +47,13 @@ async def _batches(path: Path, options: LogOptions, is_running: IsRunning) -> As
                 await asyncio.sleep(0)
             return
         while True:
-            running = await is_running()  # asked before reading: its last words are read
+            running = await is_running()  # checked before reading, so that the last output is not missed
             while (batch := _some(file, selection)) is not None:
                 yield batch
                 await asyncio.sleep(0)
             if _rotated(path, file):
-                while (batch := _some(file, selection)) is not None:  # written between the last look and now
+                # Read what was written since the last poll.
+                while (batch := _some(file, selection)) is not None:
                     yield batch
                 file.close()
                 file = path.open("rb")

@@ -43,14 +43,15 @@ class PodManager:
         self._pods_directory = pods_directory
         self._workers: dict[str, PodWorker] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._returning: dict[str, Obj] = {}  # deleted and brought back, while what they left is cleared away
-        self._found: dict[str, list[SandboxStatus]] = {}  # by pod uid, of an earlier agent
-        self._containers: dict[str, list[ContainerStatus]] = {}  # of those, by sandbox
+        # Pods that were deleted and restored, while their remains are cleaned up.
+        self._returning: dict[str, Obj] = {}
+        self._found: dict[str, list[SandboxStatus]] = {}  # sandboxes that an earlier agent left, by pod UID
+        self._containers: dict[str, list[ContainerStatus]] = {}  # their containers, by sandbox
         self._events_task: asyncio.Task[None] | None = None
         self.mirrors: dict[tuple[str, str], Obj] = {}
         self.check: Callable[[Obj], None] = lambda _: (
             None
-        )  # what else must hold for a new pod; raises Rejected
+        )  # further admission checks for a new pod, which raise Rejected
 
     async def start(self) -> None:
         """Follow the runtime's events and list its existing sandboxes. Call this before the first pod is
@@ -62,7 +63,7 @@ class PodManager:
             self._containers[sandbox.id] = await self._parts.runtime.list_containers(sandbox.id)
 
     async def close(self) -> None:
-        """Stop looking; the pods go on."""
+        """Stop the workers. The pods keep running."""
         tasks = [*self._tasks.values(), *([self._events_task] if self._events_task else [])]
         for task in tasks:
             task.cancel()

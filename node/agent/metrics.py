@@ -89,7 +89,9 @@ def _started(statuses: Any) -> set[str]:
 
 
 def _ended(statuses: Any) -> dict[tuple[str, str], Obj]:
-    """Return the ends by container and attempt. One that is restarted at once shows its end in `lastState` only."""
+    """Return the terminated states by container and attempt. A container that is restarted at once shows its end
+    only in `lastState`.
+    """
     return {
         (each["name"], end.get("containerID", "")): end
         for each in statuses

@@ -14,14 +14,15 @@ from node.agent.times import rfc3339
 from node.images.interface import HeldImage
 
 VERSION = GIT_VERSION
-FEATURES = (  # that pods may need of a node (KEP-5328), sorted
+FEATURES = (  # the features that pods may require of a node (KEP-5328), sorted
     "InPlacePodLevelResourcesVerticalScaling",
     "InPlacePodVerticalScalingInitContainers",
     "RestartAllContainersOnContainerExits",
 )
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
-MAX_IMAGES, MAX_NAMES = 50, 5  # listed in the status; names of each
-OWNED = ("MemoryPressure", "DiskPressure", "PIDPressure", "Ready", "PodsNotIsolated")  # conditions
+MAX_IMAGES, MAX_NAMES = 50, 5  # how many images the status lists, and how many names of each
+# The conditions that the agent owns.
+OWNED = ("MemoryPressure", "DiskPressure", "PIDPressure", "Ready", "PodsNotIsolated")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,7 @@ class Machine:
     machine_id: str
     system_uuid: str
     boot_id: str
-    image_disk: Disk | None = None  # when images are on another
+    image_disk: Disk | None = None  # set if images are on another filesystem
     images: Sequence[HeldImage] = ()  # the largest first
     devices: Mapping[str, tuple[int, int]] = field(default_factory=dict)  # of plugins: capacity, allocatable
     volumes_in_use: Sequence[str] = ()  # of storage drivers
@@ -64,15 +65,15 @@ class Settings:
     labels: dict[str, str] = field(default_factory=dict)
     taints: Sequence[Obj] = ()
     runtime_version: str = ""  # containerd://1.7.2
-    handlers: Sequence[str] = ()  # of RuntimeClasses, each with all that pods can ask of one
+    handlers: Sequence[str] = ()  # the RuntimeClass handlers, each of which supports all features
     lease_duration_s: int = 40
     annotations: dict[str, str] = field(default_factory=dict)
     reserved: Mapping[str, Quantity] = field(default_factory=dict)  # for the system and for us
     thresholds: Sequence[Threshold] = parse_thresholds()
     provider_id: str = ""  # under which a cloud knows the machine
-    second_ip: str = ""  # these two: of IPv6, in a cluster with both families
+    second_ip: str = ""  # this and the next are for IPv6, in a dual-stack cluster
     second_pod_cidr: str = ""
-    has_own_network: bool = False  # then the usual ports are free at its addresses
+    has_own_network: bool = False  # if so, the usual ports are free at the node's addresses
     external_ips: Sequence[str] = ("127.0.0.1",)  # of the machine
     version: str = VERSION
 
@@ -91,7 +92,7 @@ class Settings:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    not_ready: str = ""  # why not; empty: ready
+    not_ready: str = ""  # why the node is not ready; empty if it is
     not_isolated: str = ""  # why pods are not separated from the host; empty: they are
     pressure: frozenset[str] = frozenset()  # MemoryPressure, DiskPressure, PIDPressure
 

@@ -19,7 +19,7 @@ from node.agent.view import PrepareStop, StopContainer, is_running
 from node.runtime.interface import ContainerStatus, RuntimeError_, SandboxState, SandboxStatus
 from store.component import logs
 
-GRACE_S = 5.0  # for a whole pod, whatever longer it asks for
+GRACE_S = 5.0  # the limit for a whole pod, even if it asks for longer
 MESSAGE = "Stopping container {}: the node is shutting down"
 
 log = logs.get("node.pods")

@@ -29,7 +29,7 @@ from store.component.timeouts import AdaptiveTimeout
 
 REPORT_INTERVAL_S = 300.0
 LEASE_NAMESPACE = "kube-node-lease"
-MIN_INTERVAL_S = 1.0  # who contradicts at once is answered at the next look only
+MIN_INTERVAL_S = 1.0  # a contradiction sooner than this after our write waits for the next check
 RENEWALS_PER_LEASE = 4
 FIRST_RETRY_S = 0.02  # the apiserver may be starting beside us
 MAX_RETRY_S = 1.0

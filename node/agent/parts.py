@@ -129,9 +129,10 @@ class Parts:
     memory_bytes: int = 0
     keep_logs_s: float = ended_logs.KEEP_S
     says_pod_ip: bool = False
-    unsafe_sysctls: Sequence[str] = ()  # that pods may have nevertheless
+    unsafe_sysctls: Sequence[str] = ()  # unsafe sysctls that pods may set on this node
     devices: Devices = NO_DEVICES
-    build_walls: Callable[[Obj, str], Awaitable[None]] = _without_policies  # before containers start
+    # Installs the pod's NetworkPolicy rules before its containers start.
+    build_walls: Callable[[Obj, str], Awaitable[None]] = _without_policies
     runtime_class: Callable[[str], Awaitable[Obj | None]] = _no_class
 
     def tell(self, pod: Obj, reason: str, message: str, container: str = "") -> None:

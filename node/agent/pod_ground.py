@@ -1,4 +1,4 @@
-"""What a pod's containers stand on: its volumes and its sandbox, each set up again until it succeeds."""
+"""Sets up a pod's volumes and its sandbox, and retries each until it succeeds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the runtime says of one pod: its sandboxes and containers, with their last words read once."""
+"""Reads one pod's sandboxes and containers from the runtime. Each termination message is read only once."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from node.runtime.interface import (
     SandboxStatus,
 )
 
-DEAD_KEPT = 1  # per container, besides the newest of all
+DEAD_KEPT = 1  # how many dead containers of each name are kept, besides the newest
 EXIT_WITH_NODE, REASON_WITH_NODE = 255, "Unknown"  # as runtimes report a container after a reboot
 
 
@@ -24,7 +24,8 @@ class PodObserver:
     def __init__(self, parts: Parts, sandbox_ids: tuple[str, ...]) -> None:
         self._parts = parts
         self._sandbox_ids = list(sandbox_ids)
-        self._ended: dict[str, tuple[int, str, str]] = {}  # container id -> exit code, reason, last words
+        # By container ID: exit code, reason and termination message.
+        self._ended: dict[str, tuple[int, str, str]] = {}
         self._sandboxes: tuple[SandboxStatus, ...] = ()
         self._containers: tuple[ContainerStatus, ...] = ()
         self._looked_at_s: float | None = None

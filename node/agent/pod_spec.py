@@ -1,4 +1,4 @@
-"""What the agent asks of a pod object: small questions with one answer each.
+"""Small helpers that read the fields of a pod object.
 
 A pod is a plain dict as the API has it, already defaulted by the apiserver. Static pods are defaulted on
 reading (see `static_pods`), so the defaults here only guard against an older object.

@@ -49,7 +49,9 @@ from node.runtime.interface import ContainerState, ContainerStatus
 
 @dataclass(slots=True)
 class Step:
-    """One plan in the making: the actions so far, and the earliest moment that changes anything by itself."""
+    """A plan that is being built: the actions so far, and the earliest time at which something changes by
+    itself.
+    """
 
     view: View
     actions: list[Action] = field(default_factory=list)
@@ -120,7 +122,7 @@ def _round(step: Step) -> bool:
 
 
 def _init(step: Step) -> bool:
-    """Bring init containers forward; True when the main containers may start."""
+    """Plan the next step of the init containers, and return whether the main containers may start."""
     view = step.view
     begun = any(view.in_sandbox(each["name"]) for each in main_containers(view.pod))
     for container in init_containers(view.pod):
@@ -177,7 +179,7 @@ def _image_backoff(step: Step, problem: Problem) -> None:
 
 def _may_restart(step: Step, container: Obj, role: Role, ended: ContainerStatus) -> bool:
     view = step.view
-    # In a sandbox or a round that begins from the beginning.
+    # A container is new if it has not run in this sandbox and round.
     is_new = view.in_sandbox(container["name"]) is None
     rerun = is_new and (role is Role.INIT or view.is_of_old_round(ended))
     if not rerun and not restart.wanted(view, container, role, ended):

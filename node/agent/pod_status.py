@@ -47,7 +47,7 @@ def make(view: View, old: Obj) -> Obj:
         "containerStatuses": sorted(main, key=lambda each: str(each["name"])),
     }
     if decided is not None and decided.reason and not view.containers and "containerStatuses" not in old:
-        del status["containerStatuses"]  # rejected: nothing was ever to be seen of its containers
+        del status["containerStatuses"]  # the pod was rejected, so it never had containers
     elif init:
         status["initContainerStatuses"] = init
     if debug:

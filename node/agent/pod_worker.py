@@ -97,7 +97,7 @@ class PodWorker:
         self.wake()
 
     def resize(self, node: Obj, others: Iterable[Obj]) -> bool:
-        """Give the pod what it asks for, if that fits; True when it did."""
+        """Allocate the resources that the pod asks for if they fit, and return whether they did."""
         done = self.resizer.decide(node, others)
         self.update(self.resizer.desired)
         return done

@@ -42,7 +42,9 @@ class Tally:
 
 
 class PodProbes:
-    """`sync` after every look at the pod; `results` are the View's probes."""
+    """Runs the probes of one pod. Call `sync` after each snapshot of the pod; `results` become the View's
+    probes.
+    """
 
     def __init__(
         self,

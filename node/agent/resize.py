@@ -26,7 +26,7 @@ from node.runtime.interface import BelowUsage, ContainerState, ContainerStatus, 
 
 RESOURCES_ANNOTATION = "balsa.io/resources"
 POD_RESOURCES_ANNOTATION = "balsa.io/pod-resources"
-POD = ""  # among the names of containers: the pod as a whole
+POD = ""  # the key, among container names, for the pod as a whole
 RESIZABLE = ("cpu", "memory")
 DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
 STATIC_MESSAGE = "In-place resize of static-pods is not supported"
@@ -57,7 +57,7 @@ class Resizing:
     pending: Pending | None = None
     under_way: frozenset[str] = frozenset()  # ids of containers being changed
     trouble: Trouble | None = None
-    begun: bool = False  # allocated since, and not all containers have it
+    begun: bool = False  # a resize was allocated that not all containers have yet
 
 
 NO_RESIZE = Resizing()

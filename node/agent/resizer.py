@@ -1,4 +1,4 @@
-"""The shell around `resize` for one pod: what it was given, the change of its containers, and what is told."""
+"""Carries out `resize` for one pod: keeps its allocation, updates its containers, and records the events."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Resizer:
         return resize.differs(self.desired, self.given)
 
     def decide(self, node: Obj, others: Iterable[Obj]) -> bool:
-        """Try to allocate what is desired; True when it was."""
+        """Try to allocate the desired resources, and return whether that succeeded."""
         pending = resize.judge(self.desired, node, others)
         if pending is not None:
             if self.state.pending is None:
@@ -52,7 +52,7 @@ class Resizer:
         return True
 
     def look(self, view: View) -> None:
-        """Say once that all containers have what is allocated."""
+        """Report once that the resize is complete, when all containers have what is allocated."""
         if self.state.begun and resize.is_done(view.pod, view.latest):
             self.state = replace(self.state, begun=False, trouble=None)
             self._parts.tell(view.pod, "ResizeCompleted", resize.event_text("completed", view.pod))

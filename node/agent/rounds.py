@@ -17,7 +17,7 @@ from node.runtime.interface import ContainerState, ContainerStatus
 
 ANNOTATION = "balsa.io/round"
 RESTART, RESTART_ALL = "Restart", "RestartAllContainers"
-PAUSE_S = 1.0  # between two rounds: others see what happens, and a pod that ends at once is no busy loop
+PAUSE_S = 1.0  # a pause between rounds, so that others see the restart and a failing pod is no busy loop
 
 
 def action(container: Obj, exit_code: int) -> str | None:

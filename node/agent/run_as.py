@@ -1,4 +1,5 @@
-"""As whom a container runs, and `runAsNonRoot`. Pure; the rules and the words are kubelet's verifyRunAsNonRoot.
+"""Chooses the user that a container runs as, and enforces `runAsNonRoot`. Pure; the rules and the messages are
+those of kubelet's verifyRunAsNonRoot.
 
 What the container says wins over what its pod says, and both win over the image. An image that is only a name here
 does not tell its user; where the pod wants none but root refused, the container gets an ordinary one.

@@ -40,7 +40,7 @@ from store.component import health
 CLOSE_TIMEOUT_S = 1.0
 MAX_LINE_BYTES = 1024 * 1024  # as at the API server: the command of `kubectl exec` is part of the URL
 
-Check = Callable[[str], str | None]  # from the name of a check to why it fails
+Check = Callable[[str], str | None]  # returns why the named check fails, or None
 
 
 class KubeletServer:
@@ -97,7 +97,7 @@ class KubeletServer:
         await self.serve_on(sock, context)
 
     async def serve_on(self, sock: socket.socket, context: ssl.SSLContext) -> None:
-        """Serve the same on another listener."""
+        """Serve the same API on another listener."""
         assert self._runner is not None
         await web.SockSite(self._runner, sock, ssl_context=context).start()
 

@@ -1,4 +1,4 @@
-"""When a running container counts as ready though it has no readiness probe. Pure.
+"""Decides when a running container without a readiness probe counts as ready. Pure.
 
 A kubelet looks at its containers about once a second, so it hardly ever sees one that ends at once as running, and
 rollouts, which replace pods by ready ones, stop there. This agent sees every start. It gives a container that no
@@ -17,9 +17,9 @@ from node.agent.times import NS_PER_S
 from node.runtime.interface import ContainerStatus
 
 SETTLED_AFTER_S = 1.25  # more than a second, which is what commands that end soon often sleep
-SHORT_LIFE_S = 10.0  # of one that was ready, but not for long
-WAS_READY_S = 1.0  # by then; what ended earlier ends before the next one is ready as well
-SLACK_S = 5.0  # a start that lies further ahead than this was before the clock was set back
+SHORT_LIFE_S = 10.0  # a container that was ready and ended sooner than this was short-lived
+WAS_READY_S = 1.0  # one that ended sooner will end again before it is ready
+SLACK_S = 5.0  # a start further in the future than this means that the clock was set back
 
 
 def is_exempt(pod: Obj) -> bool:

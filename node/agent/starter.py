@@ -91,9 +91,7 @@ class Starter:
             await self._post_start(pod, spec, container_id, sandbox)
         except Failed as failed:
             return self._problem(spec["name"], failed, before)
-        except (
-            Exception
-        ) as error:  # nobody has foreseen it: who waits for the container shall see it all the same
+        except Exception as error:  # an unexpected error must still show in the container's status
             log.exception("a container cannot be started", pod=full_name(pod), container=spec["name"])
             self._warn(pod, spec, "Failed", f"Error: {error!r}")
             return self._problem(spec["name"], Failed("CreateContainerError", repr(error)), before)
@@ -251,8 +249,9 @@ class Starter:
 
 
 async def _to_its_end(call: Coroutine[None, None, None]) -> None:
-    """Put a cancellation off until the runtime has answered. It would start the container all the same, after its
-    pod has been reported as ended."""
+    """Delay a cancellation until the runtime has answered. It would otherwise still start the container, after its
+    pod has been reported as ended.
+    """
     task = asyncio.create_task(call)
     try:
         await asyncio.shield(task)

@@ -20,7 +20,7 @@ from node.runtime.interface import ContainerState, ContainerStatus
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 NS = 1_000_000_000
-MIN_INTERVAL_S = 0.5  # two looks closer than this say nothing about a rate
+MIN_INTERVAL_S = 0.5  # two samples closer than this say nothing about a rate
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +114,7 @@ def family_of(root: int, children: Mapping[int, list[int]]) -> list[int]:
 
 
 class Rates:
-    """CPU used per second, from one look to the next."""
+    """Computes the CPU time used per second between two samples."""
 
     def __init__(self) -> None:
         self._last: dict[str, tuple[float, int, int]] = {}  # key -> when, cpu_ns, rate then

@@ -103,7 +103,7 @@ class StatusManager:
             entry.task.cancel()
 
     async def close(self, timeout_s: float = 2.0) -> None:
-        """Give what is being written a moment; the next agent writes the rest."""
+        """Give the writes in progress a moment to finish. The next agent writes the rest."""
         tasks = [each.task for each in self._entries.values() if each.task is not None]
         for entry in self._entries.values():
             entry.urgent.set()
@@ -149,7 +149,7 @@ class StatusManager:
         entry.written_to = uid(pod)
         patch = status_patch.make(uid(pod), entry.written, wanted)
         if patch is not None:
-            # what others have changed since our last write; without that, the containers are the cause
+            # The cause is the version that others wrote after our last write; without one, it is the containers.
             CAUSE.set(str(version(pod)) if version(pod) > entry.written_version else "")
             pod = await self._client.patch(
                 gvr.PODS, name(pod), patch, namespace(pod), patch_type="strategic", subresource="status"

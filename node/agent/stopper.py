@@ -22,7 +22,8 @@ QUICK_STOP_ANNOTATION = (
 @dataclass(frozen=True, slots=True)
 class Stopper:
     parts: Parts
-    _hooks: dict[str, asyncio.Event] = field(default_factory=dict)  # by container id; set at their end
+    # By container ID; each is set when its preStop hook ends.
+    _hooks: dict[str, asyncio.Event] = field(default_factory=dict)
 
     @property
     def prepared(self) -> frozenset[str]:

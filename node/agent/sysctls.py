@@ -26,7 +26,7 @@ SAFE = (
     "net.ipv4.tcp_syncookies",
     "net.ipv4.tcp_wmem",
 )
-NAMESPACES = {  # of which they are: the field of a pod that shares the host's, and its name in messages
+NAMESPACES = {  # by sysctl prefix: the pod field that shares the host's namespace, and its name in messages
     "net.": ("hostNetwork", "net"),
     "kernel.shm": ("hostIPC", "ipc"),
     "kernel.msg": ("hostIPC", "ipc"),

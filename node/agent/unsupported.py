@@ -17,7 +17,9 @@ _ALL_IDS = 2**32 - 1
 
 
 def report(parts: Parts, pod: Obj, before: Obj | None = None) -> None:
-    """Report those that the pod did not have `before`. Only an ephemeral container can bring new ones."""
+    """Warn of the unsupported fields that the pod did not have `before`. Only an ephemeral container can
+    add any.
+    """
     if before is not None and len(ephemeral_containers(before)) == len(ephemeral_containers(pod)):
         return
     known = _find(parts, before) if before is not None else []

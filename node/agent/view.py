@@ -23,7 +23,7 @@ BACKOFF_ANNOTATION = "balsa.io/restart-backoff-seconds"
 
 @dataclass(frozen=True, slots=True)
 class Probes:
-    """Results for one container; None: no such probe has come to a verdict yet."""
+    """The probe verdicts of one container. None means that the probe has no verdict yet."""
 
     startup: bool | None = None
     liveness: bool | None = None
@@ -245,7 +245,7 @@ class ResizeContainer:
 
 @dataclass(frozen=True, slots=True)
 class BackOff:
-    """Say that a container is not restarted yet."""
+    """Report that a container's restart is in backoff."""
 
     name: str
     attempt: int
@@ -253,7 +253,7 @@ class BackOff:
 
 @dataclass(frozen=True, slots=True)
 class ImageBackOff:
-    """Say that an image is not pulled again yet."""
+    """Report that an image pull is in backoff."""
 
     name: str
     image: str

@@ -1,4 +1,6 @@
-"""Messages of other name servers: whether they answer the question, how long they hold, and what they say. Pure."""
+"""Parses the responses of upstream name servers: whether they match the question, their lifetime and
+records. Pure.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ class Found:
     name: Name
     type: int
     ttl_s: int
-    at: int  # of its data
+    at: int  # the offset of its data
     length: int
 
 

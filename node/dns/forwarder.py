@@ -1,4 +1,5 @@
-"""Names that are not the cluster's: asked for once, however many wait for the answer, and kept for a while.
+"""Forwards queries for names outside the cluster. Concurrent identical queries are sent once, and answers are
+cached.
 
 Bounds: MAX_KEPT answers of at most MAX_KEPT_BYTES, none longer than MAX_AGE_S, also that there is no such name;
 MAX_ASKED questions at once, beyond which nobody is asked.
@@ -33,7 +34,7 @@ class Forwarder:
         self._now_s = now_s
         self._kept: OrderedDict[bytes, _Kept] = OrderedDict()
         self._asked: dict[bytes, asyncio.Task[bytes | None]] = {}
-        self.asked = 0  # questions that others were asked, since the start
+        self.asked = 0  # how many queries were forwarded since the start
 
     @property
     def has_servers(self) -> bool:

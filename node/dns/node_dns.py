@@ -1,4 +1,4 @@
-"""Where a node answers DNS, and when it gives way.
+"""Runs a node's DNS listeners, and gives their addresses up when a Service takes over.
 
 For the whole cluster: at the address of the Service `kube-system/kube-dns`, and at the usual one, which stays when
 that Service goes. As soon as a service has an endpoint there (a CoreDNS of the user), the service proxy listens
@@ -36,8 +36,9 @@ log = logs.get("dns")
 
 @dataclass(frozen=True, slots=True)
 class DnsOptions:
-    """`servers`: who is asked for other names. `host_address`: at which pods reach the user's machine; empty: at
-    none."""
+    """The options of a node's DNS. `servers` returns the upstream servers. `host_address` returns the address at
+    which pods reach the user's machine, or "" if they cannot.
+    """
 
     service_cidr: str
     domain: str = CLUSTER_DOMAIN
@@ -95,7 +96,7 @@ class NodeDns:
                 await self._held.release(*self._endpoint(listener))
 
     async def stand_in(self, taken: Container[Listener]) -> dict[Listener, str]:
-        """Listen where no service does; where that fails, and why."""
+        """Listen where no Service does. Return the listeners that failed, with the reasons."""
         free = {each: resolver for each, resolver in self._wanted().items() if each not in taken}
         failed: dict[Listener, str] = {}
         for listener in free.keys() - self._running.keys():

@@ -22,14 +22,16 @@ from node.dns.zone import TTL_S, Zone
 from store.component import faults
 
 MAX_READY = 4096
-MAX_QUESTION_BYTES = 512  # one that is longer brings options that no other has
+MAX_QUESTION_BYTES = 512  # a longer query has unique options, so its reply is not worth caching
 MAX_ANSWER_BYTES = 1500
 HOST = wire.name_of(HOST_NAME)
 RCODES = ("NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED")
 
 
 class Resolver:
-    """`zone`: None for the host's names only. `host_address` is empty while pods cannot reach the host."""
+    """Answers DNS queries. `zone` is None for the host's names only. `host_address` is empty while pods cannot
+    reach the host.
+    """
 
     def __init__(
         self, zone: Zone | None, forwarder: Forwarder, host_address: Callable[[], str] = lambda: ""

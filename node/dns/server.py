@@ -20,8 +20,9 @@ MAX_CONNECTIONS = 256
 MAX_WAITING = 32
 MAX_UNREAD_BYTES = 1 << 20  # answers that a client does not take
 IDLE_TIMEOUT_S = 10.0
-BUFFER_BYTES = 2 << 20  # of questions that wait while the process has no turn: some thousands
-SO_RCVBUFFORCE = 33  # SO_RCVBUF beyond the machine's usual limit, for who may; not in Python's socket module
+BUFFER_BYTES = 2 << 20  # holds some thousands of queries while the process is not scheduled
+# Like SO_RCVBUF, but a privileged process may exceed the limit; Python lacks the constant.
+SO_RCVBUFFORCE = 33
 
 
 class DatagramServer(asyncio.DatagramProtocol):
@@ -133,7 +134,7 @@ class _Connection(asyncio.Protocol):
             elif answer is not None:
                 _spawn(self._tasks, self._answer_later(answer))
             else:
-                self._transport.abort()  # it speaks something else
+                self._transport.abort()  # the client does not speak DNS
                 return
         if len(self._data) > wire.LARGEST_LIMIT + 2:
             self._transport.pause_reading()

@@ -21,8 +21,8 @@ from node.dns.names import PORT
 
 MAX_SERVERS = 3
 TRY_TIMEOUT_S, TOTAL_TIMEOUT_S = 1.5, 4.5
-SILENCE_S = 30.0  # for which a silent server is asked last
-LOOK_INTERVAL_S = 1.0  # at most so often is the file looked at
+SILENCE_S = 30.0  # how long a silent server is asked last
+LOOK_INTERVAL_S = 1.0  # the file is checked for changes at most this often
 FAILURES = (wire.FORMERR, wire.SERVFAIL, wire.NOTIMP, wire.REFUSED)
 
 
@@ -60,7 +60,7 @@ class Server:
 
 
 class HostServers:
-    """Those of a resolv.conf, also after it has changed."""
+    """The name servers of a resolv.conf, which is read again when it changes."""
 
     def __init__(self, path: Path, now_s: Callable[[], float]) -> None:
         self._path = path

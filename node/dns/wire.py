@@ -26,9 +26,9 @@ DNSSEC_OK = 0x8000
 
 HEADER_BYTES, OPT_BYTES = 12, 11
 SMALLEST_LIMIT, LARGEST_LIMIT = 512, 65_535
-OWN_LIMIT = 1232  # what we say that we take by UDP: it passes every network unbroken
+OWN_LIMIT = 1232  # the UDP size that we advertise, which passes every network unfragmented
 MAX_LABEL, MAX_NAME = 63, 255
-MAX_EXTRA = 8  # records after a question; there is one at most, and a signature
+MAX_EXTRA = 8  # records after the question; usually at most one, and a signature
 POINTER, LAST_PLACE = 0xC000, 0x3FFF  # what a pointer is marked by, and how far it reaches
 
 Name = tuple[str, ...]
@@ -66,7 +66,7 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """`data`: names in it are compressed, bytes are taken as they are."""
+    """A resource record. Names in `data` are compressed, and bytes are written as they are."""
 
     name: Name
     type: int
@@ -76,7 +76,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """`alias`: where the name leads outside the cluster; what is there belongs to the answer."""
+    """The answer to a query. `alias` is a target outside the cluster, whose records must be added to it."""
 
     rcode: int = NOERROR
     records: Sequence[Record] = ()
@@ -87,7 +87,7 @@ class Answer:
 
 
 class Reply:
-    """A message but for its id. `turning`: where its addresses begin and end, and the size of each."""
+    """An encoded reply without its ID. `turning` says where its addresses begin and end, and the size of each."""
 
     __slots__ = ("_message", "_turn", "_turning", "rcode")
 

@@ -28,7 +28,7 @@ from node.proxy.rules import SERVICE_NAME_LABEL
 TTL_S = 5
 VERSION, VERSION_TTL_S = b"1.1.0", 28_800
 REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86_400
-MAX_ALIASES = 8  # ExternalNames that lead to each other
+MAX_ALIASES = 8  # the longest chain of ExternalNames that is followed
 
 SERVICES, PODS = "svc", "pod"
 IPV4, IPV6 = ("in-addr", "arpa"), ("ip6", "arpa")
@@ -37,7 +37,7 @@ Object = dict[str, Any]
 
 
 class Directory(Protocol):
-    """What there is, at this moment."""
+    """Looks up the cluster's current Services and EndpointSlices."""
 
     def service(self, namespace: str, name: str) -> Object | None: ...
 
@@ -61,7 +61,9 @@ class Place:
 
 
 class Zone:
-    """`address`: of the cluster's DNS, which is the zone's name server."""
+    """Answers for the cluster's domain. `address` returns that of the cluster's DNS, which is the zone's name
+    server.
+    """
 
     def __init__(
         self, domain: str, directory: Directory, address: Callable[[], str], serial: Callable[[], int]

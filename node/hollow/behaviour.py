@@ -39,7 +39,7 @@ class Defaults:
     """The defaults that the process's flags set."""
 
     start_delay_s: float = 0.0
-    run_duration_s: float = 0.5  # of a one-shot pod whose command says nothing
+    run_duration_s: float = 0.5  # for a one-shot pod whose command is not understood
     stop_delay_s: float = 0.0
 
 
@@ -51,7 +51,7 @@ class Behaviour:
     ready: bool
     waiting: str  # the reason for which it never starts; empty: it starts
     stop_delay_s: float
-    restarts: bool  # when it ends so
+    restarts: bool  # whether the pod restarts when it ends with that exit code
 
 
 def of(pod: Obj, defaults: Defaults) -> Behaviour:

@@ -47,7 +47,8 @@ MAX_RETRY_S = 5.0
 REPORT_INTERVAL_S = 300.0
 RENEWALS_PER_LEASE = 4
 MIN_RENEWALS_PER_LEASE = 2
-MAX_RENEWALS_PER_S = 100.0  # of all nodes: beyond it they renew less often, never below twice per lease
+# The limit for all nodes; beyond it they renew less often, but at least twice per lease.
+MAX_RENEWALS_PER_S = 100.0
 ADDRESSES = ipaddress.ip_network("172.31.0.0/16")
 LEASE_PAGE = 500
 OWNER_WAIT_S = 0.5  # until the watch brings the node that owns the Lease
@@ -62,7 +63,7 @@ class Shape:
     cpus: int = 32
     memory_bytes: int = 256 * 2**30
     max_pods: int = 110
-    zones: int = 0  # spread over so many; 0: no zone label
+    zones: int = 0  # the number of zones to spread over; 0 means no zone label
     lease_duration_s: int = 40
     port: int = 0  # of the process; there is no kubelet API behind it
 
@@ -80,8 +81,9 @@ class HollowNodes:
         self._shape = shape
         self._version = version
         self._names = {name: index for index, name in enumerate(names)}
-        self._reported_s: dict[str, float] = {}  # when; a node that is in it was registered
-        self._leases: dict[str, Obj] = {}  # metadata as last written: to write it again
+        # When each node's status was last written; only registered nodes are in it.
+        self._reported_s: dict[str, float] = {}
+        self._leases: dict[str, Obj] = {}  # the metadata as last written, for the next renewal
         self._interval_s = renewal_interval_s(len(names), shape.lease_duration_s)
         self._informer = informers.informer(gvr.NODES, label_selector=f"{LABEL}=true", transform=slim.node)
         clock = client.clock
@@ -146,7 +148,7 @@ class HollowNodes:
         reported_s = self._client.clock.monotonic()
         if name not in self._reported_s:
             self._renewals.add(name)
-            # As kubelets do, so that nodes which have started together do not report together ever after.
+            # Add jitter as kubelets do, so that nodes which started together do not always report together.
             reported_s += (self._client.random() - 0.5) * REPORT_INTERVAL_S
         self._reported_s[name] = reported_s
 

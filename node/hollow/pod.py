@@ -36,7 +36,9 @@ class Stage(StrEnum):
 
 @dataclass(slots=True)
 class HollowPod:
-    """Times are seconds since the epoch. `version` grows when the status becomes another."""
+    """The state of one hollow pod. Times are seconds since the epoch. `version` grows whenever the status
+    changes.
+    """
 
     pod: Obj
     behaviour: Behaviour

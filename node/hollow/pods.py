@@ -26,7 +26,7 @@ from node.hollow.pod import HollowPod, Stage
 ASSIGNED = "spec.nodeName!="
 WRITERS = 16
 MAX_RETRY_S = 5.0
-SILENT_CHECK_S = 1.0  # how often a pod of a silent node asks whether it may speak again
+SILENT_CHECK_S = 1.0  # how often a pod of a silent node checks whether it may report again
 POD_ADDRESSES = ipaddress.ip_network("100.64.0.0/10")  # shared address space: nothing answers there
 
 

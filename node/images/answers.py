@@ -21,7 +21,7 @@ from node.images.stream import CHUNK_BYTES
 MAX_RETRIES = 5  # of one request, as in containerd
 RETRY_DELAY_S = 0.05  # times the number of the retry
 MAX_RETRY_WAIT_S = 15.0  # for one request in all; a longer wait is left to the pod's backoff
-PASSING = (408, 429, 500, 503, 504)  # answers after which a request is sent again
+PASSING = (408, 429, 500, 503, 504)  # the statuses after which a request is retried
 MAX_REFUSAL_BYTES = 64 << 10
 MAX_REASON_CHARACTERS = 500
 _ENCODINGS = ("gzip", "x-gzip", "deflate")
@@ -30,7 +30,7 @@ _ANY_HEADER = 32 + zlib.MAX_WBITS
 
 
 async def with_retries(send: Callable[[], Awaitable[aiohttp.ClientResponse]]) -> aiohttp.ClientResponse:
-    """Send a request again after a passing refusal, but no sooner than the server allows."""
+    """Retry a request after a transient refusal, but no sooner than the server allows."""
     answer, waited_s = await send(), 0.0
     for retry in range(1, MAX_RETRIES + 1):
         if answer.status not in PASSING:
@@ -95,7 +95,7 @@ async def read(answer: aiohttp.ClientResponse, limit_bytes: int) -> bytes:
 async def refusal(answer: aiohttp.ClientResponse, method: str) -> str:
     """Describe an unexpected status as containerd does, with the server's reason."""
     text = f"unexpected status from {method} request to {answer.url}: {answer.status} {answer.reason}"
-    with suppress(aiohttp.ClientError, OSError, PullFailed):  # the status is worth telling without a reason
+    with suppress(aiohttp.ClientError, OSError, PullFailed):  # the status is reported even without a reason
         if reason := reason_of(await read(answer, MAX_REFUSAL_BYTES)):
             text += f" - Server message: {reason}"
     if wait_s := retry_after_s(answer.headers.get("Retry-After", ""), time.time()):

@@ -32,7 +32,7 @@ MAX_DOCUMENTS_BYTES = 64 << 20  # all that are read together: many images may na
 MAX_MEMBERS = 50_000
 NO_ARCHIVE = "this is no archive of images"
 NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")  # annotations of an OCI layout
-Report = Callable[[str, int, int], None]  # what happens, how much of it, of how much
+Report = Callable[[str, int, int], None]  # called with the step, the amount done and the total
 
 
 def _silent(_what: str, _here: int, _whole: int) -> None: ...
@@ -52,7 +52,7 @@ class Loaded:
 
 
 class Archive:
-    """Raises Damaged wherever it is not what it should be."""
+    """An open image archive. Its methods raise Damaged if it is malformed."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
@@ -209,8 +209,9 @@ def _checked(found: Sequence[Found], name: str) -> list[tuple[str, ...]]:
 
 
 async def keep(store: Store, image: Found, report: Report = _silent, is_loaded: bool = True) -> str:
-    """Unpack an image into the store, without a name, and return its id. The caller holds the store's shared lock.
-    `is_loaded`: nobody can be asked for it again. Raises ImagesError, OSError."""
+    """Unpack an image into the store, without a name, and return its ID. The caller holds the store's shared lock.
+    `is_loaded` means that the image cannot be fetched again. Raises ImagesError or OSError.
+    """
     image_id = image_id_of(image)
     config = manifest.config_of(image.config)
     diff_ids = manifest.diff_ids(config, len(image.layers))

@@ -55,9 +55,10 @@ class Authenticator:
         return found
 
     async def answer(self, challenge: str, is_repeated: bool, url: str = "") -> None:
-        """Answer the 401 that came from `url`, by a token if one is offered. `challenge` has one line for each
-        header; `is_repeated`: this server has refused the same request before, so no expired token is to blame.
-        Raises PullFailed when there is no answer, or none that is left."""
+        """Answer the 401 that came from `url`, with a token if one is offered. `challenge` has one line for each
+        header. `is_repeated` means that this server has refused the same request before, so an expired token is not
+        the cause. Raises PullFailed if there is no way left to answer.
+        """
         url = url or self._endpoint.url
         offered = challenges.parse(challenge.splitlines())
         where = "" if is_same_server(self._endpoint.url, url) else f" (redirected to {origin(url)})"

@@ -17,7 +17,7 @@ from node.images import errors
 from node.images.errors import ImagesError, PullFailed
 
 SOURCE_ROOT = Path(__file__).resolve().parents[2]
-IDLE_S = 30.0  # it is kept for what comes next: a process that has just started takes a while to import
+IDLE_S = 30.0  # an idle worker is kept this long, because a new one takes a while to import its modules
 END_TIMEOUT_S = 2.0
 MAX_PULLS = 4  # at a time, on one node
 MAX_LINE_BYTES = 1 << 20
@@ -80,7 +80,7 @@ class PullClient:
     def _ended(self, key: str, task: asyncio.Task[float]) -> None:
         self._under_way.pop(key, None)
         if not task.cancelled():
-            task.exception()  # is told to those who still wait
+            task.exception()  # mark it as retrieved; the remaining waiters still get it
 
     async def _timed(self, request: dict[str, Any]) -> float:
         async with self._slots:
@@ -111,7 +111,7 @@ class PullClient:
 
 
 class _Worker:
-    """One such process."""
+    """One worker process that pulls images."""
 
     def __init__(self, arguments: Sequence[str]) -> None:
         ours, theirs = socket.socketpair()

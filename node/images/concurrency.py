@@ -1,4 +1,4 @@
-"""Work side by side: in tasks that succeed together, and beside other processes that use the same store."""
+"""Helpers for concurrent work: task groups that fail as one, and file locks shared with other processes."""
 
 from __future__ import annotations
 

@@ -30,12 +30,14 @@ class Containerd:
         ] = {}  # by name: when the database was changed, and the answer
 
     def identify(self, reference: str) -> str:
-        """Return its digest for the name; empty if it has no such image, or does not run. Raises EngineFailed."""
+        """Return containerd's digest for the name, or "" if it has no such image or does not run. Raises
+        EngineFailed.
+        """
         if not os.access(self.path, os.W_OK) or not shutil.which("ctr"):
             return ""
         try:
             changed = self._database.stat().st_mtime
-        except OSError:  # it is not for us
+        except OSError:  # this user may not use containerd
             return ""
         known = self._known.get(reference)
         if known is None or known[0] != changed:

@@ -1,5 +1,6 @@
-"""Who we are to a registry: from a pod's secrets, from Docker's and podman's files of this user, and from the
-programs (credential helpers) that those name. What fits a name best is tried first, as in kubelet."""
+"""Finds registry credentials in a pod's secrets, in this user's Docker and podman files, and through the credential
+helpers that those name. As in kubelet, the best match for a name is tried first.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ def is_full(error: BaseException) -> bool:
 
 @contextmanager
 def naming(file: os.PathLike[str]) -> Iterator[None]:
-    """Add the file to the error of a full disk, which names none."""
+    """Add the file's name to the error of a full disk, which names none."""
     try:
         yield
     except OSError as error:
@@ -26,7 +26,7 @@ def naming(file: os.PathLike[str]) -> Iterator[None]:
 
 
 def check_room(directory: str | os.PathLike[str], what: str, size_bytes: int) -> None:
-    """Raise OSError with ENOSPC unless the file system of `directory` has room for so much."""
+    """Raise OSError with ENOSPC unless the file system of `directory` has room for that many bytes."""
     if size_bytes < SMALL_BYTES:
         return
     found = os.statvfs(directory)

@@ -11,7 +11,7 @@ from typing import Any
 
 
 def host(environment: Mapping[str, Any]) -> str:
-    """Return its address, such as `unix:///run/user/1000/docker.sock`; empty for the default daemon."""
+    """Return the daemon's address, such as `unix:///run/user/1000/docker.sock`, or "" for the default daemon."""
     if chosen := environment.get("DOCKER_HOST"):
         return str(chosen)
     directory = Path(environment.get("DOCKER_CONFIG") or Path(environment.get("HOME") or "/", ".docker"))

@@ -36,9 +36,11 @@ from node.images.reference import DOCKER
 from store.component.blocking import in_thread
 
 TIMEOUT_S = 60.0  # systemd starts Podman's service, and often Docker's, at the first connection
-EXPORT_TIMEOUT_S = 600.0  # without a byte of an archive: a large one is collected before it is sent
+# The longest silence during an export; a large archive is collected before it is sent.
+EXPORT_TIMEOUT_S = 600.0
 SILENCE_S = 5.0  # after a timeout, those who queued meanwhile get the same error without waiting again
-PASS_OVER_S = 300.0  # then it is exported again: a pull may have fixed it without changing its id
+# After this an unusable image is exported again, as a pull may have fixed it without changing its ID.
+PASS_OVER_S = 300.0
 MAX_ANSWER_BYTES = 1 << 20
 MAX_REASON_BYTES = 512
 CHUNK_BYTES = 1 << 20
@@ -51,7 +53,9 @@ class Engine(Protocol):
     path: Path  # of its socket
 
     def identify(self, reference: str) -> str:
-        """Return its id for the name; empty if it has no such image, or does not run. Raises EngineFailed."""
+        """Return the engine's ID for the name, or "" if it has no such image or does not run. Raises
+        EngineFailed.
+        """
 
     def export(self, reference: str, target: Path) -> None:
         """Write the image as an archive. Raises PullFailed."""
@@ -119,14 +123,16 @@ class Finder:
 
 
 class Docker:
-    """Or Podman."""
+    """A client of the Engine API of Docker or Podman."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._again_s = 0.0
 
     def identify(self, reference: str) -> str:
-        """Return its id for the name; empty if it has no such image, or does not run. Raises EngineFailed."""
+        """Return the engine's ID for the name, or "" if it has no such image or does not run. Raises
+        EngineFailed.
+        """
         silence = f"the engine at {self.path} did not answer"
         if time.monotonic() < self._again_s:
             raise EngineFailed(f"{silence} within {TIMEOUT_S:g} s")

@@ -19,7 +19,7 @@ class ImagesError(Exception): ...
 
 
 class PullFailed(ImagesError):
-    """`code` is that of the answer that kubelet gets from containerd."""
+    """An image cannot be pulled. `code` is the gRPC code that a kubelet would get from containerd."""
 
     code = "Unknown"
 

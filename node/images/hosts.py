@@ -1,4 +1,4 @@
-"""Who is asked for an image: its registry, or mirrors of it, as they are configured on this machine.
+"""Finds the endpoints to ask for an image: its registry, or the mirrors that are configured on this machine.
 
     certs.d/HOST/hosts.toml, certs.d/_default/hosts.toml      containerd's; certificates beside it as in Docker
     containers/registries.conf, registries.conf.d/*.conf      podman's
@@ -27,16 +27,16 @@ FILE = "hosts.toml"
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    url: str  # up to and with /v2
-    path: str  # of the image there
+    url: str  # the base URL, including /v2
+    path: str  # the repository's path at this endpoint
     resolves: bool = True  # may say what a tag stands for
     pulls: bool = True
-    verifies: bool = True  # its certificate
+    verifies: bool = True  # whether its certificate is verified
     authorities: tuple[str, ...] = ()  # files, besides the machine's own
     certificates: tuple[tuple[str, str], ...] = ()  # of the client: certificate and key
     headers: tuple[tuple[str, str], ...] = ()
-    namespace: str = ""  # of a mirror: the registry that it stands for
-    may_have_tls: bool = False  # nobody has said which scheme it speaks: HTTPS is tried where HTTP fails
+    namespace: str = ""  # for a mirror, the registry that it stands for
+    may_have_tls: bool = False  # no scheme was configured, so HTTPS is tried if HTTP fails
 
     def with_tls(self) -> Endpoint:
         return replace(self, url=self.url.replace("http:", "https:", 1), may_have_tls=False)

@@ -21,14 +21,14 @@ class UnpackedImage:
 
 
 class PullMode(StrEnum):
-    AUTO = "auto"  # this machine's programs where no registry can be reached
-    ALWAYS = "always"  # never those
-    OFF = "off"  # always those
+    AUTO = "auto"  # use this machine's programs if no registry can be reached
+    ALWAYS = "always"  # never use this machine's programs instead of a pull
+    OFF = "off"  # always use this machine's programs instead of a pull
 
 
 @dataclass(frozen=True, slots=True)
 class HeldImage:
-    """One that is on this machine, for the node's status and for whoever removes images."""
+    """An image that is on this machine, as listed for the node's status and for garbage collection."""
 
     id: str
     names: tuple[str, ...]  # in full; those with a digest first
@@ -40,11 +40,12 @@ def _silent(_seconds: float = 0.0) -> None: ...
 
 @dataclass(frozen=True, slots=True)
 class PullRequest:
-    """Who wants an image, as far as its source must know."""
+    """The credentials and progress callbacks of one pull."""
 
     secrets: Sequence[Mapping[str, Any]] = ()  # documents like Docker's config.json
     asking: Callable[[], None] = _silent  # called when a source is asked: it may take a while
-    pulled: Callable[[float], None] = _silent  # how many seconds that took, without the wait for other pulls
+    # Called with the pull's seconds, without the wait for other pulls.
+    pulled: Callable[[float], None] = _silent
 
 
 NOBODY = PullRequest()

@@ -50,7 +50,7 @@ class Layers:
         """Return the names of an image's layer directories, the lowest first, adding layers for implied parents as
         needed.
         """
-        kept = list(dict.fromkeys(reversed(diff_ids)))[::-1]  # of two alike the upper one covers the lower
+        kept = list(dict.fromkeys(reversed(diff_ids)))[::-1]  # of two equal layers only the upper one counts
         places = [self.directory / hex_of(each) for each in kept]
         implied = [self.info(each).implied for each in kept]
         names = []
@@ -104,7 +104,7 @@ class Layers:
                 remove_tree(each)
 
     def sweep(self, wanted: Iterable[str]) -> int:
-        """Remove all others; return how many bytes that frees. Nobody may be unpacking now."""
+        """Remove all layers but those to keep, and return the bytes freed. Nothing may be unpacking meanwhile."""
         self.tidy()
         kept, freed = {EMPTY, *wanted}, 0
         for each in self.directory.iterdir():

@@ -102,7 +102,9 @@ def config_of(data: bytes) -> dict[str, Any]:
 
 
 def foreign_platform(config: dict[str, Any]) -> str:
-    """Return the platform of an image that is not for this machine; else nothing. Some tools name none."""
+    """Return the platform of an image that is not for this machine. The result is empty otherwise, also if the
+    image names no platform, as with some tools.
+    """
     named = (config.get("os") or "linux", config.get("architecture") or architecture())
     return "" if named == ("linux", architecture()) else f"{named[0]}/{named[1]}"
 

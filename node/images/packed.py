@@ -1,4 +1,4 @@
-"""Loaded images as they were packed: nobody else has them.
+"""Keeps the packed layers of loaded images, because they cannot be fetched again from anywhere.
 
 The unpacked files of an image belong to the user numbers of their time (powers.py). When these change, because the
 user got a range of them or another one, a registry or an engine is asked again. What was loaded is unpacked again
@@ -60,7 +60,7 @@ def _copy(source: Piece, target: Path, packed: bool) -> None:
 
 
 async def restore(store: Store, image_id: str) -> None:
-    """Unpack it with the powers of this process. Raises PullFailed."""
+    """Unpack a loaded image again with the privileges of this process. Raises PullFailed."""
     unpacker = Unpacker(store)
 
     async def unpack(diff_id: str) -> None:

@@ -66,7 +66,7 @@ def write(place: Path, directories: Sequence[Directory]) -> None:
         (place / each.path).mkdir(parents=True, exist_ok=True)
     for each in reversed(directories):
         path = place / each.path
-        with contextlib.suppress(PermissionError):  # an ordinary user's belong to him below too
+        with contextlib.suppress(PermissionError):  # an ordinary user owns these in the lower layers too
             os.chown(path, each.uid, each.gid)
         path.chmod(each.mode)
         os.utime(path, ns=(each.at_ns, each.at_ns))

@@ -21,7 +21,8 @@ from node.images.unpacker import Part, Unpacker
 from node.images.web import PROGRESS_TIMEOUT_S, Web
 
 MAX_DOWNLOADS = 3  # of one image's layers at a time, as in containerd
-Report = Callable[[str, str, int, int], None]  # layer, what happens to it, bytes so far, of how many
+# Called with the layer, its state, the bytes so far and the total.
+Report = Callable[[str, str, int, int], None]
 
 
 def _silent(_layer: str, _what: str, _bytes: int, _of: int) -> None: ...
@@ -69,7 +70,7 @@ class Puller:
             raise type(error)(f'failed to pull and unpack image "{reference}": {error}') from error
 
     async def _credentials(self, secrets: Sequence[Document], name: str) -> list[Credentials]:
-        """Return those that fit the repository `host/path`, the best first."""
+        """Return the credentials that match the repository `host/path`, the best first."""
         domain = name.partition("/")[0]
         users = await asyncio.to_thread(credentials_.of_user, domain, not self._web.is_offline)
         return credentials_.lookup([*secrets, *users], name)

@@ -26,7 +26,7 @@ from node.images.web import MAX_REDIRECTS, Web, authority, broken_off
 
 MAX_MANIFEST_BYTES = 4 << 20
 MAX_CONFIG_BYTES = 8 << 20
-MAX_RESUMES = 5  # of one layer, without a byte in between
+MAX_RESUMES = 5  # how often one layer is resumed without any progress
 DIGEST = "Docker-Content-Digest"
 Progress = Callable[[int], None]  # bytes of a layer that are here
 
@@ -122,7 +122,7 @@ class _Place:
             if answer.status != HTTPStatus.METHOD_NOT_ALLOWED:
                 await self._check(answer, "HEAD", reference)
             digest, media_type = answer.headers.get(DIGEST, ""), answer.content_type
-        if not is_digest(digest):  # a registry that says so only with the manifest itself, or not at all
+        if not is_digest(digest):  # some registries send the digest only with the manifest, or not at all
             data, media_type = await self.document(f"manifests/{tag}", MAX_MANIFEST_BYTES)
             digest = f"sha256:{hashlib.sha256(data).hexdigest()}"
         return Resolved(digest, media_type)
@@ -192,7 +192,9 @@ class _Place:
 
 
 class _Download:
-    """One layer from one endpoint: it goes on where it was cut off, or where an earlier pull has ended."""
+    """The download of one layer from one endpoint. It resumes where it was cut off, or where an earlier
+    pull ended.
+    """
 
     def __init__(self, place: _Place, wanted: Descriptor, file: Path, progress: Progress) -> None:
         self._place = place
@@ -205,7 +207,9 @@ class _Download:
         self._decodes = False
 
     async def run(self) -> None:
-        """Take the bytes as they come first: object stores call a layer's own gzip a content encoding."""
+        """Download the layer, first without decoding it, because object stores call a layer's own gzip a content
+        encoding.
+        """
         try:
             await self._run()
         except Damaged:
@@ -226,7 +230,7 @@ class _Download:
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
                 idle = idle + 1 if self._size_bytes == before else 0
                 if _is_of_disk(error):
-                    self._file.unlink(missing_ok=True)  # the room is worth more than the beginning
+                    self._file.unlink(missing_ok=True)  # free the space rather than keep the partial file
                     raise PullFailed(f"failed to copy: write {self._file}: {error}") from error
                 if idle >= MAX_RESUMES or isinstance(error, TimeoutError) or self._decodes:
                     raise PullFailed(

@@ -140,7 +140,9 @@ class Store:
         return max(filter(None, found), key=lambda each: each.at_s, default=None)
 
     def pulled_with(self, image_id: str, name: str) -> tuple[str, ...]:
-        """Return the fingerprints of the pull secrets that got it from this repository; none if it needs none."""
+        """Return the fingerprints of the pull secrets that got the image from this repository; none if it needs
+        none.
+        """
         return tuple((self.document(image_id) or {}).get("pulled_with", {}).get(repository(name), ()))
 
     def is_whole(self, image_id: str) -> bool:
@@ -189,7 +191,7 @@ class Store:
         self._update(image_id, {"blobs": sorted({*before, *map(hex_of, digests)})})
 
     def record_pull(self, image_id: str, name: str, fingerprint: str) -> None:
-        """Note the pull secret that got an image. Once a pull has needed none, no pod does."""
+        """Record the pull secret that got an image. Once a pull has needed no secret, no pod needs one."""
         records = (self.document(image_id) or {}).get("pulled_with", {})
         before = records.get(repository(name))
         if before != []:
@@ -257,7 +259,7 @@ class Store:
         return self.root / "locks" / hex_of(diff_id)
 
     def tidy(self) -> None:
-        """Remove what additions that were killed have left, unless another is under way."""
+        """Remove what killed pulls and loads have left, unless another is under way."""
         with self._alone() as is_alone:
             if is_alone:
                 self.layers.tidy()

@@ -27,7 +27,7 @@ class Source(Protocol):
 
 
 class Piece:
-    """A part of a file, as a file that is read from its beginning."""
+    """A part of a file that is read as a file of its own."""
 
     def __init__(self, file: BinaryIO, offset: int, size_bytes: int) -> None:
         file.seek(offset)
@@ -64,7 +64,9 @@ class LayerStream:
         return self._position
 
     def seek(self, position: int) -> None:
-        """Skip forward to `position`. Raises Damaged for a position that has been passed already."""
+        """Skip forward to `position`, or raise Damaged if it has been passed. `tarfile` seeks to one byte before
+        its target, to see whether that byte exists.
+        """
         missing = position - self._position
         if missing < 0:
             raise Damaged("invalid tar header")
@@ -129,7 +131,7 @@ class _Plain:
 
 
 class _Gzip:
-    """One member after another, as gzip reads them; zeros may follow the last."""
+    """Decompresses gzip members one after another, as gzip does. Zeros may follow the last."""
 
     def __init__(self, file: Source, head: bytes) -> None:
         self._file, self._rest = file, head
@@ -167,7 +169,7 @@ def _zstd(file: Source, head: bytes) -> Callable[[], bytes]:
     import zstandard  # few layers need it
 
     class Whole:
-        """What was looked at comes first again."""
+        """A stream that first returns the bytes that were already read to detect the format."""
 
         def __init__(self) -> None:
             self._head = head

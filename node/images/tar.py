@@ -1,4 +1,4 @@
-"""Read the headers of a tar archive that nobody vouches for, in bounded memory.
+"""Read the headers of an untrusted tar archive in bounded memory.
 
 `tarfile` reads PAX headers, long names and maps of sparse files whole, whatever size they declare; keeps every
 header; and takes one that it cannot read for the end of the archive.

@@ -108,7 +108,8 @@ class Tree:
             if not stat.S_ISDIR(mode):
                 self._clear(place)
                 os.mkdir(place, _WRITABLE)
-                if stat.S_ISCHR(mode):  # removed and recreated: nothing of the layers below is in it
+                # The directory was removed and recreated, so it hides the lower layers.
+                if stat.S_ISCHR(mode):
                     self._mark_opaque(place)
         self._defer(place, entry)
 
@@ -158,7 +159,7 @@ class Tree:
             return
         hidden = name.removeprefix(WHITEOUT)
         if name.startswith(WHITEOUT * 2) or hidden in ("", ".", ".."):
-            return  # of aufs, which nobody has any more
+            return  # an aufs marker, which is obsolete
         place = f"{parent}/{hidden}"
         try:
             os.mknod(place, stat.S_IFCHR, 0)

@@ -45,7 +45,7 @@ def unpack(
 
 
 def main() -> None:
-    linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)  # nobody waits for it any more
+    linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)  # end with the parent, which alone wants the result
     blob, directory, *numbers = sys.argv[1:]
     limit, offset, size_bytes = map(int, numbers)
     try:

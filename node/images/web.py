@@ -23,8 +23,8 @@ from yarl import URL
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint, is_loopback
 
-CONNECT_TIMEOUT_S = 3.0  # until somebody answers at all
-CONNECT_TRIES = 2  # a machine that is busy may be slow itself, and much follows from silence
+CONNECT_TIMEOUT_S = 3.0  # the time for the server to accept the connection
+CONNECT_TRIES = 2  # a busy machine may itself be slow, and an unreachable registry has consequences
 PROGRESS_TIMEOUT_S = 60.0  # without a byte from a server that has answered
 MAX_REDIRECTS = 10
 MAX_CONNECTIONS = 16
@@ -60,7 +60,7 @@ def is_downgrade(first: str, url: str) -> bool:
 
 
 class Web:
-    """`progress_timeout_s` is for tests of servers that hang."""
+    """An HTTP client for registries. `progress_timeout_s` is for tests of servers that hang."""
 
     def __init__(self, is_offline: bool, progress_timeout_s: float = PROGRESS_TIMEOUT_S) -> None:
         self.is_offline = is_offline
@@ -179,7 +179,7 @@ def _make_context(endpoint: Endpoint | None) -> ssl.SSLContext:
 
 
 class _Resolver(AbstractResolver):
-    """`localhost` is this machine, and nobody is asked for it."""
+    """Resolves `localhost` to this machine without asking DNS."""
 
     def __init__(self) -> None:
         self._others = ThreadedResolver()

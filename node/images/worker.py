@@ -1,4 +1,4 @@
-"""The process that pulls for an agent: HTTP, TLS and archives are memory that an agent can mostly do without.
+"""The process that pulls images for an agent, so that the agent need not hold HTTP, TLS and archive code in memory.
 
     → {"n": 1, "pull": reference, "secrets": [config.json, …]}
     → {"n": 1, "take": reference, "engine": path of its socket, "id": what it calls the image}
@@ -65,7 +65,7 @@ async def _answer(
 
 
 async def outcome(request: dict[str, Any], puller: Puller, store: Store) -> dict[str, str]:
-    """Do what is asked, and say what went wrong. The agent waits for this, so nothing is raised."""
+    """Carry out a request, and return what went wrong. The agent waits for the result, so nothing is raised."""
     name = request.get("pull") or request.get("take") or request.get("load") or request["restore"]
     try:
         if "restore" in request:

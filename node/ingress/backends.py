@@ -16,7 +16,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Backend, Rule
 from node.proxy.slices import BY_SERVICE, service_of_slice, slices_of
 
-MAX_SERVICES = 10_000  # that are remembered
+MAX_SERVICES = 10_000  # how many Services' balancers are cached
 HTTP2 = ("kubernetes.io/h2c", "h2c", "grpc")  # values of appProtocol
 _OF_SERVICE = re.compile(rf"([^.]+)\.([^.]+)\.svc(?:\.{re.escape(CLUSTER_DOMAIN)})?")
 

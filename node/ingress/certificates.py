@@ -47,7 +47,9 @@ class _Own:
 
 @dataclass(frozen=True, slots=True)
 class Termination:
-    """How a name is served. `authorities`: PEM; a client needs a certificate of one of them, if there are any."""
+    """The TLS settings of a name. If `authorities` (PEM) is not empty, a client needs a certificate from one of
+    them.
+    """
 
     pair: KeyPair
     authorities: bytes = b""
@@ -211,7 +213,8 @@ def _context(pair: KeyPair, authorities: bytes = b"") -> ssl.SSLContext:
     finally:
         for each in files:
             os.close(each)
-    context.set_alpn_protocols(["http/1.1", "h2"])  # the second one for who knows nothing else, as gRPC
+    # h2 is second, for clients that offer nothing else, such as gRPC.
+    context.set_alpn_protocols(["http/1.1", "h2"])
     return context
 
 

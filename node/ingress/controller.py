@@ -65,10 +65,10 @@ class IngressController:
             client, informers, self._mark, backends.service, self._pair, self._secrets.get
         )
         self._informers = informers
-        self._passwords: Informer | None = None  # from the first Ingress on that has basic authentication
+        self._passwords: Informer | None = None  # started when the first Ingress uses basic authentication
         self._status: list[Object] = []  # as it was last written
         self._is_ready = False
-        self.writes_status = True  # of the controllers of several machines, one does
+        self.writes_status = True  # only one of several machines' controllers writes statuses
 
     def _watch(self, informers: InformerFactory, gvr: GVR, field_selector: str = "") -> Informer:
         informer = informers.informer(gvr, field_selector=field_selector)

@@ -64,7 +64,8 @@ class Doors:
         self._wanted: dict[int, str] = {}
         self._schemes: dict[int, str] = {}  # of the ports that are open
         self._open: dict[int, dict[str, tuple[Place, asyncio.Server]]] = {}  # by port of routes, and address
-        self._numbers: dict[str, dict[int, int]] = defaultdict(dict)  # by address: where it has which port
+        # By address: the actual number of each port of routes.
+        self._numbers: dict[str, dict[int, int]] = defaultdict(dict)
         self._one_at_a_time = asyncio.Lock()
 
     def places(self, port: int) -> list[Place]:
@@ -78,7 +79,9 @@ class Doors:
         await self.look()
 
     async def look(self) -> bool:
-        """Open what is not open yet, close what is not wanted. Whether anything has changed."""
+        """Open the wanted listeners that are not open yet, and close the others. Return whether anything
+        changed.
+        """
         async with self._one_at_a_time:
             before = {port: self.places(port) for port in self._open}
             for port in [each for each in self._open if self._wanted.get(each) != self._schemes[each]]:

@@ -19,7 +19,7 @@ FindService = Callable[[str, str], Object | None]
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """`reason`: of the event that tells of it."""
+    """Something that is wrong with an Ingress. `reason` is that of the event that reports it."""
 
     reason: str
     text: str
@@ -27,8 +27,9 @@ class Problem:
 
 @dataclass(slots=True)
 class Served:
-    """`secrets`: by host, the namespace and name of the Secret with its certificate, and `wanted_by` the
-    Ingresses that want it. `problems`: by Ingress."""
+    """What the Ingresses ask to be served. `secrets` has, by host, the namespace and name of the Secret with its
+    certificate, and `wanted_by` the Ingresses that want it. `problems` is keyed by Ingress.
+    """
 
     routes: dict[str, list[Route]] = field(default_factory=lambda: defaultdict(list))
     secrets: dict[str, tuple[str, str]] = field(default_factory=dict)
@@ -108,7 +109,8 @@ class _Reader:
     age: tuple[str, str, str]
     service: FindService
     problems: list[Problem]
-    refusal: Refusal | None = None  # of all its routes, which stay so that no wider one takes their requests
+    # Applies to all its routes, which stay so that no wider one takes their requests.
+    refusal: Refusal | None = None
     of_nginx: nginx.Annotations | None = None
 
     @property

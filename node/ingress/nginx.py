@@ -87,7 +87,9 @@ def read(ingress: Object, secret: FindSecret) -> Annotations:
 
 
 def unread(ingress: Object) -> Annotations:
-    """Return what counts of annotations that are invalid: the paths stay what they are, and so stay refused."""
+    """Return the settings that still apply when the annotations are invalid. The paths keep their meaning, so that
+    they stay refused.
+    """
     given = ingress["metadata"].get("annotations") or {}
     return Annotations(
         use_regex=any(NGINX_PREFIX + each in given for each in ("use-regex", "rewrite-target"))
@@ -122,7 +124,7 @@ def applied(route: Route, wanted: Annotations, *, has_tls: bool, pattern: str | 
 
 
 def www_redirect(about: str, host: str) -> tuple[str, Route]:
-    """Return the other spelling of a host, and the route that leads from there to it."""
+    """Return the host with `www.` added or removed, and the route that redirects from there to the host."""
     other = host.removeprefix("www.") if host.startswith("www.") else f"www.{host}"
     return other, Route(about, redirect=Redirect(308, host=host))
 

@@ -188,7 +188,7 @@ def _with_path(target: bytes, path: str) -> bytes:
 
 
 def _redirected(route: Route, redirect: Redirect, request: Request, listening: Entrance) -> Answer:
-    """Answer with the path as it was sent, and with the port at which this machine serves the one that is meant."""
+    """Build a redirect with the path as it was sent, and the port at which this machine serves the intended one."""
     scheme = redirect.scheme or listening.scheme
     listener = redirect.port or (WELL_KNOWN[scheme] if redirect.scheme else listening.listener)
     port = listening.at(listener)

@@ -43,8 +43,9 @@ class Condition:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A port of a service, by number or name. `refusal`: with what its share of the requests is answered
-    instead."""
+    """A port of a Service, by number or name. With a `refusal`, its share of the requests is answered with that
+    instead.
+    """
 
     namespace: str
     name: str
@@ -52,10 +53,10 @@ class Destination:
     weight: int = 1
     refusal: Refusal | None = None
     changes: Changes | None = None  # for what goes there, after the route's own
-    http2: bool = False  # whether the servers speak it
+    http2: bool = False  # whether the servers speak HTTP/2
     share: float = 1.0  # of the requests that a mirror gets
     redirect: Redirect | None = None  # instead of going there
-    tls: bool = False  # whether the servers speak it
+    tls: bool = False  # whether the servers speak TLS
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,7 @@ NO_HEADERS = HeaderChanges()
 
 @dataclass(frozen=True, slots=True)
 class NewPath:
-    """Instead of the whole path, or of the prefix that matched."""
+    """A replacement for the whole path, or for the prefix that matched."""
 
     text: str
     of_prefix: bool
@@ -81,7 +82,7 @@ class NewPath:
 
 @dataclass(frozen=True, slots=True)
 class Redirect:
-    """What is empty stays as it was asked for."""
+    """The target of a redirect. A part that is empty stays as in the request."""
 
     status: int = 302
     scheme: str = ""
@@ -92,7 +93,7 @@ class Redirect:
 
 @dataclass(frozen=True, slots=True)
 class Changes:
-    """On the way to a server and back."""
+    """The changes to a request on its way to a server, and to the response."""
 
     request: HeaderChanges = NO_HEADERS
     response: HeaderChanges = NO_HEADERS
@@ -108,8 +109,9 @@ NO_CHANGES = Changes()
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """`about`: the object that it comes from. `age`: orders objects that want the same. `refusal`: with what all
-    requests are answered."""
+    """One route. `about` names the object that it comes from, and `age` orders objects that want the same. With a
+    `refusal`, all requests are answered with that.
+    """
 
     about: str
     path: str = "/"
@@ -138,7 +140,7 @@ class Route:
 
 @dataclass(slots=True)
 class Asked:
-    """What routes look at. `header` gives the value of one, None where it is missing."""
+    """The parts of a request that routes match on. `header` returns a header's value, or None if it is missing."""
 
     host: str
     path: str
@@ -252,7 +254,7 @@ def path_of(target: str) -> str:
 
 
 def after_prefix(path: str, prefix: str) -> str:
-    """Return the rest of a path as it was sent, after the elements that `path_of` makes this prefix of."""
+    """Return the rest of a path as it was sent, after the elements that `path_of` turns into this prefix."""
     wanted, depth, end = path_of(prefix).rstrip("/").count("/"), 0, 0
     for element in _ELEMENT.finditer(path):
         name = unquote(element[1])

@@ -32,9 +32,10 @@ EVERYWHERE = (ip_network("0.0.0.0/0"), ip_network("::/0"))
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """`http_port`, `https_port`: of 127.0.0.1. `address`: has all ports under their own numbers, where that is
-    possible. `authority`: certificate and key of who signs for hosts without a Secret. `namespace`: the network in
-    which pods are reached."""
+    """The ingress controller's settings. `http_port` and `https_port` are at 127.0.0.1. `address` has all ports
+    under their own numbers, where that is possible. `authority` is the certificate and key that sign for hosts
+    without a Secret. `namespace` is the network namespace in which pods are reached.
+    """
 
     http_port: int
     https_port: int

@@ -29,12 +29,12 @@ log = logs.get("machines")
 
 
 class Denied(Exception):
-    """The text tells the machine why."""
+    """A machine's request is denied. The message tells the machine why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Enrolment:
-    """Its methods raise what the client does, and can be repeated."""
+    """Admits and removes machines. Its methods raise the API client's errors, and can safely be repeated."""
 
     client: Client
     authority: CertificateAuthority
@@ -78,7 +78,8 @@ class Enrolment:
             )
         if node is None:
             raise Denied(f"the machine {name} was removed")
-        # Not its name, which the machine chooses: that could be the API server's.
+        # The certificate has the address and not the machine's name, which it chooses and which could be the API
+        # server's.
         address = machines.node_ip(node["spec"]["podCIDR"], self.settings.cluster_cidr)
         return self.authority.sign_server(
             base64.b64decode(spec["request"]), machines.NODE_USER + name, [address]

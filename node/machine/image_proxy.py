@@ -56,7 +56,8 @@ class ImageProxy:
         try:
             answer = await self._get(await self._source(request), request.raw_path)
         except _FAILURES as error:
-            # What is here runs on while the link is cut. In place of anything else, a stranger's image might.
+            # A local image keeps running while the link is cut. For any other name, a stranger's image might run
+            # instead.
             name = request.match_info["name"]
             if self._store.name_of(name) or name.startswith(
                 "localhost/"

@@ -236,7 +236,7 @@ def _remember(path: Path, node: Object, server_list: Path | None) -> Membership:
 
 
 class _Follower:
-    """Does `work` after every change, and again while it fails. It can be cancelled and called again."""
+    """Runs `work` after every change, and again while it fails. It can be cancelled and called again."""
 
     def __init__(self, informer: Informer, work: Work, servers: Servers | None = None) -> None:
         self._informer, self._work, self._changed = informer, work, asyncio.Event()
@@ -292,7 +292,9 @@ async def _keep_probing(
 
 
 async def _keep_certified(client: Client, name: str, certificate: Path, key: Path) -> None:
-    """Renew by the wall clock, which alone knows that the machine has been off. The node reads the files again."""
+    """Renew the certificate by the wall clock, which also counts the time that the machine was off. The node reads
+    the files again.
+    """
 
     async def renew() -> None:
         now = datetime.datetime.now(datetime.UTC)

@@ -24,7 +24,9 @@ FIRST_LOOK_S, LONGEST_LOOK_S = 0.02, 1.0
 
 
 class Membership(msgspec.Struct, frozen=True):
-    """machine.json. `first` and `port` are where it has joined the cluster; `address` was this machine's last."""
+    """The content of machine.json. `first` and `port` are where the machine joined the cluster, and `address` is
+    the one that it last had.
+    """
 
     format: int
     name: str

@@ -8,7 +8,9 @@ from control_plane.api.machines import Server
 
 
 class Servers:
-    """`own` is the name of this machine, and empty while no other one can run the control plane."""
+    """The known control-plane machines. `own` is this machine's name, and empty while no other can run the control
+    plane.
+    """
 
     def __init__(self, own: str = "", known: tuple[Server, ...] = ()) -> None:
         self.own, self.known = own, known

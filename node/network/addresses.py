@@ -14,7 +14,7 @@ from node.network.errors import NoAddress
 FABRIC_ADDRESS = "172.30.0.1/24"  # nodes are in this range
 JOINED_FABRIC_ADDRESS = "172.30.0.2/24"  # on every machine that has joined; only its own node sees it
 HOST_ADDRESS = "172.30.0.254"  # host.balsa.internal: leads to the host's loopback; no node has it
-API_SERVERS = tuple(  # of the API servers after the first, which has the fabric's
+API_SERVERS = tuple(  # the addresses of the API servers after the first, which has the fabric's
     ipaddress.IPv4Network(each) for each in ("172.30.0.128/26", "172.30.0.192/27", "172.30.0.224/28")
 )
 # Those of the first machine; the rest are the fabrics of other control-plane machines.

@@ -40,7 +40,7 @@ def _close_opened(
 
 
 class Flow(asyncio.DatagramProtocol):
-    """Towards the server, for one client."""
+    """One client's UDP flow towards the server."""
 
     def __init__(self, open_: Open, answer: Callable[[bytes], None]) -> None:
         self.seen_s = 0.0

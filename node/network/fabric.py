@@ -55,7 +55,7 @@ class Mode(StrEnum):
 @dataclass(frozen=True, slots=True)
 class Capabilities:
     mode: Mode
-    reasons: tuple[str, ...] = field(default=())  # why not a better one
+    reasons: tuple[str, ...] = field(default=())  # why no better mode is possible
 
     @property
     def netns(self) -> bool:
@@ -63,7 +63,7 @@ class Capabilities:
 
 
 def capabilities() -> Capabilities:
-    """Find out by trying, in a child, so that this process stays as it is."""
+    """Find out which namespaces the kernel allows, by trying in a child so that this process stays as it is."""
     if linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
         problem = _try_in_child(new_user=False)
         if not problem:
@@ -137,7 +137,7 @@ def _restrictions() -> list[str]:
 
 
 def enter(allowed: Capabilities) -> None:
-    """Take this process to where namespaces can be made; raises NotPermitted. It must have one thread."""
+    """Give this process the right to create namespaces, or raise NotPermitted. It must have one thread."""
     if not allowed.netns:
         raise NotPermitted("; ".join(allowed.reasons))
     if allowed.mode is Mode.USER_NAMESPACE:
@@ -157,7 +157,7 @@ class Fabric:
     def create(
         cls, directory: Path, address: str = FABRIC_ADDRESS, *, die_with_parent: bool = True
     ) -> Fabric:
-        """Make it, or find it again when its holder lives."""
+        """Create the fabric, or find it again if its holder is alive."""
         directory.mkdir(parents=True, exist_ok=True)
         client = HolderClient(directory)
         try:

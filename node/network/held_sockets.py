@@ -24,7 +24,7 @@ _ANSWER_BYTES = 4096
 
 
 class HeldSockets:
-    """All requests raise OSError."""
+    """A client for the sockets that the supervisor holds. All requests may raise OSError."""
 
     def __init__(self, control: str) -> None:
         self._control = control
@@ -44,7 +44,9 @@ class HeldSockets:
         return found
 
     async def release(self, address: str, port: int, kind: socket.SocketKind, namespace: str = "") -> None:
-        """Say that nothing is to be served there any more. A process that merely ends does not."""
+        """Tell the supervisor that nothing is to be served at the address any more. A process that merely ends does
+        not.
+        """
         with contextlib.suppress(OSError):  # the claim ends with this process at the latest
             await self._call("release", address=address, port=port, kind=kind.value, namespace=namespace)
 

@@ -56,7 +56,7 @@ class Holder:
         if created:
             if len(self.namespaces) >= MAX_NAMESPACES:
                 return {"error": f"there are {MAX_NAMESPACES} namespaces already"}
-            linux.unshare(linux.CLONE_NEWNET)  # ours changes too; we use none
+            linux.unshare(linux.CLONE_NEWNET)  # this moves the holder too, which needs no network
             fd = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
             self.namespaces[name] = (fd, label)
         fd, label = self.namespaces[name]

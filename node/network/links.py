@@ -23,9 +23,9 @@ POD_BRIDGE = "cni0"
 UPLINK = "eth0"
 MTU_BYTES = 65520  # no packet leaves this machine as it is, and a stream of large ones is a quarter faster
 BURST_BYTES = 60_000  # with the headers of all its segments it fits the 64 KiB that a relay copies at once
-BRIDGE_FILTERS = Path("/proc/sys/net/bridge")  # is there when br_netfilter is
+BRIDGE_FILTERS = Path("/proc/sys/net/bridge")  # exists while br_netfilter is loaded
 MARKED_PRIORITY = 100  # of a policy route, before those of the main table
-OPEN_TIMEOUT_S = 1.0  # then the pod starts all the same
+OPEN_TIMEOUT_S = 1.0  # after this the pod starts even if its port is not open
 OPEN_INTERVAL_S = 0.001
 POD_SYSCTLS = {  # as containerd 2 sets them: a pod's network is its own, so any port is anyone's in it
     "net/ipv4/ip_unprivileged_port_start": ("0",),
@@ -146,7 +146,7 @@ def set_up_pod(
             balancer_routes.set_up_pod(ip, UPLINK, gateway, str(address.ip), balancers)
     for name, values in POD_SYSCTLS.items():
         sysctl(name, *values)
-    with contextlib.suppress(FileNotFoundError):  # the kernel's own address of the link: no policy knows it
+    with contextlib.suppress(FileNotFoundError):  # turn off the link-local address, which no policy knows
         sysctl(f"net/ipv6/conf/{UPLINK}/disable_ipv6", "1")
 
 
@@ -168,7 +168,7 @@ def lead_to_loopback(mark: int, table: int) -> None:
     """Deliver packets with this mark to the node itself, whatever their destination. Call this in the node's
     namespace.
     """
-    sysctl("net/ipv4/icmp_ratelimit", "0")  # else few are told that an address is not reached
+    sysctl("net/ipv4/icmp_ratelimit", "0")  # otherwise few senders learn that an address is unreachable
     with Rtnetlink() as ip:
         ip.route_to_self("0.0.0.0/0", table)
         ip.add_rule(MARKED_PRIORITY, table, mark=mark)

@@ -62,7 +62,7 @@ def run_in(path: str, work: Callable[[], T]) -> T:
 
 
 class Visitor:
-    """`run_in` without blocking the event loop."""
+    """Runs `run_in` without blocking the event loop."""
 
     def __init__(self) -> None:
         self._slots = asyncio.Semaphore(MAX_VISITS)

@@ -164,7 +164,7 @@ class NetnsNetwork:
             await self._visitor.run_in(self._node_path, lambda: links.unplug_pod(port))
             self._holder.close(self._pod_name(sandbox_id))
         except HolderGone:
-            pass  # with the holder everything has gone already
+            pass  # everything has gone with the holder already
         pod = self._pods.pop(sandbox_id, None)
         if pod is not None:
             self._pool.release(pod.ips[0])
@@ -212,7 +212,7 @@ class NetnsNetwork:
         self._pods_through_node = True
         await self._visitor.run_in(self._node_path, pod_routes.set_up_node)
         for pod in list(self._pods.values()):
-            with contextlib.suppress(HolderGone):  # the pod has
+            with contextlib.suppress(HolderGone):  # the pod has ended
                 await self._visitor.run_in(
                     pod.netns_path or "", partial(pod_routes.lead_pod, self._gateways(pod.ips))
                 )

@@ -53,7 +53,8 @@ class TcpRelay:
         for side in list(self.connections):
             other = side._other
             if other is not None and is_over(side.peer, other.peer):
-                side._other = other._other = None  # neither ends as if the other had said all
+                # So that neither side takes this for a clean end of the other.
+                side._other = other._other = None
                 other.abort()
                 side.abort()
 
@@ -203,7 +204,7 @@ class _Side(asyncio.Protocol):
         self._raw = transport.get_extra_info("socket")
         self._transport.pause_reading()
         self._transport.set_write_buffer_limits(high=BUFFER_BYTES)
-        self._ends_with_reset(True)  # until the other side has said all
+        self._ends_with_reset(True)  # until the other side has sent everything
         self.peer = (transport.get_extra_info("peername") or self.peer)[:2]
         self.local = (transport.get_extra_info("sockname") or self.local)[:2]
         if self._owner is not None:

@@ -48,7 +48,8 @@ RTM_NEWNEIGH, RTM_DELNEIGH, NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF, AF_BRI
 
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 ANSWER_BYTES = 1 << 16
-LEARNED_S, MOST_LEARNED = 5, 65536  # entries of a VXLAN device about senders that it was not told of
+# The lifetime and number of the entries that a VXLAN device learns by itself.
+LEARNED_S, MOST_LEARNED = 5, 65536
 
 _LINK = struct.Struct("=4xiII")  # index, flags, the flags that change
 _ADDRESS = struct.Struct("=BBBxi")  # family, prefix length, flags, interface

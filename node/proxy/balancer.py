@@ -26,7 +26,7 @@ class Balancer:
         self.rule = rule
 
     def share_clients(self, other: Balancer) -> None:
-        """Keep clients together with another address of the same service port."""
+        """Share the clients' session affinity with another address of the same Service port."""
         self._clients = other._clients
 
     def update(self, rule: Rule) -> None:

@@ -15,7 +15,7 @@ from node.proxy.userspace_tcp import Connect
 
 
 class HealthCheck:
-    """Its rule's backends are those endpoints."""
+    """The health check listener of a Service. Its rule's backends are the ready endpoints on this node."""
 
     def __init__(self, balancer: Balancer, _: Connect) -> None:
         self.balancer = balancer

@@ -42,7 +42,7 @@ class LocalAddresses:
         return not is_own and not parsed.is_loopback and any(parsed in each for each in self._owned)
 
     async def hold(self, external: Set[str]) -> None:
-        """Take these, and give back all others."""
+        """Make these external addresses local to the node, and release all others."""
         for address in external - self._taken:
             await self._network.accept_local(address)
             self._taken.add(address)

@@ -11,7 +11,9 @@ _Owner = tuple[str, ...]
 
 
 class Merged(Generic[K, V]):
-    """Where several want the same key, the owner that sorts first has it. Bounded by what the owners want."""
+    """A table merged from several owners. Where several want the same key, the owner that sorts first has it. Its
+    size is bounded by what the owners want.
+    """
 
     def __init__(self) -> None:
         self.table: dict[K, V] = {}  # changes only in `settle`, so it can be read across awaits

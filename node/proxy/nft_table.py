@@ -56,7 +56,7 @@ from node.proxy.rules import DEFAULT_AFFINITY_TIMEOUT_S, Listener, Rule, Table
 PREFIX = "balsa-services-"  # of the table's name, which each agent chooses again
 DNAT, SNAT = -100, 100  # the usual priorities
 DOOR = (ADDRESS, PROTOCOL, PORT)
-MAX_CLIENTS = 65_535  # that are remembered; others are led anywhere
+MAX_CLIENTS = 65_535  # how many clients' affinity is remembered; others get any backend
 MAX_IDLE_CHAINS = 1000  # beyond what the listeners can use; then the table is recreated
 AT_ONCE = 500  # backends, after which a batch ends
 MAX_BACKENDS = 1000  # of one listener; with more, its change might not fit into a batch
@@ -67,7 +67,9 @@ Entries = dict[tuple[str, bytes], bytes | str]  # by map and key
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """The node. `nodes`: all nodes' addresses, whose node ports lead to the same everywhere."""
+    """The node's place in the network. `nodes` has all nodes' addresses, whose node ports lead to the same backends
+    everywhere.
+    """
 
     node_ip: str
     pods: Network
@@ -88,7 +90,8 @@ class NftTable:
         self._chains: set[str] = set()
         self._guards: dict[tuple[str, tuple[Network, ...]], str] = {}  # by the chain behind, and its clients
         self._pods: set[bytes] = set()  # of this node, that are backends or have been
-        # Side by side, so that one look-up takes several: who asks, what for, and where that leads.
+        # Client, server and backend lie in adjacent registers, so that one lookup can take several of them as its
+        # key.
         self._client = WORDS
         self._server = self._client + self._words
         self._protocol = self._server + self._words
@@ -262,7 +265,8 @@ class NftTable:
                 batch.add_rule(self.name, name, client, *server, *chosen, keep, *member, lead)
         batch.add_rule(self.name, name, *drawn, lead)
         first = load(bytes(4), target), follow("backends", self._server, target)
-        batch.add_rule(self.name, name, *server, *first, lead)  # the number has become smaller just now
+        # A fallback for when the number of backends has just shrunk.
+        batch.add_rule(self.name, name, *server, *first, lead)
 
     def _add_masquerade(self, batch: Batch) -> None:
         """Add the rules that masquerade a connection only if its replies would not come back through this node."""
@@ -273,7 +277,8 @@ class NftTable:
         to_others = destination(self._family), in_set("own", inverted=True)
         batch.add_chain(table, chain, Hook.POSTROUTING, SNAT, "nat")
         batch.add_rule(table, chain, *both, is_known("hairpins", self._client), masquerade())
-        for sources in (of_service, to_others):  # of this node itself; of who is no pod of it
+        # Connections from this node itself, and from clients that are not its pods.
+        for sources in (of_service, to_others):
             batch.add_rule(table, chain, *elsewhere, *not_own, *sources, masquerade())
 
     def _add_refusal(self, batch: Batch) -> None:

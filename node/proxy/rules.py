@@ -37,7 +37,7 @@ Object = dict[str, Any]
 
 
 class Listener(NamedTuple):
-    """A tuple, because it is hashed often."""
+    """An address, port and protocol at which the proxy serves. It is a tuple because it is hashed often."""
 
     address: str
     port: int
@@ -151,7 +151,9 @@ def _balanced(
 
 
 def _health_check(service: Object, slices: Sequence[Object], where: Where) -> dict[Listener, Rule]:
-    """Load balancers before the nodes ask there which of them have an endpoint."""
+    """Return the listener of the health check port, at which external load balancers ask which nodes have an
+    endpoint.
+    """
     port = service["spec"].get("healthCheckNodePort")
     if not port:
         return {}
@@ -196,7 +198,9 @@ def _outside_addresses(service: Object) -> list[str]:
 
 
 def _virtual_addresses(service: Object) -> list[str]:
-    """Return those of another implementation's load balancer, such as MetalLB, that leaves forwarding to nodes."""
+    """Return the addresses of another load balancer implementation, such as MetalLB, that leaves forwarding to
+    nodes.
+    """
     if service["spec"].get("type") != "LoadBalancer":
         return []
     found = (each for each in load_balancers.ingress(service) if each.get("ipMode", "VIP") == "VIP")

@@ -41,7 +41,7 @@ RETRY_S = 2.0
 PORT_TAKEN = "FailedToListenOnHost"
 LOOPBACK = "127.0.0.1"
 USERSPACE, NFTABLES = "userspace", "nftables"
-_OF_SERVICE, _OF_POD = "1", "2"  # who has a listener that both want
+_OF_SERVICE, _OF_POD = "1", "2"  # owner prefixes; their order decides who gets a listener that both want
 
 Key = tuple[str, str]  # namespace, name of a Service
 log = logs.get("proxy")
@@ -51,7 +51,9 @@ class Proxier(Protocol):
     """How the table gets into force: what the node does with a connection to a listener."""
 
     async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
-        """Return what cannot be served, and why; it is tried again. `changed`: all that may differ from before."""
+        """Put the table into force. `changed` has all listeners that may differ from before. Return those that
+        cannot be served, with the reasons; they are tried again.
+        """
 
     def end_forbidden(self) -> None:
         """End the connections that changed NetworkPolicies now forbid."""
@@ -293,7 +295,7 @@ class ServiceProxy:
         self._report_taken()
 
     def _report_taken(self) -> None:
-        """Tell of the host's ports that cannot be had: their clients reach somebody else, and notice nothing."""
+        """Report the host's ports that are taken. Their clients reach another program, and notice nothing."""
         taken, table = [], self._wanted.table
         for listener, error in self._failed.items():
             if listener in table and (

@@ -16,7 +16,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend
 
 CONNECT_TIMEOUT_S = 5.0
-PATIENCE_S = 0.5  # with a silent backend, where the client could have another
+PATIENCE_S = 0.5  # the wait for a silent backend, if the client could have another
 MAX_ATTEMPTS = 4  # backends tried for one connection
 
 Connect = Callable[[Backend, socket.SocketKind], Awaitable[socket.socket]]

@@ -47,7 +47,7 @@ log = logs.get("registry")
 
 
 class Refused(Exception):
-    """`code` is an error code of the distribution specification."""
+    """A request to the registry is refused. `code` is an error code of the distribution specification."""
 
     def __init__(self, status: int, code: str, message: str) -> None:
         super().__init__(message)
@@ -55,7 +55,7 @@ class Refused(Exception):
 
 
 class Repositories:
-    """All methods raise Refused, and OSError for the disk."""
+    """The registry's repositories. All methods may raise Refused, and OSError for the disk."""
 
     def __init__(self, store: Store, host: str) -> None:
         self._store, self._host = store, host
@@ -72,7 +72,7 @@ class Repositories:
 
     def blob(self, digest: str) -> Path | None:
         if (waiting := self._waiting(digest)).exists():
-            waiting.touch()  # whoever asks may leave out its upload
+            waiting.touch()  # keep the blob, since the client may now skip its upload
             return waiting
         return kept if (kept := self._store.pushed_blob(digest)).exists() else None
 
@@ -177,7 +177,9 @@ class Repositories:
         return self._store.pushed_blob(digest)
 
     async def _unpack_for_a_while(self, name: str, image: archive.Found) -> None:
-        """Wait until it is unpacked, or go on behind the answer. Raises PullFailed."""
+        """Wait a limited time for the image to be unpacked, and let it go on in the background after that. Raises
+        PullFailed.
+        """
 
         async def unpack() -> None:
             async with locked(self._store.lock_file, fcntl.LOCK_SH), self._turn:

@@ -30,7 +30,7 @@ _LIMITS = {
     resource.RLIMIT_STACK: 8 * _MIB,
     resource.RLIMIT_MEMLOCK: 8 * _MIB,
     resource.RLIMIT_MSGQUEUE: 819_200,
-    resource.RLIMIT_NOFILE: 65_536,  # not more: some programs go through all numbers up to it
+    resource.RLIMIT_NOFILE: 65_536,  # not more, because some programs loop over all descriptors up to it
     resource.RLIMIT_CORE: 0,
     resource.RLIMIT_NICE: 0,
     resource.RLIMIT_RTPRIO: 0,

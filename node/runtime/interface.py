@@ -38,7 +38,7 @@ class CreateError(RuntimeError_): ...
 
 
 class NoHandler(CreateError):
-    """In containerd's words."""
+    """The pod's RuntimeClass names a handler that is not here. The message is containerd's."""
 
     def __init__(self, handler: str) -> None:
         why = f'failed to get sandbox runtime: no runtime for "{handler}" is configured'
@@ -61,7 +61,9 @@ class UpdateError(RuntimeError_): ...
 
 
 class BelowUsage(UpdateError):
-    """Its text is `LIMIT USAGE`, in bytes; `pod LIMIT USAGE` where the limit is the pod's."""
+    """A new memory limit is below the usage. The text is `LIMIT USAGE` in bytes, or `pod LIMIT USAGE` for the pod's
+    limit.
+    """
 
 
 class ExecTimeout(RuntimeError_): ...
@@ -105,7 +107,7 @@ class MemoryVolume:
 
     host_path: str
     size_bytes: int
-    group: int = 0  # whose files they are, when not 0
+    group: int = 0  # the group that owns its files, unless 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +130,7 @@ class SandboxConfig:
     address_names: Sequence[str] = ()  # of the pod's own address in /etc/hosts; none: its host name
     sysctls: Mapping[str, str] = field(default_factory=dict)
     memory_volumes: Sequence[MemoryVolume] = ()
-    own_users: bool = False  # root of its containers is nobody outside
+    own_users: bool = False  # the containers' root is an unprivileged user on the host
     handler: str = ""  # of its RuntimeClass: in which way its containers run; empty: as usual here
     host_ipc: bool = False
 
@@ -204,7 +206,7 @@ class ContainerConfig:
 
 @dataclass(frozen=True, slots=True)
 class ContainerUser:
-    """As whom its first process starts; it may change that."""
+    """The user and groups that a container's first process starts as. It may change them later."""
 
     uid: int
     gid: int
@@ -303,7 +305,7 @@ class Runtime(Protocol):
     async def start(self) -> None: ...
 
     async def close(self) -> None:
-        """Let go of everything; sandboxes and containers go on."""
+        """Release the runtime's resources. Sandboxes and containers keep running."""
 
     async def run_pod_sandbox(self, config: SandboxConfig) -> str: ...
 
@@ -365,6 +367,6 @@ class Runtime(Protocol):
     async def list_images(self) -> list[HeldImage]: ...
 
     async def remove_image(self, image_id: str) -> int:
-        """Return how many bytes that frees. One that is in use stays."""
+        """Remove an image and return the bytes freed. One that is in use stays."""
 
     def events(self) -> AsyncIterator[RuntimeEvent]: ...

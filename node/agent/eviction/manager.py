@@ -1,4 +1,4 @@
-"""The shell of eviction: measures every `interval_s`, sets the node's conditions, ends one pod a round.
+"""Runs eviction: measures every `interval_s`, sets the node's conditions, and evicts one pod in each round.
 
 Pods beyond their own storage limits go first, all of them. Only when somebody has to go are pods measured whole;
 otherwise only those with a limit are.
@@ -34,8 +34,8 @@ log = logs.get("node.eviction")
 @dataclass(frozen=True, slots=True)
 class EvictionSettings:
     thresholds: tuple[Threshold, ...] = parse_thresholds()
-    transition_s: float = 300.0  # how long a condition stays after what caused it
-    max_pod_grace_s: float = 0.0  # for a soft threshold
+    transition_s: float = 300.0  # how long a condition stays after its cause has gone
+    max_pod_grace_s: float = 0.0  # the longest grace period for a soft threshold
     interval_s: float = INTERVAL_S
 
 
@@ -61,7 +61,7 @@ class EvictionManager:
         self.conditions: frozenset[str] = frozenset()
 
     def look(self) -> tuple[Verdict, Observations]:
-        """Measure the machine; what it is short of is known afterwards."""
+        """Measure the machine, and update what it is short of."""
         observations = usage.signals(self._measure())
         verdict = self._pressure.observe(observations, self._parts.clock.monotonic())
         if verdict.conditions != self.conditions:

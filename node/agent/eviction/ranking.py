@@ -1,4 +1,4 @@
-"""Who is evicted first, and what it is told. Pure.
+"""Ranks pods for eviction, and words the eviction message. Pure.
 
 Memory and disk: first those that use more than they requested, then the less important, then by how much they
 exceed their request. Process ids: the less important, then by number of processes. The QoS class is in this: what
@@ -36,7 +36,7 @@ class PodUse:
     pod: Obj
     containers: Mapping[str, ContainerUse] = field(default_factory=dict)
     volumes: Mapping[str, int] = field(default_factory=dict)  # bytes of its emptyDirs
-    memory_volumes: frozenset[str] = frozenset()  # of these, those that are not on a disk
+    memory_volumes: frozenset[str] = frozenset()  # the names in `volumes` that are kept in memory
     inodes: int = 0
 
     @property

@@ -36,7 +36,7 @@ DEFAULT_HARD = (  # kubelet's
 
 @dataclass(frozen=True, slots=True)
 class Amount:
-    """So much, or such a part of the capacity."""
+    """A threshold's amount, either absolute or as a fraction of the capacity."""
 
     units: int = 0
     fraction: float | None = None

@@ -44,7 +44,7 @@ def _disk(disk: Disk | None, size: str, inodes: str) -> dict[str, Observation]:
     if disk is None:
         return {}
     found = {size: Observation(disk.free_bytes, disk.size_bytes)}
-    if disk.inodes:  # some filesystems make them as they are needed
+    if disk.inodes:  # some filesystems allocate inodes on demand and report 0
         found[inodes] = Observation(disk.free_inodes, disk.inodes)
     return found
 
@@ -114,8 +114,9 @@ def _is_tmpfs(path: Path) -> bool:
 
 
 def _mounts(pid: int) -> Iterator[tuple[str, str, str, bool]]:
-    """Mount point, filesystem type, device, and whether it shows the whole filesystem, which one that was made for
-    the container does and a file of the host does not; from proc(5)'s mountinfo."""
+    """List a process's mounts from proc(5)'s mountinfo, each as mount point, filesystem type, device, and whether
+    it shows the whole filesystem. One that was made for the container does; a file of the host does not.
+    """
     try:
         text = Path(f"/proc/{pid}/mountinfo").read_text()
     except OSError:

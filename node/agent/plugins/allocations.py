@@ -17,11 +17,14 @@ class Allocation:
     container: str
     resource: str
     devices: list[str]
-    answer: dict[str, Any] = field(default_factory=dict)  # the plugin's, for each start of the container
+    # The plugin's response, applied at each start of the container.
+    answer: dict[str, Any] = field(default_factory=dict)
 
 
 class Allocations:
-    """`resources`: those that plugins have served here, whether they are back or not."""
+    """The saved device allocations. `resources` has all that plugins have served here, even if they have not
+    returned.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._file = directory / FILE

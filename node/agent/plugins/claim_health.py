@@ -17,7 +17,9 @@ _MAX_MESSAGE_CHARS = 1024
 
 
 class ClaimHealth:
-    """Follows one driver until `close`. `changed` is called when the health of a device is another."""
+    """Follows the device health that one driver reports, until `close`. `changed` is called when a device's health
+    changes.
+    """
 
     def __init__(self, connection: Connection, changed: Callable[[], None]) -> None:
         self._connection = connection

@@ -96,7 +96,9 @@ class Claims:
     # ---- pods
 
     async def edits(self, pod: Obj, container: Obj) -> Edits:
-        """Prepare what is not yet, for the whole pod; the container gets what it asks for. Raises ClaimError."""
+        """Prepare the pod's claims that are not prepared yet, and return what this container asks for. Raises
+        ClaimError.
+        """
         uses = dynamic_resources.uses(pod)
         if not uses:
             return Edits()
@@ -145,7 +147,7 @@ class Claims:
         )
         if uid(pod) not in known["pods"]:
             known["pods"].append(uid(pod))
-        self._save()  # before a driver is asked, so that it is told of the end too
+        self._save()  # saved before the driver is called, so that it is also told to unprepare
         for driver in dict.fromkeys(each["driver"] for each in results):
             if driver not in known["drivers"]:
                 answer = await self._ask(driver, "NodePrepareResources", "PrepareResponse", key)

@@ -13,7 +13,7 @@ from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj
 
 NODE_IDS = "csi.volume.kubernetes.io/nodeid"
-MAX_TRIES = 5  # of a change that meets others
+MAX_TRIES = 5  # how often to try an update that conflicts
 
 
 @dataclass(frozen=True, slots=True)

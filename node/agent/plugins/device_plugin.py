@@ -18,7 +18,9 @@ log = logs.get("node.plugins")
 
 
 class DevicePlugin:
-    """`changed` is called after each list, and when the plugin has ended."""
+    """A connection to one device plugin. `changed` is called after each device list, and when the plugin
+    has ended.
+    """
 
     def __init__(
         self, resource: str, path: Path, options: Fields | None, changed: Callable[[], None]

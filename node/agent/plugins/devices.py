@@ -29,7 +29,9 @@ VERSION = "v1beta1"
 
 
 class Devices:
-    """`cdi` finds the edits of CDI devices by their names; `live` tells the uids of pods that are here."""
+    """Allocates the devices of device plugins to pods. `cdi` finds the edits of CDI devices by their names, and
+    `live` returns the UIDs of the pods that are here.
+    """
 
     def __init__(
         self,
@@ -66,7 +68,7 @@ class Devices:
             )
         if "/" not in name or name.split("/")[0].endswith("kubernetes.io"):
             raise ConfigError(f'the ResourceName "{name}" is invalid')
-        from node.agent.plugins.device_plugin import DevicePlugin  # few nodes have one
+        from node.agent.plugins.device_plugin import DevicePlugin  # imported late, as few nodes have a plugin
 
         path = self._places.of_node(endpoint) or self._places.device_plugins / Path(endpoint)
         if previous := self._plugins.pop(name, None):

@@ -23,7 +23,9 @@ Register = Callable[[dict[str, Any]], Awaitable[None]]
 
 
 class Door:
-    """`register` takes a RegisterRequest, and raises what the plugin hears as the reason for a refusal."""
+    """The socket at which device plugins register. `register` takes a RegisterRequest; what it raises is sent to
+    the plugin as the reason for the refusal.
+    """
 
     def __init__(self, directory: Path, register: Register) -> None:
         self._path = directory

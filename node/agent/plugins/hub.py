@@ -23,8 +23,9 @@ log = logs.get("node.plugins")
 
 
 class Plugins:
-    """`came` is called after a driver has registered, `changed` when devices or their health are others; `live`
-    tells the uids of pods that may have some."""
+    """All drivers of the node. `came` is called after a driver has registered, and `changed` when devices or their
+    health change. `live` returns the UIDs of the pods that may have devices.
+    """
 
     def __init__(
         self,
@@ -61,7 +62,7 @@ class Plugins:
     async def run(self) -> None:
         try:
             await self._csi_node.create()
-        except (StatusError, ClientError) as error:  # it is made with the first driver
+        except (StatusError, ClientError) as error:  # the first driver to register creates it
             log.warning("CSINode not created", reason=str(error))
         await self._watcher.run()
 

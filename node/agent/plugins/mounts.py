@@ -22,12 +22,13 @@ T = TypeVar("T")
 
 CLONE_FS = 0x200
 
-_separated = [False]  # of this process
+_separated = [False]  # whether this process has its own mount namespace
 
 
 def separate() -> None:
-    """Give this process a mount namespace that hears of the machine's mounts, and whose own reach only its pods.
-    It must have one thread. Without the right to do so it stays where it is."""
+    """Give this process a mount namespace that receives the machine's mounts, and whose own mounts reach only its
+    pods. The process must have one thread. Without the privilege it stays where it is.
+    """
     with contextlib.suppress(OSError):
         linux.unshare(linux.CLONE_NEWNS)
         linux.mount(None, "/", None, linux.MS_REC | linux.MS_SLAVE)
@@ -41,7 +42,7 @@ def is_mounted(path: Path | str, pid: int | str = "self") -> bool:
 
 
 def fetch(pid: int, seen: str, own: Path) -> None:
-    """Mount here, at `own`, what process `pid` has mounted at `seen`, if it is elsewhere. Raises OSError."""
+    """Mount at `own` what process `pid` has mounted at `seen`, if that is in another namespace. Raises OSError."""
     if _namespace(pid) == _namespace("self") or is_mounted(own) or not is_mounted(seen, pid):
         return
     if not _separated[0]:
@@ -93,6 +94,6 @@ def _clone(pid: int, seen: str) -> int:
 
 
 def _in_thread(work: Callable[[], T]) -> T:
-    """Run what enters a namespace in a thread that ends there."""
+    """Run a function that enters a namespace, in a thread that ends afterwards."""
     with ThreadPoolExecutor(1, "mounts") as thread:
         return thread.submit(work).result()

@@ -14,7 +14,9 @@ if TYPE_CHECKING:
 
 
 class StorageDrivers:
-    """`registered` is called after a driver has come, for what waited for it."""
+    """The registered storage drivers. `registered` is called after a driver has come, so that waiting work can go
+    on.
+    """
 
     def __init__(self, places: Places, node: CsiNode, registered: Callable[[], Awaitable[None]]) -> None:
         self._places = places

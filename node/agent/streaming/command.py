@@ -19,7 +19,7 @@ Run = Callable[[Streams], Awaitable[int]]
 
 
 class BadOptions(AgentError):
-    """The request asks for what cannot be; answered with 400."""
+    """The request's options are invalid, which is answered with 400."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Options:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How it ended: `code` of the command, or the `problem` that kept it from running."""
+    """How a command ended: its exit `code`, or the `problem` that kept it from running."""
 
     code: int = 0
     problem: str = ""

@@ -16,7 +16,7 @@ from node.agent.streaming.command import Options, Run, outcome_of, terminal_size
 from node.runtime.interface import Streams
 
 MAX_MESSAGE_BYTES = 4 * 1024 * 1024
-MAX_UNREAD_BYTES = 256 * 1024  # of a channel; then the WebSocket is not read
+MAX_UNREAD_BYTES = 256 * 1024  # when a channel has this much unread, the WebSocket is not read
 PING_INTERVAL_S = 30.0
 CLOSE_TIMEOUT_S = 5.0
 CLIENT_READY_TIMEOUT_S = 0.02
@@ -132,7 +132,7 @@ class Output:
 
 
 class Pipe:
-    """Bytes from the WebSocket's reader to who uses the channel, bounded."""
+    """A bounded buffer between the WebSocket's reader and the consumer of one channel."""
 
     def __init__(self) -> None:
         self._unread = bytearray()
@@ -195,8 +195,9 @@ async def receive(response: web.WebSocketResponse) -> bytes | None:
 
 
 async def keep_alive(response: web.WebSocketResponse) -> None:
-    """Find out when the client is gone although nothing is read. An answer is not asked for: it would be behind
-    what is not read."""
+    """Detect that the client is gone even while nothing is read. No answer is requested, because it would queue
+    behind the unread data.
+    """
     while True:
         await asyncio.sleep(PING_INTERVAL_S)
         await response.ping()

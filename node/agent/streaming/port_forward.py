@@ -163,7 +163,7 @@ class _Forwarder:
             task.exception()  # the connection is gone: everything here ends with it
 
     async def _forward(self, data: Stream, error: Stream) -> None:
-        await error.discard()  # clients say nothing there
+        await error.discard()  # clients send nothing on the error stream
         try:
             port = _port(data.headers.get("port", ""))
             problem = await forward(_StreamPair(data, error), port, self.pod, self.dial)

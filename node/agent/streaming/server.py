@@ -24,7 +24,7 @@ from node.agent.streaming.command import BadOptions, Options, Run
 from node.network.interface import Network
 from node.runtime.interface import ContainerState, Runtime, SandboxState, Streams
 
-MAX_CONNECTIONS = 512  # of all kinds; who comes too late is told to come again
+MAX_CONNECTIONS = 512  # of all kinds together; further clients are told to retry
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

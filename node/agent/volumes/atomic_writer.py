@@ -23,7 +23,7 @@ _NEW_DATA = "..data_tmp"
 
 
 def write(volume: Path, payload: Payload, group: int | None = None) -> bool:
-    """Make the volume's content `payload`; say whether it changed."""
+    """Replace the volume's content with `payload`, and return whether it changed."""
     volume.mkdir(parents=True, exist_ok=True)
     _give(volume, None, group)
     link = volume / _DATA
@@ -76,7 +76,7 @@ def _give(path: Path, user: int | None, group: int | None) -> None:
     """
     if os.geteuid() == 0:
         os.chown(path, -1 if user is None else user, -1 if group is None else group)
-    if path.is_dir():  # whatever the agent's umask
+    if path.is_dir():  # set the mode explicitly, whatever the agent's umask
         path.chmod(0o755 if group is None else 0o2755)
 
 

@@ -11,7 +11,7 @@ from node.agent.errors import VolumeError
 
 
 def remove(path: Path) -> None:
-    """Remove the tree; absent is fine. Raises VolumeError when something stays."""
+    """Remove a tree, which need not exist. Raises VolumeError if something cannot be removed."""
     try:
         if path.is_symlink() or path.is_file():
             path.unlink(missing_ok=True)
@@ -31,6 +31,6 @@ def _make_writable(function: Callable[..., object], name: str, _why: object) -> 
         was_closed = Path(name).stat().st_mode & 0o700 != 0o700
         Path(name).chmod(0o700)
         if was_closed and function in (os.scandir, os.open, os.listdir):
-            shutil.rmtree(name, onerror=_make_writable)  # what is inside may be closed too
+            shutil.rmtree(name, onerror=_make_writable)  # its subdirectories may be inaccessible too
             return
     function(name)

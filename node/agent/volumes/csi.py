@@ -33,7 +33,8 @@ if TYPE_CHECKING:
 DIRECTORY = "kubernetes.io~csi"
 RECORD, MOUNT, STAGED = "vol_data.json", "mount", "globalmount"
 DEFAULT_TOKEN_S = 3600
-REPUBLISH_S = 60.0  # between two calls for a driver with `requiresRepublish`, whose volumes have what expires
+# The interval for a driver with `requiresRepublish`, whose volumes have content that expires.
+REPUBLISH_S = 60.0
 MODES = {"ReadWriteOnce": 1, "ReadOnlyMany": 3, "ReadWriteMany": 5, "ReadWriteOncePod": 1}
 PRECISE_MODES = {"ReadWriteOnce": 7, "ReadWriteOncePod": 6}  # for drivers that tell one writer from several
 # What a driver can do, as NodeServiceCapability.RPC.Type has it

@@ -23,7 +23,7 @@ from store.component import logs
 from store.component.ticks import until_tick
 
 LOOK_INTERVAL_S = 4.0
-DONE_WITH = ("FileSystemResizePending", "Resizing")  # conditions of the claim
+DONE_WITH = ("FileSystemResizePending", "Resizing")  # the claim's conditions that a finished resize removes
 
 log = logs.get("node.volumes")
 

@@ -51,7 +51,7 @@ class Services:
     storage: StorageDrivers | None = None
     attached: Callable[[], set[str]] = set  # volumes that their drivers have attached to this node
     volumes_changed: Callable[[], None] = lambda: None  # the node has begun or ceased to use one of a driver
-    let_go: Callable[[Path], Awaitable[None]] = kept_by_nobody  # what is mounted there is about to go
+    let_go: Callable[[Path], Awaitable[None]] = kept_by_nobody  # called before the mount at a path is removed
     netns_path: Callable[[], str | None] = lambda: None  # of the node; None: it has the machine's network
     host_mounts: Sequence[HostMount] = ()
     local_directory: Callable[[Obj], Awaitable[Path | None]] | None = None  # as LocalVolumes.directory

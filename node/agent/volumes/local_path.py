@@ -31,7 +31,7 @@ DIRECTORY = "local-volumes"
 ROOT_ANNOTATION = "balsa.dev/local-volumes"
 HELD_ANNOTATION = "balsa.dev/held-volumes"
 LOOK_INTERVAL_S = 2.0
-MODE = 0o777  # whatever user the pod runs as
+MODE = 0o777  # writable for whatever user the pod runs as
 _PROVISIONED_BY = "pv.kubernetes.io/provisioned-by"
 
 log = logs.get("node.volumes")
@@ -84,8 +84,10 @@ def must_go(volume: Obj) -> bool:
 
 
 class LocalVolumes:
-    """`volume` reads a volume, None if it is gone; `held` is the annotation as the API has it, None if it cannot be
-    told; `report` writes it; `created_s` is when the Node was made."""
+    """Manages the directories of the built-in provisioner's volumes on this node. `volume` reads a volume, or None
+    if it is gone. `held` reads the annotation from the API, or None if that fails, and `report` writes it.
+    `created_s` is when the Node was created.
+    """
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""Places for volumes that are mounted inside a ConfigMap, a Secret or the like.
+"""Creates mount points for volumes that are mounted inside a ConfigMap, a Secret or the like.
 
 Such a volume is read-only in the container, so the runtime cannot make them. A kubelet does the same.
 """

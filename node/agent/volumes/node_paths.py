@@ -67,7 +67,7 @@ class NodePaths:
         return self.places.host / path.relative_to("/")
 
     def _behind_link(self, path: Path) -> str | None:
-        """Follow the first link that a pod has left on the way: its target is a path of the node too."""
+        """Follow the first symlink that a pod has left in the path. Its target is a path of the node too."""
         for part in (*reversed(path.parents), path):
             if self._own(part).is_symlink():
                 return str(part.parent / self._own(part).readlink() / path.relative_to(part))
@@ -108,7 +108,9 @@ class NodePaths:
 
 
 def make_directory(path: Path) -> None:
-    """Make it with its parents, for every user to enter whatever the agent's umask. Raises OSError."""
+    """Create a directory with its parents, which every user can enter whatever the agent's umask. Raises
+    OSError.
+    """
     if not path.is_dir():
         make_directory(path.parent)
         path.mkdir(exist_ok=True)

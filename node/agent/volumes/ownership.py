@@ -50,7 +50,7 @@ def user_of(pod: Obj) -> int | None:
 
 
 def apply_by_policy(pod: Obj, directory: Path) -> None:
-    """Apply fsGroup to a persistent volume, unless `fsGroupChangePolicy` is content with its root."""
+    """Apply fsGroup to a persistent volume, unless `fsGroupChangePolicy` skips that because its root matches."""
     if (pod["spec"].get("securityContext") or {}).get("fsGroupChangePolicy") == "OnRootMismatch":
         root = directory.stat()
         if root.st_gid == group_of(pod) and root.st_mode & OF_DIRECTORY == OF_DIRECTORY:
@@ -65,7 +65,7 @@ def apply(pod: Obj, directory: Path) -> None:
         return
     for path in [directory.resolve(), *directory.rglob("*")]:
         with suppress(OSError):
-            mode = path.lstat().st_mode  # before chown takes set-user-ID away
+            mode = path.lstat().st_mode  # read first, because chown clears the setuid bit
             os.lchown(path, -1, group)
             if not stat.S_ISLNK(mode):
                 path.chmod(stat.S_IMODE(mode) | (OF_DIRECTORY if stat.S_ISDIR(mode) else OF_FILE))

@@ -79,7 +79,9 @@ def wanted(mount: Obj, env: Mapping[str, str]) -> str:
 
 
 def _expanded(text: str, env: Mapping[str, str]) -> str:
-    """Refuse a variable that is empty, too: one tenant's mount would show the files of all."""
+    """Expand a subPathExpr. An empty variable is refused too, because one tenant's mount would show the files of
+    all.
+    """
     if missing := sorted({name for name in environment.referred_to(text) if not env.get(name)}):
         raise VolumeError(f"missing value for {', '.join(missing)}")
     return environment.expand(text, env)

@@ -20,7 +20,7 @@ from node.agent.volumes.interface import Services, Volume
 
 MAX_AGE_S = 60.0
 BYTES, INODES = 1, 2  # units of CSI's VolumeUsage
-_FIELDS = {  # of the summary: what CSI says of which unit
+_FIELDS = {  # the summary's fields for each unit that CSI reports
     "availableBytes": (BYTES, "available"),
     "capacityBytes": (BYTES, "total"),
     "usedBytes": (BYTES, "used"),

@@ -1,5 +1,4 @@
-"""Which routes are attached to which listeners; and from that what the proxy serves, and what all objects are
-told."""
+"""Attaches routes to listeners, and derives from that what the proxy serves and the statuses of all objects."""
 
 from __future__ import annotations
 
@@ -26,7 +25,9 @@ _RefusedSets = Mapping[tuple[str, str], Condition]  # by namespace and name: wha
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """What counts. `routes`: by kind. `labels`: of a namespace."""
+    """The objects and lookups from which attachments are computed. `routes` is keyed by kind, and `labels` returns
+    a namespace's labels.
+    """
 
     gateways: Sequence[Object]
     routes: Mapping[Kind, Sequence[Object]]
@@ -49,8 +50,9 @@ class Parent:
 
 @dataclass(slots=True)
 class Served:
-    """`ports`: with their schemes. `routes`, `pairs`: by port and host. `parents`: by the uid of a route, a policy
-    or a ListenerSet."""
+    """What the Gateways serve. `ports` maps ports to schemes. `routes` and `pairs` are keyed by port and host, and
+    `parents` by the UID of a route, a policy or a ListenerSet.
+    """
 
     listeners: list[Listener]
     ports: dict[int, str] = field(default_factory=dict)

@@ -22,7 +22,9 @@ FindBundle = Callable[[Kind, str, str], bytes]  # what an object has under KEY, 
 
 @dataclass(frozen=True, slots=True)
 class Validation:
-    """`authorities`: PEM, of all references that are valid. `problem`: of one that is not."""
+    """How a listener validates clients. `authorities` has the PEM of all valid references, and `problem` describes
+    an invalid one.
+    """
 
     authorities: bytes
     is_insecure: bool

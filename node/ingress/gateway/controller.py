@@ -58,7 +58,7 @@ class GatewayController:
         await self._api.close()
 
     async def prepare(self) -> None:
-        """Watch ConfigMaps from the first Gateway on that validates clients: few do."""
+        """Start to watch ConfigMaps once a Gateway validates client certificates, which few do."""
         if self._config_maps is None and any(
             clients.wanted(gateway, each) for gateway in self._ours() for each in gateway["spec"]["listeners"]
         ):
@@ -196,8 +196,9 @@ class GatewayController:
         }
 
     def _route(self, obj: Object, parents: Iterable[attach.Parent], listed: str, reference: str) -> Object:
-        """Build the status of a route or a policy, which name its list and their references differently. What other
-        controllers say of their Gateways stays."""
+        """Build the status of a route or a policy, which use different keys for their list and their references.
+        The entries of other controllers stay.
+        """
         before = (obj.get("status") or {}).get(listed) or []
         ours = [each for each in before if each.get("controllerName") == CONTROLLER]
         made = []

@@ -43,8 +43,9 @@ Policies = Mapping[tuple[str, str, str], Sequence[Object]]  # by namespace, Serv
 
 @dataclass(slots=True)
 class Rules:
-    """`accepted`: why the route as a whole is refused; `resolved`: what of its references is not right;
-    `policies`: the BackendTLSPolicies of its backends."""
+    """The converted rules of a route. `accepted` says why the route as a whole is refused, and `resolved` which
+    reference is invalid. `policies` has the BackendTLSPolicies of its backends.
+    """
 
     routes: list[Route] = field(default_factory=list)
     accepted: Condition | None = None
@@ -257,7 +258,7 @@ def _new_path(wanted: Object | None) -> NewPath | None:
 
 
 def _one_line(text: str) -> str:
-    """Raise ValueError for what would end a header line; the CRDs let it through."""
+    """Return the text, or raise ValueError if it would end a header line. The CRDs do not check this."""
     if _CONTROL.search(text):
         raise ValueError(f"a header cannot contain control characters, as {text!r} does")
     return text
@@ -295,7 +296,8 @@ def _share(mirror: Object) -> float:
 
 
 def _timeout_s(timeouts: Object) -> float:
-    """Return the shorter of the two, since a request has one backend request; see `Route.timeout_s`. Raises
-    ValueError."""
+    """Return the shorter of a rule's two timeouts, since a request has one backend request; see `Route.timeout_s`.
+    Raises ValueError for an invalid duration.
+    """
     given = [timeouts[name] for name in ("request", "backendRequest") if timeouts.get(name)]
     return min((max(0, durations.parse_ns(each)) / 1e9 or math.inf for each in given), default=0.0)

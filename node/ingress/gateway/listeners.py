@@ -24,7 +24,9 @@ FindPair = Callable[[str, str], KeyPair | None]  # of a Secret, by namespace and
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """`bundle` finds authorities. `classes`: by name. `taken`: the ports of Ingresses, with their schemes."""
+    """What listeners need besides their Gateway. `bundle` finds authorities, `classes` has the GatewayClasses by
+    name, and `taken` the ports of Ingresses with their schemes.
+    """
 
     bundle: clients.FindBundle = lambda *_: b""
     classes: Mapping[str, Object] = field(default_factory=dict)
@@ -36,7 +38,9 @@ ALONE = Surroundings()
 
 @dataclass(slots=True)
 class Listener:
-    """`secrets`: of its certificates. `problems`: by type of condition; without any it is programmed."""
+    """One listener of a Gateway. `secrets` are those of its certificates. `problems` is keyed by condition type;
+    without any, the listener is programmed.
+    """
 
     gateway: Object
     name: str
@@ -51,7 +55,9 @@ class Listener:
 
     @property
     def authorities(self) -> bytes:
-        """Return those of which a client needs a certificate; empty: everybody is let in."""
+        """Return the authorities from which a client needs a certificate. If there are none, every client is
+        admitted.
+        """
         return self.validation.authorities if self.validation and not self.validation.is_insecure else b""
 
     @property

@@ -14,7 +14,7 @@ Object = dict[str, Any]
 
 
 def refusal(findings: Iterable[Finding], reason: str = "UnsupportedValue") -> Condition | None:
-    """Return the condition of an object that is not served because of these."""
+    """Return the condition of an object that is not served because of these findings."""
     found = [each for each in findings if _refuses(each)]
     return Condition("Accepted", reason, False, _text(found)) if found else None
 

@@ -22,13 +22,13 @@ MAX_STREAMS = 128
 STREAM_WINDOW = 256 * 1024
 CONNECTION_WINDOW = 16 * 1024 * 1024
 MAX_HEADER_BYTES = 64 * 1024
-MAX_NUISANCES = 1000  # resets and pings between two streams that end well
+MAX_NUISANCES = 1000  # how many resets and pings are allowed between two streams that end well
 
 Headers = Sequence[tuple[bytes, bytes]]
 
 
 class Taker(Protocol):
-    """Who uses a stream."""
+    """The consumer of a stream's events."""
 
     def headers(self, headers: Headers, end: bool) -> None: ...
 
@@ -47,7 +47,7 @@ class Stream:
     def __init__(self, connection: Http2Connection, number: int, window: int) -> None:
         self._connection = connection
         self.id = number
-        self.window = window  # that is open to us
+        self.window = window  # how much we may still send
         self.pending: deque[tuple[bytes, bool]] = deque()
         self.taker: Taker | None = None
         self.ended = self.they_ended = False
@@ -80,7 +80,8 @@ class Http2Connection(DataProtocol):
         self._decoder = hpack.Decoder(MAX_HEADER_BYTES)
         self._buffer = bytearray()
         self._expected = frames.PREFACE if accept is not None else b""
-        self._block: tuple[int, int, bytearray] | None = None  # of headers that go on: stream, flags
+        # An unfinished header block: its stream, flags and data.
+        self._block: tuple[int, int, bytearray] | None = None
         self._window = self._initial_window = frames.DEFAULT_WINDOW_BYTES
         self._last = -1 if accept is None else 0  # our own streams are odd
         self._nuisances = 0

@@ -99,7 +99,7 @@ class Http2Client:
 
 
 class _Call:
-    """A stream of a client."""
+    """Relays one stream of a client."""
 
     def __init__(self, client: Http2Client, stream: Stream) -> None:
         self._client = client

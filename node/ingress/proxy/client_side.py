@@ -82,7 +82,7 @@ class Proxy:
             connection.end_forbidden()
 
     async def part(self, timeout_s: float) -> None:
-        """Let clients leave with their next answer. Closing an idle connection could cross a request on its way."""
+        """Close each connection after its next answer. Closing an idle one could cross a request on its way."""
         self.parting = True
         await asyncio.sleep(min(_HANDSHAKE_S, timeout_s))
         with contextlib.suppress(TimeoutError):
@@ -134,7 +134,7 @@ class ClientConnection(DataProtocol):
         self._forwarded_headers = b""
         self._copies: list[Exchange] = []
         self._early = b""  # not read yet
-        self._surplus: Body | None = None  # of a request that is answered
+        self._surplus: Body | None = None  # the rest of the body of a request that is already answered
         self._surplus_bytes = 0
         self._since_s = 0.0  # of the last change of state
         self._closing = False

@@ -28,16 +28,18 @@ from store.component.http_syntax import (
     split_response,
 )
 
-MAX_ATTEMPTS = 4  # servers that are tried for one request
-MAX_WAITING_BYTES = 64 * 1024  # of a body, until there is a server
+MAX_ATTEMPTS = 4  # how many servers are tried for one request
+MAX_WAITING_BYTES = 64 * 1024  # how much of a body is buffered until there is a server
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
 
 
 @dataclass(slots=True)
 class Forward:
-    """Where a request goes. `head`: as the server gets it, but for what says how long the body is. `answer_lines`:
-    changes the headers of the answer. `timeout_s`: until its first byte. `mirrors`: where copies go. `http2`:
-    whether the server speaks it, to who does so too. `deadline_s`: until the last byte of the answer; 0: none."""
+    """Where and how a request is forwarded. `head` is as the server gets it, without the body's length.
+    `answer_lines` changes the headers of the answer. `mirrors` get copies. `http2` says whether the server speaks
+    HTTP/2, which is used for clients that do too. `timeout_s` limits the wait for the answer's first byte, and
+    `deadline_s`, unless 0, for its last.
+    """
 
     balancer: Balancer
     head: bytes
@@ -56,14 +58,14 @@ class AnswerLines(Protocol):
 
 
 class Client(Protocol):
-    """Whose request it is."""
+    """The client's side of an exchange."""
 
     address: str
 
     def write(self, data: bytes) -> None: ...
 
     def hold_back(self, yes: bool) -> None:
-        """Read no more from it."""
+        """Pause or resume reading from the client."""
 
     def answered(self, keep_alive: bool) -> None:
         """Note that the exchange is over."""
@@ -162,7 +164,7 @@ class Exchange:
         return True
 
     def cancel(self) -> None:
-        """Abort the exchange and its connection to the backend."""
+        """Abort the exchange and its connection to the backend, as when the client is gone."""
         self._stop_timer()
         if self._connecting is not None:
             self._connecting.cancel()

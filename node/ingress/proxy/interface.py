@@ -12,7 +12,7 @@ from node.ingress.proxy.message import Request
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What the proxy says itself. `lines`: headers, each with its line end."""
+    """A response that the proxy makes itself. `lines` has headers, each with its line end."""
 
     status: int
     text: str = ""
@@ -21,8 +21,10 @@ class Answer:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Entrance:
-    """Where a client came in: the port that it asked, and the one that routes name. `ports`: where its address has
-    the ports of routes. `authorities`: those against which the client's certificate was verified."""
+    """The listener at which a client came in: the port that it connected to, and the one that routes name. `ports`
+    maps the ports of routes to their numbers at this address. `authorities` are those against which the client's
+    certificate was verified.
+    """
 
     scheme: str
     port: int

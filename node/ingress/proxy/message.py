@@ -27,7 +27,7 @@ _REQUEST_LINE = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+) ([\x21-\x7e\x80-\xff
 _HOST = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[0-9A-Za-z._~%!$&'()*+,;=-]*)(?::\d{0,5})?")
 _ABSOLUTE = re.compile(rb"https?://([^/?#]+)([^#]*)", re.IGNORECASE)
 
-# Of one connection only, or ours to say.
+# These headers are hop-by-hop, or are set by the proxy.
 _TAKEN_OUT = frozenset(
     b"host connection keep-alive proxy-connection content-length transfer-encoding upgrade te http2-settings "
     b"forwarded x-real-ip x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto".split()
@@ -43,7 +43,9 @@ _Fields = tuple[tuple[bytes, ...], Mapping[bytes, bytes], frozenset[bytes]]
 
 @dataclass(slots=True)
 class Request:
-    """`lines`: the header lines that go on to the server. `length`: of the body, or CHUNKED."""
+    """A parsed request head. `lines` has the headers that go on to the server, and `length` is the body's, or
+    CHUNKED.
+    """
 
     method: bytes
     target: bytes  # path and query
@@ -55,7 +57,7 @@ class Request:
     minor: int  # of the version: 1.0 or 1.1
     upgrade: bytes = b""  # the protocol that it wants to go on with
     trailers: bool = False  # whether it takes trailers
-    waits: bool = False  # the client may wait for leave to send the body
+    waits: bool = False  # the client may wait for 100 Continue before it sends the body
 
 
 @dataclass(slots=True)
@@ -64,7 +66,7 @@ class Response:
     status: int
     lines: list[bytes]
     length: int  # or CHUNKED, UNTIL_CLOSE
-    said_length: bytes | None  # also of a body that is not sent, as for HEAD
+    said_length: bytes | None  # the declared length, also of a body that is not sent, as for HEAD
     keep_alive: bool
     upgrade: bytes = b""
 

@@ -40,7 +40,7 @@ class Mirrors:
 
 
 class _Nobody:
-    """Takes the client's place."""
+    """Stands in for the client of a mirrored request, and discards the answer."""
 
     def __init__(self, mirrors: Mirrors, address: str) -> None:
         self.address = address

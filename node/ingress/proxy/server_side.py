@@ -26,7 +26,7 @@ Dial = Callable[[str, int, float], Awaitable[socket.socket]]  # address, port, t
 
 
 class Taker(Protocol):
-    """Who uses a connection."""
+    """The consumer of a connection's events."""
 
     def from_server(self, data: bytes) -> None: ...
 

@@ -31,12 +31,12 @@ NOWHERE: tuple[Network, ...] = tuple(
         "127.0.0.0/8",  # the host's loopback has a name of its own
         "224.0.0.0/3",  # multicast, reserved, broadcast
         "::/127",  # the same three in IPv6
-        "::ffff:0:0/96",  # and IPv4 in its clothes
+        "::ffff:0:0/96",  # IPv4-mapped addresses
         "fe80::/10",
         "ff00::/8",
     )
 )
-CREDENTIALS: tuple[Network, ...] = tuple(  # where machines of a cloud are told theirs
+CREDENTIALS: tuple[Network, ...] = tuple(  # the metadata services that give cloud machines their credentials
     map(ip_network, ("169.254.0.0/16", "fd00:ec2::254/128", "fd20:ce::254/128"))
 )
 

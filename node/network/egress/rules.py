@@ -45,13 +45,14 @@ LISTENING = {4: "127.0.0.1", 6: "::1"}
 FAMILIES = {4: IPV4, 6: IPV6}
 CODES = {4: {each: int(each) for each in Unreachable}, 6: {Unreachable.NETWORK: 0, Unreachable.HOST: 3}}
 
-# Of packets. The route of OUT leads to the loopback interface; the others say how a connection is refused.
+# These are packet marks. The route of OUT leads to the loopback interface; the others say how a connection is
+# refused.
 OUT, REFUSED, NO_NETWORK, NO_HOST = 0xBA15A000, 0xBA15A001, 0xBA15A002, 0xBA15A003
 
 
 @dataclass(frozen=True, slots=True)
 class Doors:
-    """Ports of LISTENING; `holds`: somebody decides about held packets."""
+    """The ports of the agent's sockets at LISTENING. `holds` says whether the agent decides about held packets."""
 
     tcp_port: int
     udp_port: int

@@ -19,7 +19,7 @@ from node.network.netfilter.held_packets import Held, HeldPackets
 from node.network.relay import Address, TcpRelay
 
 MAX_CONNECTIONS = 4096  # of a node; more are refused
-MAX_BEGINNING = 1024  # of those that are being made; more wait until the pod asks again
+MAX_BEGINNING = 1024  # how many connections may be opening at once; more wait until the pod retries
 JOIN_TIMEOUT_S = 10.0  # between the outside's answer and the pod's
 
 Key = tuple[Address, Address]  # the pod's address, and the one that it wants
@@ -54,7 +54,7 @@ class TcpWayOut:
         for held in packets.receive():
             key = (held.source, held.destination)
             if key in self._dialing:
-                packets.drop(held)  # the pod asks again; its first packet still waits
+                packets.drop(held)  # a retransmission; the first packet is still held
             elif key in self._ready:
                 packets.release(held)
             elif len(self._relay.connections) >= MAX_CONNECTIONS:

@@ -32,14 +32,14 @@ T = TypeVar("T")
 
 
 class Inside(Protocol):
-    """Calls something in the node's namespace."""
+    """Runs a function in the node's network namespace."""
 
     def __call__(self, work: Callable[[], T]) -> Awaitable[T]: ...
 
 
 @dataclass(frozen=True, slots=True)
 class _Sockets:
-    """What is made inside the node's namespace."""
+    """The sockets that are created inside the node's namespace."""
 
     tcp: socket.socket
     udp: socket.socket
@@ -54,8 +54,9 @@ class WayOut:
 
     @classmethod
     async def open(cls, inside: Inside, outside: Outside, version: int = 4) -> WayOut:
-        """Open egress for one IP version. Replaces what an agent before has left. Raises NoWayOut, which says why
-        there is none."""
+        """Open egress for one IP version, replacing what an earlier agent has left. Raises NoWayOut with the reason
+        if there can be none.
+        """
         try:
             sockets = await inside(partial(open_doors, outside.policy, version))
         except (OSError, FilterError) as error:
@@ -85,7 +86,7 @@ async def _spare_bridges(inside: Inside) -> None:
 
 
 async def shut(inside: Inside, policy: Policy, version: int = 4) -> None:
-    """Refuse everything, whatever an agent before has opened."""
+    """Refuse all egress, whatever an earlier agent has opened."""
 
     def work() -> None:
         _lead_to_loopback(version)

@@ -63,7 +63,7 @@ class Batch:
         """Begin an empty batch for one IP family. The tables of IPv4 and of IPv6 are independent."""
         self.family = family
         self._messages: list[bytes] = []
-        self._names: list[str] = []  # of what each message does
+        self._names: list[str] = []  # a description of each message, for errors
 
     def add_table(self, table: str) -> None:
         self._add(NEW_TABLE, f"table {table}", text(1, table))

@@ -1,4 +1,4 @@
-"""Telling the kernel of connections that were there before it followed any.
+"""Tells conntrack of connections that existed before it tracked any.
 
 It begins to follow connections with the first rule that asks for them. Of those that exist it would take whoever
 sends next for the one who has connected; a server that talks to its client would seem to be the client.
@@ -20,11 +20,11 @@ from node.network.netfilter.wire import attribute, nested, number
 Address = tuple[str, int]
 
 LISTENING = 0x0A
-CONNECTED = (0x01, 0x04, 0x05, 0x08)  # both ways, or one still
+CONNECTED = (0x01, 0x04, 0x05, 0x08)  # the TCP states in which at least one direction is open
 IPV4_IN_IPV6 = "0000000000000000FFFF0000"
 HERE = Path("/proc/thread-self/net")  # of the calling thread's namespace
 CONNECTIONS = 1  # the subsystem
-ESTABLISHED, LIBERAL = 3, bytes((0x08, 0x08))  # the latter: whatever sequence numbers come next
+ESTABLISHED, LIBERAL = 3, bytes((0x08, 0x08))  # LIBERAL accepts whatever sequence numbers come next
 ANSWERED_AND_KEPT = 0x0E  # IPS_SEEN_REPLY, IPS_ASSURED, IPS_CONFIRMED
 LIFETIME_S = 5 * 86400  # of a silent connection, the kernel's own
 UNLESS_KNOWN = 0x200  # NLM_F_EXCL

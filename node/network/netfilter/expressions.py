@@ -96,7 +96,7 @@ def in_set(name: str, *, inverted: bool = False) -> bytes:
 
 
 def source(family: int = socket.AF_INET, register: int = FIRST) -> bytes:
-    """Load the address."""
+    """Load the packet's source address."""
     place = (12, 4) if family == socket.AF_INET else (8, 16)
     return payload(NETWORK_HEADER, *place, register)
 
@@ -141,7 +141,7 @@ def is_known(name: str, key: int, *, inverted: bool = False) -> bytes:
 
 
 def remember(name: str, key: int, value: int, lifetime_s: int) -> bytes:
-    """Add to a map that grows, or prolong what is there; the rule ends when it is full."""
+    """Add a key to a dynamic map, or renew its lifetime. The rule ends if the map is full."""
     lifetime = attribute(6, struct.pack("!Q", lifetime_s * 1000))
     return _expression("dynset", text(1, name), number(3, 1), number(4, key), number(5, value), lifetime)
 
@@ -156,7 +156,7 @@ def lead_to(address: int, port: int, family: int = socket.AF_INET) -> bytes:
 
 
 def masquerade() -> bytes:
-    """Send as this namespace, which then gets the answers."""
+    """Rewrite the source to this namespace's address (masquerade), so that the replies come back here."""
     return _expression("masq", number(1, ANY_PORT))
 
 
@@ -211,7 +211,7 @@ def is_reply() -> tuple[bytes, ...]:
 
 
 def client(family: int) -> bytes:
-    """Load the address of who has connected, whichever way the packet goes."""
+    """Load the address of the connection's client, whichever way the packet goes."""
     return _of_connection(CONNECTION_SOURCE[family], attribute(3, b"\0"))
 
 
@@ -221,7 +221,7 @@ def server(family: int) -> bytes:
 
 
 def server_reached(family: int, register: int = FIRST) -> bytes:
-    """Load the address of who answers: another where the connection is led elsewhere."""
+    """Load the address of the server that answers, which after DNAT differs from the one that was connected to."""
     return _of_connection(CONNECTION_SOURCE[family], attribute(3, b"\1"), register=register)
 
 
@@ -277,7 +277,8 @@ def port_unreachable(family: int = socket.AF_INET) -> bytes:
 
 
 def hold(queue: int) -> bytes:
-    """Let the packet wait for a decision of whoever has opened this queue; it is dropped where nobody has. That is
-    the target of iptables: kernels have it more often than nftables' own `queue`."""
+    """Queue the packet for a decision by the process that has opened this queue; without one it is dropped. This
+    uses the NFQUEUE target of iptables, which more kernels have than nftables' own `queue`.
+    """
     info = struct.pack("=HHHxx", queue, 1, 0)  # struct xt_NFQ_info_v3, padded to 8 bytes
     return _expression("target", text(1, "NFQUEUE"), number(2, 3), attribute(3, info))

@@ -27,7 +27,7 @@ class Flow:
     protocol: int  # such as socket.IPPROTO_UDP
     client: Address
     wanted: Address  # what the client sends to
-    server: Address  # who answers: another where the connection is led elsewhere
+    server: Address  # the server that answers, which differs after DNAT
 
 
 def forget(is_over: Callable[[Flow], bool], protocol: int, family: int = IPV4) -> int:

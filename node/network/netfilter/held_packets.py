@@ -36,7 +36,9 @@ class Held:
 
 
 class HeldPackets:
-    """Made in a thread inside the namespace, used from anywhere."""
+    """The reader of a netfilter queue. It is created in a thread inside the namespace, and can be used from
+    anywhere.
+    """
 
     def __init__(self, queue: int, most: int) -> None:
         """Bind to a netfilter queue in which at most `most` packets wait; more are dropped. Raises FilterError if

@@ -35,7 +35,9 @@ SOURCE_OFFSET = 6  # in an Ethernet header
 
 
 class Overlay:
-    """Its methods block for some milliseconds, and raise OSError and NetworkError."""
+    """This machine's end of the VXLAN overlay. Its methods block for some milliseconds, and raise OSError or
+    NetworkError.
+    """
 
     def __init__(self, directory: Path, address: str, port: int, mtu_bytes: int, node_ip: str = "") -> None:
         """Describe this machine's end of the overlay. `directory` is the fabric's. `node_ip` is that of a joined

@@ -16,7 +16,9 @@ FIRST = IPv4Interface(FABRIC_ADDRESS)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Peer:
-    """`address` is the machine's own. `gateway` is its address inside the cluster, behind which `ranges` lie."""
+    """Another machine of the overlay. `address` is the machine's own, and `gateway` its address inside the cluster,
+    behind which `ranges` lie.
+    """
 
     address: str
     gateway: str

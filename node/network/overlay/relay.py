@@ -33,7 +33,7 @@ Control = list[tuple[int, int, bytes]]
 
 
 class Relay:
-    """It runs until the process ends."""
+    """Copies VXLAN datagrams between the fabric and the machine's network, until the process ends."""
 
     def __init__(self, holder: HolderClient, address: str, port: int) -> None:
         """Open the relay's namespaces and start copying. Raises OSError, NetworkError."""

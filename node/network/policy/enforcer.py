@@ -63,7 +63,8 @@ class Enforcer:
         self._newcomers = [Newcomers(each) for each in self.families]
         self._open = (OPEN,) * len(self.families)
         self._built: dict[str, tuple[Walls, ...]] = {}  # by sandbox, in the order of families
-        self._unknown = None if surroundings.marker.exists() else self._open  # those of other sandboxes
+        # The filters assumed for sandboxes that are not in `_built`.
+        self._unknown = None if surroundings.marker.exists() else self._open
         self._problem = ""
         self._one_at_a_time = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -189,7 +190,7 @@ class Enforcer:
         try:
             await self._visitor.run_in(pod.netns_path, partial(_commit, batches, is_first))
         except HolderGone:
-            return ""  # and so is the pod
+            return ""  # the holder is gone, and so is the pod
         except (FilterError, OSError) as error:
             return str(error)
         self._built[sandbox] = sides

@@ -27,7 +27,9 @@ Object = dict[str, Any]
 
 @dataclass(slots=True)
 class Family:
-    """`gateway`: the first address of the node's pods. `balancers`: the load balancers of this machine."""
+    """The policy state of one IP family. `gateway` is the first address of the node's pods, and `balancers` has the
+    load balancers of this machine.
+    """
 
     nodes: Network
     gateway: Address
@@ -64,8 +66,9 @@ class Family:
             self._starting[starting.address] = starting
 
     def settle(self, local: Iterable[Iterable[str]], name_servers: Iterable[str]) -> None:
-        """Add to the table what only this node knows. `local`: the addresses of each of its pods. `name_servers`:
-        where it answers DNS itself."""
+        """Add to the table what only this node knows. `local` has the addresses of each of its pods, and
+        `name_servers` those at which it answers DNS itself.
+        """
         here = {self.own(each) for each in local}
         for address in list(self._starting):
             key = _STARTING, address

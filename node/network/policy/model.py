@@ -23,7 +23,7 @@ Object = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """What policies know of one."""
+    """What policies know of a pod."""
 
     namespace: str
     name: str
@@ -62,7 +62,9 @@ class Ports:
 
 @dataclass(frozen=True, slots=True)
 class Opening:
-    """For the other side's addresses, and the server's ports; None: every port and protocol."""
+    """What one rule allows: the peer's addresses and the server's ports. None for the ports means every port and
+    protocol.
+    """
 
     pods: frozenset[Address] = frozenset()
     blocks: tuple[Network, ...] = ()

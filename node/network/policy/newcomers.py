@@ -42,7 +42,7 @@ class Newcomers:
         self._isolated: frozenset[Address] | None = None  # as in the kernel; None: unknown
 
     def changes(self, isolated: frozenset[Address]) -> list[Batch]:
-        """Return what is to be committed. If that fails, `forget` is due."""
+        """Return the batches to commit. If committing fails, the caller must call `forget`."""
         family, pods = self._family, self._family.table
         before, self._isolated = self._isolated, isolated
         moved, pods.came_or_went = pods.came_or_went or set(), set() if isolated else None

@@ -27,7 +27,7 @@ _Select = Callable[[Object, "Policy"], Iterable[Pod]]  # the pods of one of a po
 
 
 class Policy:
-    """One, read once for all pods that it selects."""
+    """One NetworkPolicy, read once for all pods that it selects."""
 
     def __init__(self, policy: Object, select: _Select, version: int) -> None:
         self._spec: Object = policy["spec"]

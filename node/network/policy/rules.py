@@ -39,7 +39,7 @@ QUESTIONS_OF_NEIGHBOURS = 130, 143  # types of ICMPv6: of multicast groups, rout
 
 
 def table(walls: Walls, version: int = 4) -> Batch:
-    """Replace the pod's rules in one step. `version`: of IP."""
+    """Build the batch that replaces the pod's rules for an IP `version` in one step."""
     batch = Batch(IPV6 if version == 6 else IPV4)
     if walls == OPEN:
         batch.delete_table(TABLE)

@@ -17,4 +17,4 @@ class Surroundings:
     services: Sequence[IPv4Network | IPv6Network]
     name_servers: Callable[[], Iterable[str]]  # addresses at which this node itself answers DNS
     marker: Path  # a file that exists while pods of this node are isolated, for the next agent
-    has_no_effect: Callable[[Object, str], None]  # of a policy, and why
+    has_no_effect: Callable[[Object, str], None]  # reports that a policy has no effect, and why

@@ -21,14 +21,16 @@ from node.network.policy.labelled import Labelled
 from node.network.policy.model import EGRESS, INGRESS, OPEN, Address, Network, Object, Pod, Walls
 from node.network.policy.reading import Policy
 
-MAX_ANSWERS = 10_000  # that are kept; datagrams are asked about one by one
+MAX_ANSWERS = 10_000  # the size of the cache of answers; each datagram is a question
 _ANY_NAMESPACE = ""
 
 _Labels = Mapping[str, str]
 
 
 class Table:
-    """Bounded by the policies, pods and namespaces that it has been given."""
+    """Answers what the policies allow in one IP family. Its size is bounded by the policies, pods and namespaces
+    that it has been given.
+    """
 
     def __init__(
         self,
@@ -42,10 +44,12 @@ class Table:
         the networks that every pod admits.
         """
         self.version = version
-        self.came_or_went: set[Address] | None = None  # addresses, since somebody has set it to an empty set
+        # The addresses that came or went since a reader set this to an empty set.
+        self.came_or_went: set[Address] | None = None
         self._nodes = nodes
         self._pods: dict[Hashable, Pod] = {}
-        self._keys: dict[Address, tuple[Hashable, ...]] = {}  # of the pods that have it; the last one counts
+        # By address, the keys of the pods that have it; the last one counts.
+        self._keys: dict[Address, tuple[Hashable, ...]] = {}
         self._labelled_pods: Labelled[Pod] = Labelled()
         self._namespaces: dict[str, tuple[str, _Labels]] = {}
         self._labelled_namespaces: Labelled[tuple[str, _Labels]] = Labelled()

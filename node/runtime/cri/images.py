@@ -22,7 +22,9 @@ class Sources(Protocol):
     """What this machine offers to a runtime that the node has started."""
 
     async def supply(self, reference: str, present_id: Callable[[], Awaitable[str]]) -> bool:
-        """Give it the image if the user has loaded or built one, and say whether that is so. Raises ImageError."""
+        """Give the runtime the image if the user has loaded or built one, and return whether that is so. Raises
+        ImageError.
+        """
 
     def pulling(self, reference: str) -> AbstractAsyncContextManager[None]:
         """Return a context in which the runtime can reach the image's registries on this machine. Raises
@@ -55,7 +57,7 @@ class Images:
         )
 
     async def describe(self, image: str) -> Fields:
-        """Return what the runtime says of it; nothing if it is not here. Raises ImageError."""
+        """Return the runtime's description of an image, which is empty if it is absent. Raises ImageError."""
         return await self._describe(_normalised(image))
 
     async def _describe(self, reference: str) -> Fields:

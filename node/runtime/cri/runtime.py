@@ -56,7 +56,7 @@ KILL_SLACK_S = 30.0  # past a container's grace period, for SIGKILL to take effe
 
 
 class OwnRuntime(images.Sources, Protocol):
-    """One that lives in the node's network, in namespaces of its own."""
+    """A CRI runtime that the node starts itself, in the node's network and in namespaces of its own."""
 
     sandbox_image: str
     cgroup_parent: str  # of its containers

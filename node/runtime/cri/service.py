@@ -28,7 +28,7 @@ MAX_RECONNECT_MS = 1000
 
 
 class Refused(RuntimeError_):
-    """`code`: gRPC's, such as UNAVAILABLE."""
+    """The runtime refused a call. `code` is gRPC's, such as UNAVAILABLE."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)

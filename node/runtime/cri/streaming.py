@@ -34,15 +34,16 @@ class HungUp(StartError):
 
 
 class Nobody:
-    """A sink for who has none: the runtime wants at least one stream."""
+    """A sink that discards its input, because the runtime requires at least one stream."""
 
     async def write(self, data: bytes) -> None: ...
 
 
 async def run(url: str, streams: Streams, dial: Dial, ends_input: bool) -> int:
-    """Join the caller's streams to those at `url` until the command has ended; its exit code. `ends_input`: the end
-    of the caller's input is the command's too; else it is not told of, or the runtime would hang up. Raises
-    StartError."""
+    """Join the caller's streams to those at `url` until the command has ended, and return its exit code. With
+    `ends_input`, the end of the caller's input is passed on; otherwise it is not, as the runtime would hang up.
+    Raises StartError.
+    """
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(
         sock=await dial(parts.hostname or "127.0.0.1", parts.port or 80)

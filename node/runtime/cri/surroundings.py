@@ -50,8 +50,9 @@ async def unmount_memory(endpoint: Path, volumes: Iterable[MemoryVolume]) -> Non
 
 
 async def show(endpoint: Path, node: Path, paths: Iterable[str]) -> None:
-    """Mount there what is mounted here below the node's directory and has one of the paths: storage drivers have
-    mounted it for a pod. Raises OSError."""
+    """Make the mounts that storage drivers have made for a pod visible in the runtime's namespace: those below the
+    node's directory that contain one of the paths. Raises OSError.
+    """
     here = [point for point, _ in linux.mounts() if Path(point).is_relative_to(node)]
     wanted = {point for point in here if any(Path(path).is_relative_to(point) for path in paths)}
     there = {point for point, _ in linux.mounts(owner_of(endpoint))} if wanted else set()

@@ -51,7 +51,7 @@ def identity_of(config: ContainerConfig, image: UnpackedImage) -> Identity:
 
 
 def _find_user(entries: Entries, wanted: str) -> _User:
-    """Look it up by number, which needs no entry, or else by name."""
+    """Look a user up by number, which needs no entry in /etc/passwd, or else by name."""
     for name, _, uid, gid, *_ in entries:
         if _number(uid) == int(wanted) if wanted.isdecimal() else name == wanted:
             return _User(_number(uid), _number(gid), name)
@@ -67,7 +67,7 @@ def _find_group(entries: Entries, wanted: str, default: int) -> int:
 
 
 def _groups_of(entries: Entries, user: _User) -> set[int]:
-    """Find those that the image makes the user a member of, but for the group of the user's own name."""
+    """Find the groups that the image makes the user a member of, except the group of the user's own name."""
     others = (each for each in entries if user.name and each[0] != user.name)
     return {_number(each[2]) for each in others if user.name in each[3].split(",")}
 

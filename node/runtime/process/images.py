@@ -160,8 +160,10 @@ class ImageStore:
     # ---- fetching
 
     async def look(self, image: str) -> None:
-        """Take what this machine's engines have under the name, if that is new, and unpack what was loaded for
-        other users than now. Raises ImageError if either fails, so that no other image runs under the name."""
+        """Import the image that this machine's engines have under the name, if it is new, and unpack a loaded image
+        again if the available user IDs have changed. Raises ImageError if either fails, so that no other image runs
+        under the name.
+        """
         reference = normalise(image)
         if self._store is None or self.obstacle or set_images.find(self._directory, reference):
             return
@@ -214,7 +216,7 @@ class ImageStore:
         except ImagesError as error:
             raise _error(error, self._engines.passed_over(reference)) from error
         if self._mode is PullMode.AUTO and self._decisions.settle(reference, REGISTRY).source == HOST:
-            return self.resolve(image, has_command)  # another node was earlier, and reached nobody
+            return self.resolve(image, has_command)  # another node decided first, and reached no registry
         request.pulled(seconds)
         return self.resolve(image, has_command)
 

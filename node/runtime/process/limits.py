@@ -31,8 +31,9 @@ Amounts = Resources | PodResources
 
 @dataclass(frozen=True, slots=True)
 class Cpuset:
-    """Version 1: nothing is limited here, but runtimes look for the group, and it takes no process while it has
-    no processors."""
+    """The cpuset hierarchy of cgroup v1. Nothing is limited here, but runtimes look for the group, and it takes no
+    process until it has CPUs.
+    """
 
     group: Path
     values: tuple[str, str]  # of CPUSET_FILES
@@ -110,7 +111,9 @@ class Limiter:
         }
 
     def rlimits(self, resources: Resources) -> dict[str, int]:
-        """Return the rlimits of a container. None stands for memory: they count address space, not its use."""
+        """Return the rlimits of a container. No rlimit stands in for the memory limit, as they count address space,
+        not its use.
+        """
         return {"RLIMIT_CORE": 0}
 
     # ---- one group, or with version 1 one of each kind

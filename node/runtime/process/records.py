@@ -42,7 +42,7 @@ class SandboxRecord:
     ips: tuple[str, ...] = ()
     netns_path: str = ""
     stopped: bool = False
-    first_user: int = 0  # of the machine, who is root in a pod with users of its own; 0: it has none
+    first_user: int = 0  # the host UID of root in a pod with its own users; 0 if it has none
 
 
 @dataclass(slots=True)
@@ -53,7 +53,7 @@ class ContainerRecord:
     created_at_ns: int
     image_ref: str
     image_config: dict[str, Any] = field(default_factory=dict)
-    user: ContainerUser | None = None  # of a container that an older agent made: not known
+    user: ContainerUser | None = None  # unknown for a container that an older agent made
 
 
 class Records:

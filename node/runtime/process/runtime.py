@@ -57,7 +57,7 @@ from store.component.overload import stretched
 STOP_TIMEOUT_S = 10.0  # for a shim to kill its pod and end, before it is killed itself
 # Of RuntimeClasses. The last two are what every node of kind has, and manifests name them for ordinary containers.
 HANDLERS = ("", "balsa", "runc", "test-handler")
-# Where pods with users of their own have them: nobody else on a machine does (systemd's UIDS-GIDS.md).
+# The host IDs for pods with their own users, which nothing else on a machine uses (systemd's UIDS-GIDS.md).
 OWN_USERS = range(0x70000000, 0x7FFF0000, own_users.COUNT)
 KILL_SLACK_S = 10.0  # past a container's grace period, for SIGKILL to take effect
 
@@ -106,7 +106,8 @@ class ProcessRuntime:
         self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
         await asyncio.gather(*(self._adopt(record) for record in list(self._records.load_sandboxes())))
         limits.sweep(self._root)
-        for sandbox_id in await self._network.allocated():  # of an agent killed between the two
+        # Left by an agent that was killed before it recorded the sandbox.
+        for sandbox_id in await self._network.allocated():
             if sandbox_id not in self._sandboxes:
                 await self._network.teardown_pod(sandbox_id)
 

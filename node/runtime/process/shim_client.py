@@ -125,7 +125,9 @@ class ShimClient:
         return answer
 
     def converse(self, op: str, fds: Sequence[int] = (), **fields: Any) -> Conversation:
-        """Ask for what has more than one answer; raises ShimGone."""
+        """Send a request that has more than one answer, and return the conversation. Raises ShimGone if the shim
+        has ended.
+        """
         return Conversation(self._connect({"op": op, **fields}, fds))
 
     async def subscribe(
@@ -232,7 +234,7 @@ def _bind(directory: Path) -> socket.socket:
 
 
 def _send_request(connection: socket.socket, request: dict[str, Any], fds: Sequence[int]) -> None:
-    """Send it as one message, or in a file in memory if it is too long for that. Raises OSError."""
+    """Send a request as one message, or in a file in memory if it is too long for that. Raises OSError."""
     data = json.dumps(request).encode()
     if len(data) <= MAX_MESSAGE_BYTES:
         socket.send_fds(connection, [data], list(fds))

@@ -193,8 +193,9 @@ def _no_new_privs(config: ContainerConfig, image: UnpackedImage) -> bool:
 
 
 def stop_signal(config: ContainerConfig, image_config: Mapping[str, Any]) -> int:
-    """Read it as moby does: a number, or a name such as `RTMIN+3` in any case, with or without `SIG`. SIGTERM when
-    neither the pod nor the image says otherwise. Raises CreateError."""
+    """Parse the stop signal as moby does: a number, or a name such as `RTMIN+3` in any case, with or without `SIG`.
+    It is SIGTERM if neither the pod nor the image names one. Raises CreateError.
+    """
     name = config.stop_signal or str(image_config.get("StopSignal") or "SIGTERM")
     try:
         number = _signal_number(name)

@@ -26,7 +26,7 @@ from node import forks, linux
 from node.runtime import inherited
 
 LOCK, PID, LOG = "keeper.lock", "keeper.pid", "containerd.log"
-DOOR = "door"  # the directory of containerd's socket, here under a short path: those of sockets are limited
+DOOR = "door"  # the directory of containerd's socket, under a short path because socket paths are limited
 DOOR_INSIDE = "/run/balsa"
 SOCKET = "containerd.sock"
 RESOLV_CONF, HOSTNAME = "resolv.conf", "hostname"
@@ -73,7 +73,7 @@ def _cover_host(directory: str) -> None:
     linux.mount("tmpfs", "/run", "tmpfs", linux.MS_NOSUID | linux.MS_NODEV, "mode=0755")
     os.makedirs(DOOR_INSIDE)
     linux.mount(f"{directory}/{DOOR}", DOOR_INSIDE, None, linux.MS_BIND)
-    with contextlib.suppress(OSError):  # a machine without one asks nobody
+    with contextlib.suppress(OSError):  # without the machine's file there is no name server to ask
         if resolv_conf.startswith("/run/"):
             os.makedirs(os.path.dirname(resolv_conf), exist_ok=True)
             os.close(os.open(resolv_conf, os.O_RDONLY | os.O_CREAT, 0o644))

@@ -126,7 +126,9 @@ def _with_colon(folder: str) -> str:
 
 
 def allow_offline(directory: Path, domain: str, path: str, endpoints: Sequence[Endpoint]) -> None:
-    """Say who is asked for the image `domain/path`. containerd reads this at every pull."""
+    """Configure which local endpoints containerd may ask for the image `domain/path`. It reads this at
+    every pull.
+    """
     folder = directory / "certs.d" / domain
     usable = [each for each in endpoints if f"/{each.path}".endswith(f"/{path}")]
     if not usable:

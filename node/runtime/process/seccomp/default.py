@@ -62,7 +62,8 @@ def profile(known: Collection[str], capabilities: Collection[str]) -> dict[str, 
         rules.append({"names": ["clone"], "action": "SCMP_ACT_ALLOW"})
     else:
         rules.append(_allow("clone", "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES, 0))
-        # Its flags cannot be seen: programs take the other one when they are told that there is none.
+        # A filter cannot see the flags of clone3. Programs fall back to clone when they are told that it does not
+        # exist.
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.ENOSYS})
     rules += [_allow("personality", "SCMP_CMP_EQ", each) for each in PERSONALITIES]
     rules.append(_allow("socket", "SCMP_CMP_LT", AF_ALG))

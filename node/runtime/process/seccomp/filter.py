@@ -23,7 +23,7 @@ MAX_INSTRUCTIONS = 4096  # BPF_MAXINSNS
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """`operator`: EQ, NE, LT, LE, GT, GE, or MASKED_EQ, with `mask`."""
+    """A test of one argument of a system call. `operator` is EQ, NE, LT, LE, GT, GE, or MASKED_EQ with `mask`."""
 
     argument: int
     operator: str
@@ -39,8 +39,9 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Decisions:
-    """`rules`: by number; the first whose conditions are all met answers, and `otherwise` if there is none. Numbers
-    from `end` on are newer than what was decided."""
+    """The answers for one architecture. `rules` is keyed by call number: the first rule whose conditions are all
+    met answers, and `otherwise` if there is none. Numbers from `end` on are newer than the profile.
+    """
 
     rules: Mapping[int, Sequence[Rule]]
     otherwise: int

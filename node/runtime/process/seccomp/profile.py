@@ -80,7 +80,7 @@ def _decide(profile: Obj, column: str) -> Decisions:
         for name in entry["names"]:
             if name in numbers:
                 rules.setdefault(numbers[name], []).extend(found)
-    for each in rules.values():  # one without conditions leaves nothing to the others
+    for each in rules.values():  # a rule without conditions makes the others unreachable
         each.sort(key=lambda rule: bool(rule.conditions))
     newer = otherwise if profile["defaultAction"] in PERMISSIVE else NO_SUCH_CALL
     return Decisions(rules, otherwise, max(rules, default=-1) + 1, newer)

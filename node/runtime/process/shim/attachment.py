@@ -48,7 +48,9 @@ class Attachment:
             self.flush(fd)
 
     def flush(self, fd: int) -> None:
-        """Write what the pipe takes; it is finished when its reader is gone, or all is written and this ends."""
+        """Write as much as the pipe takes. A pipe is finished when its reader is gone, or when all is written and
+        the container has ended.
+        """
         buffer = self.pending[fd]
         try:
             while buffer:

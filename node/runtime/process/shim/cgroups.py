@@ -61,7 +61,7 @@ def create(plan: dict[str, Any]) -> None:
 
 
 def _make_group(directory: str) -> None:
-    """Make it with its parents. Until it exists, another pod's shim may remove a parent for being empty."""
+    """Create a cgroup with its parents. Until it exists, another pod's shim may remove a parent for being empty."""
     for tries_left in reversed(range(MAKE_TRIES)):
         try:
             os.makedirs(directory, exist_ok=True)

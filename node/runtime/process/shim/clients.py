@@ -25,7 +25,7 @@ Handle = Callable[[socket.socket, Message, list[int]], Message | None]
 
 
 class Refused(Exception):
-    """Answered to the client as {kind, error}."""
+    """An error that is answered to the client as {kind, error}."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(message)

@@ -29,7 +29,7 @@ DRAIN_READS = 256  # of each pipe after the process ended: others may hold it op
 
 
 def write_record(path: str, record: dict[str, Any], durable: bool) -> None:
-    """Replace the file as one; `durable` also survives the machine."""
+    """Replace the file atomically. With `durable` it also survives a crash of the machine."""
     temporary = path + ".tmp"
     with open(temporary, "w") as file:
         json.dump(record, file)
@@ -58,8 +58,9 @@ class Container:
         self.attachments: list[Attachment] = []
         self.is_held = False  # its output is not read: somebody attached is behind
         self._backlog = Backlog(self.spec["stdin"])
-        self.is_recorded = True  # else whoever finds no end takes it for a machine that was restarted
-        self.change_of_user = -1  # can be read when the program does that where it cannot be (one_user.py)
+        self.is_recorded = True  # if false, no exit is written, and a later reader assumes a reboot
+        # Readable when the program tries to change its user and cannot (one_user.py).
+        self.change_of_user = -1
         self._last_output = b""  # only where there is one user
         self.mounts = -1  # its mount namespace, by which its processes are known where it shares PIDs
         self.killed_for = 0  # the signal whose default action we carried out
@@ -167,7 +168,7 @@ class Container:
         self.save(durable=True)
 
     def read(self, fd: int) -> bool:
-        """Move what a pipe holds into the log; False when there is nothing now or for ever."""
+        """Move what a pipe holds into the log. Return False if there is nothing to read, now or ever."""
         stream, splitter = self.readers[fd]
         try:
             data = os.read(fd, READ_BYTES)

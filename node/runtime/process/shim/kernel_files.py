@@ -125,7 +125,7 @@ def _mount_dev(spec: dict[str, Any], dev: str, shm: str) -> None:
 
 
 def is_usual_device(path: str) -> bool:
-    """Say whether it is one of the devices that every container may open."""
+    """Say whether this is one of the devices that every container may open."""
     found = os.stat(path)
     return stat.S_ISCHR(found.st_mode) and any(
         found.st_rdev == os.stat(f"/dev/{each}").st_rdev for each in DEVICES

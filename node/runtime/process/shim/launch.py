@@ -29,14 +29,16 @@ APPARMOR_FILES = ("/proc/self/attr/apparmor/exec", "/proc/self/attr/exec")
 CONTAINERDS_PROFILE = "cri-containerd.apparmor.d"
 EXIT_START_ERROR = 128  # what the kubelet shows for a program that could not be started
 EXIT_NOT_EXECUTED = 1
-# User last: what we may do to the others ends with it.
+# The user namespace comes last, because entering it ends our right to enter the others.
 NAMESPACES_OF_CONTAINER = ("cgroup", "mnt", "pid", "user")
 
 Stdio = tuple[int, int, int]
 
 
 class LaunchError(Exception):
-    """`kind` is CreateError (the configuration cannot be carried out) or StartError (the program)."""
+    """A container cannot be launched. `kind` is CreateError if the configuration cannot be carried out, and
+    StartError if the program cannot be started.
+    """
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(message)
@@ -83,7 +85,7 @@ def container_steps(
         with contextlib.suppress(OSError):  # a kernel without them
             linux.unshare(linux.CLONE_NEWCGROUP)
         if users >= 0:
-            _set_limits(spec)  # while we may lower what the kernel's killer goes by
+            _set_limits(spec)  # while we may still lower the OOM score
             own_users.build_for(spec["first_user"])
         Tree(spec, work, shm, users).enter()
     if one_user_door:

@@ -26,7 +26,9 @@ SAFE = linux.MS_NOSUID | linux.MS_NODEV
 
 
 class WritableLayer:
-    """`spec` is the launch spec's `writable`: options of overlays, and the size in bytes if it is in memory."""
+    """A container's writable layer. `spec` is the launch spec's `writable`: the options of overlays, and the size
+    in bytes if it is in memory.
+    """
 
     def __init__(self, place: str, spec: dict[str, Any], users: int = -1) -> None:
         self.place = place

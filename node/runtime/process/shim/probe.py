@@ -62,7 +62,7 @@ def _try_mounts(directory: str, user_namespace: bool) -> dict[str, Any]:
 
 
 def _remove(place: str) -> None:
-    import shutil  # here: the shims, which are made of the process that has loaded this, need it never
+    import shutil  # imported late, because the shims that fork from this process never need it
 
     shutil.rmtree(place, ignore_errors=True)
 

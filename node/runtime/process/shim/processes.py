@@ -23,7 +23,7 @@ START_ROUNDS = 20  # of that length, for one that is only slow
 NO_STDIO = (-1, -1, -1)
 MAX_WALK = 4096  # processes looked at when killing a tree
 KILL_PASSES = 50  # for processes that fork while they are being killed
-MOVE_PASSES = 50  # who still makes new processes by then makes them inside: all their parents were moved
+MOVE_PASSES = 50  # after that, new processes are born inside, as all their parents were moved
 
 
 def start_container(container: Container, shm: str, pid_owner: int, users: int) -> int:
@@ -108,7 +108,7 @@ def start_exec(container: Container, request: dict[str, Any], stdio: launch.Stdi
 
 
 class Console:
-    """How a terminal's master comes out of the container in which the terminal was opened."""
+    """Passes a terminal's master out of the container in which the terminal was opened."""
 
     def __init__(self) -> None:
         self.outside, self.inside = socket.socketpair()

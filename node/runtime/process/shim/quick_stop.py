@@ -27,8 +27,9 @@ NO_DEFAULT_END = (  # signals whose default action does not end a process
 
 
 def signal_or_default(container: Container, number: int) -> bool:
-    """Send a signal to the container's first process, or end it. True: look again soon (`recheck`), because the
-    process blocks the signal just now, as shells do for a moment when they fork."""
+    """Send a signal to the container's first process, or end it. Return True if the caller must `recheck` soon,
+    because the process blocks the signal just now, as shells do for a moment when they fork.
+    """
     if not container.has_own_pids or number == signal.SIGKILL or number in NO_DEFAULT_END:
         send(container.pid, number)
         return False
@@ -41,8 +42,9 @@ def signal_or_default(container: Container, number: int) -> bool:
 
 
 def recheck(container: Container, number: int) -> bool:
-    """Check on a signal that was blocked when it was sent. Still pending: True. Taken by sigwait, or by a handler
-    set meanwhile: nothing to do. Unblocked without a handler: the kernel has dropped it."""
+    """Check on a signal that was blocked when it was sent, and return True if it is still pending. If sigwait or a
+    new handler took it, there is nothing to do. If it was unblocked without a handler, the kernel has dropped it.
+    """
     masks, bit = _signal_masks(container.pid), 1 << (number - 1)
     if not bit & (masks["SigBlk"] | masks["SigCgt"] | masks["SigIgn"]):
         _carry_out_default(container, number)
@@ -61,8 +63,9 @@ def _carry_out_default(container: Container, number: int) -> None:
 
 
 def _signal_masks(pid: int) -> dict[str, int]:
-    """Read them; all ones for a process that has ended, and for one in sigwait, as tini is: during that call the
-    kernel shows the signals that it waits for as neither blocked nor caught."""
+    """Read a process's signal masks. They are all ones for a process that has ended, and for one in sigwait, as
+    tini is: during that call the kernel shows the signals that it waits for as neither blocked nor caught.
+    """
     unknown = dict.fromkeys(MASKS, -1)
     if _is_in_sigwait(pid):
         return unknown

@@ -180,7 +180,7 @@ def depth(mount: dict[str, Any]) -> int:
 
 
 def _write(path: str, text: str) -> None:
-    """Leave a file alone that has this text: other containers may be reading it."""
+    """Write a file unless it already has this text, because other containers may be reading it."""
     with open(path, "a+", errors="replace") as file:
         file.seek(0)
         if file.read() != text:

@@ -37,8 +37,8 @@ from node.runtime.process.shim.launch import LaunchError
 from node.runtime.process.shim.memory_watch import MemoryWatch
 from node.runtime.process.shim.output_watch import OutputWatch
 
-STALL_CHECK_S = 1.0  # whether somebody attached takes output at all
-RECHECK_S = 0.02  # whether a signal that was blocked has been taken
+STALL_CHECK_S = 1.0  # how often to check whether attached clients take any output
+RECHECK_S = 0.02  # how often to check whether a blocked signal has been taken
 KILL_WAIT_S = 5.0  # for what was sent SIGKILL to be gone, at shutdown
 
 
