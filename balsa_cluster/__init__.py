@@ -28,7 +28,9 @@ _HOMES = {"Cluster": "cluster", "Namespace": "objects"}
 
 
 def __getattr__(name: str) -> Any:
-    """At its first use: the `balsa` command, and projects whose tests need no cluster, do without it."""
+    """Import a public name at its first use, so that the `balsa` command and tests that need no cluster do not pay
+    for the import.
+    """
     if name == "store":
         return import_module(f"{__name__}.store")
     if name not in __all__:

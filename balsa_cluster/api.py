@@ -27,7 +27,8 @@ PATIENCE_S = 20.0
 REQUEST_TIMEOUT_S = 10.0
 PAUSE_S = 0.05
 COME_BACK = (429, 500, 502, 503, 504)
-NO_SCHEMA_FITS = "failed to create typed patch object"  # a 500 of server-side apply that will not pass
+# This 500 of server-side apply is permanent, so it is not retried.
+NO_SCHEMA_FITS = "failed to create typed patch object"
 FAILURES = (OSError, http.client.HTTPException)
 
 Object = dict[str, Any]
@@ -45,7 +46,9 @@ class Api:
     def request(
         self, method: str, path: str, body: Object | None = None, headers: dict[str, str] | None = None
     ) -> Object:
-        """Raises Refused, and BalsaError when no API server answers."""
+        """Send a request and return the decoded JSON answer. Raises Refused, and BalsaError when no API server
+        answers.
+        """
         status, answer = self.request_text(method, path, body, headers)
         document: Object = json.loads(answer)
         if status >= 400:
@@ -55,7 +58,9 @@ class Api:
     def request_text(
         self, method: str, path: str, body: Object | None = None, headers: dict[str, str] | None = None
     ) -> tuple[int, str]:
-        """Raises BalsaError when no API server answers."""
+        """Send a request, retrying while the API is unavailable, and return the status and the body. Raises
+        BalsaError when no API server answers.
+        """
         data = None if body is None else _encoded(body)
         deadline = time.monotonic() + PATIENCE_S
         while True:
@@ -70,7 +75,7 @@ class Api:
             time.sleep(PAUSE_S)
 
     def watch(self, path: str, timeout_s: float) -> Iterator[Object]:
-        """Events until the server ends it, or is silent for too long. Raises `FAILURES`."""
+        """Yield the events of a watch until the server ends it or is silent for `timeout_s`. Raises `FAILURES`."""
         connection = self._connect(timeout_s)
         try:
             connection.request("GET", path)
@@ -81,7 +86,7 @@ class Api:
             connection.close()
 
     def close(self) -> None:
-        """It connects again when it is used again."""
+        """Close the connection. The next request opens a new one."""
         with self._in_use:
             if self._connection is not None:
                 self._connection.close()
@@ -109,12 +114,14 @@ class Api:
 
     @cached_property
     def _access(self) -> tuple[str, ssl.SSLContext]:
-        """The administrator's. OpenSSL takes a key from a file only."""
+        """Return the server's URL and a TLS context with the administrator's certificate. The key goes through a
+        temporary file, because OpenSSL loads keys only from files.
+        """
         config = yaml_documents.parse(self._kubeconfig.read_bytes(), str(self._kubeconfig))[0]
         cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
         context = ssl.create_default_context(cadata=_decoded(cluster, "certificate-authority-data").decode())
-        context.verify_flags &= ~getattr(ssl, "VERIFY_X509_STRICT", 0)  # as `certs.tls` trusts
-        with tempfile.NamedTemporaryFile() as pem:  # closed to others
+        context.verify_flags &= ~getattr(ssl, "VERIFY_X509_STRICT", 0)  # `certs.tls` verifies in the same way
+        with tempfile.NamedTemporaryFile() as pem:  # only this user can read the file
             pem.write(_decoded(user, "client-certificate-data") + b"\n" + _decoded(user, "client-key-data"))
             pem.flush()
             context.load_cert_chain(pem.name)
@@ -122,7 +129,9 @@ class Api:
 
 
 def _encoded(body: Object) -> bytes:
-    """Write JSON that is YAML too, as an apply needs it: YAML has no escapes of surrogate pairs."""
+    """Encode JSON that is also valid YAML, as server-side apply requires. YAML has no escapes for
+    surrogate pairs.
+    """
     text = json.dumps(body, ensure_ascii=False)
     return re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text).encode()
 

@@ -11,7 +11,8 @@ from balsa_cluster.errors import BalsaError, CommandFailed
 
 COMMAND = Path(__file__).with_name("command.py")
 TIMEOUT_S = 300.0
-# Of whoever runs the tests, and not meant for a cluster: they measure, slow or break each Python that is started.
+# These variables of the test runner are kept from a cluster: they measure, slow or break each Python that is
+# started.
 UNWANTED = (
     "COV_CORE_",
     "COVERAGE_",
@@ -45,14 +46,16 @@ class Balsa:
         return {**kept, "BALSA_HOME": str(self.home)}
 
     def __call__(self, *words: str, timeout_s: float = TIMEOUT_S) -> str:
-        """What it prints. Raises CommandFailed."""
+        """Run a `balsa` command and return its standard output. Raises CommandFailed."""
         status, out, complaint = self.run(*words, timeout_s=timeout_s)
         if status:
             raise CommandFailed(f"balsa {' '.join(words)}: {(complaint or out).strip()}")
         return out
 
     def run(self, *words: str, timeout_s: float = TIMEOUT_S) -> tuple[int, str, str]:
-        """Its exit status, output and complaints. Raises BalsaError when it takes too long."""
+        """Run a `balsa` command and return its exit status, standard output and standard error. Raises BalsaError
+        when it takes too long.
+        """
         try:
             done = subprocess.run(
                 [*self.words, *words],

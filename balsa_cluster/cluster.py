@@ -28,7 +28,9 @@ SMALL = {"stores": 1, "apiservers": 1, "schedulers": 1, "controller_managers": 1
 
 
 class Cluster(Namespace):
-    """Its own methods are about the namespace `default`; `namespace(name)` has the same ones for another."""
+    """A Balsa cluster for tests. Its methods act on the namespace `default`; `namespace(name)` has the same ones
+    for another.
+    """
 
     def __init__(
         self,
@@ -39,10 +41,11 @@ class Cluster(Namespace):
         restores: bool = False,
         **settings: Any,
     ) -> None:
-        """`settings` are those of `balsa up`, such as `nodes=1`, and so are `flags`, such as
-        "--flag=apiserver=--event-ttl=2h". `small`: one process of each kind. `home`: the state directory, which
-        must be new; without it, a temporary one. `api_version`: an older release of Kubernetes to pass for, such
-        as "1.33". `restores`: get ready for `snapshot` while the cluster starts."""
+        """Configure a cluster without starting it. `settings` are those of `balsa up`, such as `nodes=1`, and so
+        are `flags`, such as "--flag=apiserver=--event-ttl=2h". With `small`, one process of each kind runs. `home`
+        is the state directory, which must be new; the default is a temporary one. `api_version` is an older release
+        of Kubernetes to emulate, such as "1.33". With `restores`, `snapshot` is prepared while the cluster starts.
+        """
         chosen = {**(SMALL if small else {}), **settings}
         self._flags = [*(f"--{name.replace('_', '-')}={value}" for name, value in chosen.items()), *flags]
         if api_version:
@@ -58,14 +61,15 @@ class Cluster(Namespace):
     # ---- life
 
     def start(self, owner: int = 0) -> None:
-        """Return when it is ready. It is deleted when the process `owner` ends, usually this one. Raises
-        CommandFailed."""
+        """Start the cluster and wait until it is ready. It is deleted when the process `owner` ends, which by
+        default is this one. Raises CommandFailed.
+        """
         if self._restores:
             self._states.prepare()
         self._balsa("up", f"--delete-after={owner or os.getpid()}", *self._flags)
 
     def stop(self) -> None:
-        """Delete it with all its data."""
+        """Stop the cluster and delete all its data."""
         self.close()
         try:
             self._balsa.run("down", "--delete", "--now")
@@ -74,7 +78,7 @@ class Cluster(Namespace):
                 shutil.rmtree(self._balsa.home, ignore_errors=True)
 
     def close(self) -> None:
-        """Let go of it; it goes on."""
+        """Close this object's connections to the cluster. The cluster keeps running."""
         self._api.close()
         self._states.close()
 
@@ -97,7 +101,7 @@ class Cluster(Namespace):
 
     @property
     def environment(self) -> dict[str, str]:
-        """Variables by which other programs find it: KUBECONFIG and BALSA_HOME."""
+        """Return the variables by which other programs find the cluster: KUBECONFIG and BALSA_HOME."""
         return {"KUBECONFIG": str(self.kubeconfig), "BALSA_HOME": str(self._balsa.home)}
 
     def namespace(self, name: str, timeout_s: float = TIMEOUT_S) -> Namespace:
@@ -110,7 +114,9 @@ class Cluster(Namespace):
         return made
 
     def balsa(self, *words: str) -> str:
-        """What this `balsa` command prints, such as `balsa("status")`. Raises CommandFailed."""
+        """Run a `balsa` command on this cluster, such as `balsa("status")`, and return its output. Raises
+        CommandFailed.
+        """
         return self._balsa(*words)
 
     def load_image(self, archive: str | os.PathLike[str]) -> None:
@@ -120,12 +126,12 @@ class Cluster(Namespace):
     # ---- states
 
     def snapshot(self, name: str = "latest") -> None:
-        """Note the state of all objects."""
+        """Record the state of all objects under a name, for `restore`."""
         self._states.ask("snapshot", name)
 
     def restore(self, name: str = "latest", pods_within_s: float = TIMEOUT_S) -> None:
-        """Bring all objects back to that state, and return when the cluster's loops know it, and pods that had to
-        start again are ready. What was paused goes on.
+        """Restore all objects to a snapshot, and return when the cluster's control loops have seen that and
+        restarted pods are ready. Paused processes are resumed.
 
         Objects get their previous content and uid. What was made since is deleted, and its pods end at once. Nodes,
         Leases, Events and the contents of volumes stay as they are. Raises BalsaError.
@@ -141,13 +147,13 @@ class Cluster(Namespace):
         self._balsa("kill", target, *(["--leader"] if leader else []))
 
     def pause(self, target: str, *, leader: bool = False) -> None:
-        """Freeze it until `resume`. Raises CommandFailed."""
+        """Pause a process or a component until `resume` is called. Raises CommandFailed."""
         words = (target, *(["--leader"] if leader else []))
         self._paused.add(words)
         self._balsa("pause", *words)
 
     def resume(self) -> None:
-        """Let everything go on that was paused here."""
+        """Resume every process that was paused through this object."""
         while self._paused:
             with suppress(CommandFailed):  # it was killed meanwhile
                 self._balsa("resume", *self._paused.pop())
@@ -162,8 +168,9 @@ class Cluster(Namespace):
 
     @contextmanager
     def fault(self, kind: str, target: str, **options: object) -> Iterator[list[str]]:
-        """Any fault of `balsa chaos` for as long as the block runs, such as `fault("slow-network", "node-2",
-        delay="200ms")`. It gives the names of what was struck. Raises CommandFailed."""
+        """Inject any fault of `balsa chaos` while the block runs, such as `fault("slow-network", "node-2",
+        delay="200ms")`, and yield the names of its targets. Raises CommandFailed.
+        """
         lasting = {} if kind == "pod-kill" else {"for": "24h"}
         words = [
             f"{name}={str(value).lower() if isinstance(value, bool) else value}"
@@ -179,6 +186,6 @@ class Cluster(Namespace):
                 self._balsa("chaos", "heal", str(injected["id"]))
 
     def export(self, directory: str | os.PathLike[str]) -> None:
-        """Write logs, events, objects and the journal there, for somebody who was not there."""
-        with suppress(BalsaError):  # what could be written helps too
+        """Write the logs, events, objects and journal to a directory, so that a failure can be examined later."""
+        with suppress(BalsaError):  # a partial export is still useful
             self._balsa("export", os.fspath(directory))

@@ -1,4 +1,4 @@
-"""The `balsa` command's way to its own code.
+"""The entry point of the `balsa` command, which finds and runs the command's code.
 
 In a wheel that lies in `_lib`, in a checkout beside this folder. It comes first on the path, so that nobody's own
 `store`, `node` or `cluster`, be it in the working directory, in PYTHONPATH or in another distribution, is taken for
@@ -25,9 +25,10 @@ def main() -> int:
     from cluster.cli import main as run
 
     status = run()
-    gc.freeze()  # or Python would search all that was imported for garbage, as the process ends
+    gc.freeze()  # otherwise Python would scan all imported objects for garbage at exit
     return status
 
 
-if __name__ == "__main__":  # how the test kit starts it: by its path, whatever Python finds by name
+# The test kit runs this file by its path, so that no other module of this name is used.
+if __name__ == "__main__":
     sys.exit(main())

@@ -1,4 +1,4 @@
-"""What can be waited for: a function of (object or None) from words or from a function of the tester's own.
+"""Turn a condition to wait for, given as text or as a function, into a predicate on an object or None.
 
 Available, Available=False        a condition in the object's status, as of its latest generation
 created, deleted
@@ -37,7 +37,7 @@ def parse(wanted: Wanted) -> Check:
 
 
 def words(wanted: Wanted) -> str:
-    """What is not so, when it was waited for in vain."""
+    """Describe the wanted condition, for the message of a wait that has timed out."""
     return wanted if isinstance(wanted, str) else getattr(wanted, "__qualname__", "as asked for")
 
 
@@ -80,7 +80,9 @@ def _value(found: Any, path: str) -> Any:
 
 
 def _has_condition(obj: Object, name: str, status: str) -> bool:
-    """One that was found before the latest change of the spec says nothing."""
+    """Tell whether the object has a condition with this status. A condition that was observed before the latest
+    change of the spec does not count.
+    """
     reported = obj.get("status") or {}
     for each in reported.get("conditions") or ():
         if str(each.get("type")).lower() == name:

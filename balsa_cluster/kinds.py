@@ -11,7 +11,7 @@ from balsa_cluster.api import Api, Object
 from balsa_cluster.errors import BalsaError
 
 DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
-APPEARS_WITHIN_S = 10.0  # a kind whose definition was just made
+APPEARS_WITHIN_S = 10.0  # a kind whose definition was just created may take this long to be served
 PAUSE_S = 0.05
 
 
@@ -21,7 +21,7 @@ class Kind:
     version: str
     resource: str
     name: str  # "Deployment"
-    names: frozenset[str]  # in lower case, all by which it is called
+    names: frozenset[str]  # all names that the kind goes by, in lower case
     namespaced: bool
 
     def path(self, namespace: str = "", name: str = "") -> str:
@@ -36,7 +36,9 @@ class Kinds:
         self._known: list[Kind] = []
 
     def called(self, text: str) -> Kind:
-        """By plural, singular, kind or short name, with the group where that is not clear. Raises BalsaError."""
+        """Find a kind by its plural, singular, kind or short name, followed by its group if the name is ambiguous.
+        Raises BalsaError.
+        """
         name, _, group = text.lower().partition(".")
         return self._find(
             lambda kind: name in kind.names and kind.group.startswith(group),
@@ -66,7 +68,7 @@ class Kinds:
             self._known = fresh
 
     def _discover(self) -> Iterator[Kind]:
-        """The preferred version of a group comes first."""
+        """Yield the kinds that the API's discovery lists, with the preferred version of each group first."""
         for root in ("/api", "/apis"):
             for group in self.api.get(root, DISCOVERY).get("items", ()):
                 for version in group["versions"]:

@@ -18,7 +18,9 @@ Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, An
 
 
 def load(manifests: Iterable[Manifest]) -> list[Object]:
-    """Return the objects in their order, with lists taken apart. Raises BalsaError."""
+    """Return the objects of the manifests in their order, with each List replaced by its items. Raises
+    BalsaError.
+    """
     given = list(manifests)
     found = [
         each for one in given for source, document in _documents(one) for each in _single(document, source)

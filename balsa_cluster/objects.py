@@ -24,8 +24,10 @@ from balsa_cluster.manifests import Manifest
 
 FIELD_MANAGER = "balsa-cluster"
 APPLY = "application/apply-patch+yaml"
-NOT_SERVED = "the server could not find the requested resource"  # rather than an object that is not there
-OF_A_FORMER_LIFE = ("uid", "resourceVersion")  # in an exported object; they count only if it still exists
+# This message means an unknown kind, not a missing object.
+NOT_SERVED = "the server could not find the requested resource"
+# An exported object has these fields, which count only if it still exists.
+OF_A_FORMER_LIFE = ("uid", "resourceVersion")
 TIMEOUT_S = 60.0
 PAUSE_S = 0.05
 KUBECTL_TIMEOUT_S = 300.0
@@ -35,7 +37,7 @@ Objects = list[Object]
 
 
 class Namespace:
-    """`name` is where objects go and are looked for that do not say otherwise themselves."""
+    """Access to a cluster's objects. `name` is the namespace of those that do not name one themselves."""
 
     def __init__(self, name: str, balsa: Balsa, kinds: Kinds | None = None) -> None:
         self.name = name
@@ -48,16 +50,17 @@ class Namespace:
 
     @property
     def kubeconfig(self) -> Path:
-        """For kubectl and client libraries: access as administrator."""
+        """Return the path of the administrator's kubeconfig, for kubectl and client libraries."""
         return self._balsa.home / "kubeconfig"
 
     def apply(self, *manifest: Manifest) -> Objects:
-        """Create or change what files, directories, YAML text or dictionaries describe, in their order. The objects
-        as the cluster has them now. Raises BalsaError."""
+        """Create or update, in order, the objects in files, directories, YAML text or dictionaries, and return them
+        as the cluster has them now. Raises BalsaError.
+        """
         return [self._apply(each) for each in manifests.load(manifest)]
 
     def get(self, target: str) -> Object:
-        """Raises Refused, with the status 404 when there is none."""
+        """Return the object that `target` names. Raises Refused, with the status 404 if it does not exist."""
         return self._api.get(self._path(target))
 
     def list(self, kind: str, selector: str = "") -> Objects:
@@ -65,7 +68,9 @@ class Namespace:
         return _items(self._api.get(self._kinds.called(kind).path(self.name) + query))
 
     def delete(self, target: str, timeout_s: float = TIMEOUT_S) -> None:
-        """Return when it is gone, or was never there; with a timeout of 0 at once. Raises NotReached."""
+        """Delete an object, if it exists, and wait until it is gone. A timeout of 0 does not wait. Raises
+        NotReached.
+        """
         try:
             self._api.request("DELETE", self._path(target))
         except Refused as refused:
@@ -76,7 +81,7 @@ class Namespace:
             self.wait(target, "deleted", timeout_s)
 
     def wait(self, target: str, condition: Wanted = "created", timeout_s: float = TIMEOUT_S) -> Object:
-        """Return the object when it is as `condition` says; it need not exist yet.
+        """Wait until the object meets `condition`, and return it. The object need not exist yet.
 
         `condition`: one of its status ("Available", "Ready=False"), "created", "deleted", a field
         ("jsonpath={.status.phase}=Running"), or a function of the object. Raises NotReached, which explains what is
@@ -111,7 +116,9 @@ class Namespace:
         return text
 
     def kubectl(self, *words: str, input: str | None = None) -> str:
-        """What kubectl prints, for all that has no method here. Raises CommandFailed."""
+        """Run kubectl in this namespace and return its output. Use it for whatever has no method here. Raises
+        CommandFailed.
+        """
         program = shutil.which("kubectl")
         if program is None:
             raise BalsaError(
@@ -138,12 +145,12 @@ class Namespace:
         return kind.path(self.name, name)
 
     def _apply(self, document: Object) -> Object:
-        """Apply on the server's side, with the result that `kubectl apply` has on the client's."""
+        """Apply an object server-side, with the same result as the client-side `kubectl apply`."""
         document = _without_nulls(document)
         kind, metadata = self._kinds.of(document), document["metadata"]
         collection = kind.path(metadata.get("namespace") or self.name)
         create = f"{collection}?{urlencode({'fieldManager': FIELD_MANAGER, 'fieldValidation': 'Strict'})}"
-        if not metadata.get("name"):  # one that the server is to complete can only be created
+        if not metadata.get("name"):  # an object with a generated name can only be created
             return self._api.request("POST", collection, document)
         path = f"{collection}/{quote(metadata['name'], safe=':')}"
         is_exported = not metadata.keys().isdisjoint(OF_A_FORMER_LIFE)
@@ -173,8 +180,9 @@ class Namespace:
             time.sleep(PAUSE_S)  # its definition was just made
 
     def _seen(self, kind: Kind, name: str, deadline: float) -> Iterator[Object | None]:
-        """One after the other, until the deadline; None: there is no such object. API servers may be killed
-        meanwhile."""
+        """Yield each successive state of an object until the deadline, or None while it does not exist. API servers
+        may be killed meanwhile.
+        """
         query = {"fieldSelector": f"metadata.name={name}"}
         while True:
             found = self._api.get(f"{kind.path(self.name)}?{urlencode(query)}")

@@ -28,7 +28,7 @@ from balsa_cluster.objects import Namespace
 
 FIXTURE = "balsa_cluster"
 OWNER = "balsa_owner"  # what xdist's workers are told: the process that a shared cluster belongs to
-MAX_ARTIFACTS = 10  # a suite that fails as a whole does so for one reason
+MAX_ARTIFACTS = 10  # if more tests fail, they probably fail for the same reason
 NAME_LENGTH = 40
 KEPT = """\
 The cluster's logs, events, objects and journal are in {place}. To see what happened:
@@ -45,7 +45,7 @@ def tell_worker(node: Any) -> None:
 
 @contextmanager
 def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """The session's cluster, with a plugin that sets up and cleans up each test that uses it."""
+    """Yield the session's cluster, and register a plugin that sets up and cleans up each test that uses it."""
     if os.environ.get(IN_A_SWEEP):
         with closing(Cluster(home=os.environ["BALSA_HOME"])) as cluster:
             yield cluster
@@ -88,7 +88,9 @@ def _own(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Clust
 
 @contextmanager
 def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """The first worker starts it; it ends with the process that started the workers."""
+    """Yield a cluster that all pytest workers share. The first worker starts it, and it ends with the process that
+    started the workers.
+    """
     given: dict[str, Any] = getattr(config, "workerinput", {})
     if OWNER not in given:
         with _own(config, paths) as cluster:
@@ -117,13 +119,14 @@ def namespace(config: pytest.Config, cluster: Cluster, test: str) -> Iterator[Na
     try:
         yield made
     finally:
-        # A restore leaves nothing of it, and a sweep compares what is in it.
+        # The namespace need not be deleted if a restore removes it, and must stay if a sweep compares its
+        # contents.
         if not (_restores(config) or os.environ.get(IN_A_SWEEP)):
             cluster.delete(f"namespace/{name}", timeout_s=0)
 
 
 class _Tests:
-    """A pytest plugin of its own, which is there as long as the cluster."""
+    """A pytest plugin that sets up and cleans up each test. It is registered for as long as the cluster exists."""
 
     def __init__(self, cluster: Cluster, restores: bool, artifacts: Path) -> None:
         self._cluster = cluster
@@ -160,7 +163,7 @@ class _Tests:
             report.sections.append(("Balsa", KEPT.format(place=shlex.quote(str(place)))))
 
     def _begin(self, item: pytest.Item) -> None:
-        """Before anything of the test itself."""
+        """Take a snapshot before any of the test's own set-up, if the cluster is to be restored after each test."""
         if self._restores and self._begun is not item:
             self._begun = item
             self._cluster.snapshot()
@@ -195,7 +198,7 @@ def _fault(
 
 @contextmanager
 def _repeated(kill: Callable[[], None], every_s: float) -> Iterator[None]:
-    """Once at the start, and with `every_s` again and again."""
+    """Call `kill` once, and then every `every_s` seconds while the block runs, unless `every_s` is 0."""
     kill()
     ended = threading.Event()
 

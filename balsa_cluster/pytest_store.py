@@ -31,7 +31,7 @@ def running(home: Path) -> Iterator[Cluster]:
 
 @contextmanager
 def connected(cluster: Cluster) -> Iterator[BlockingStore]:
-    """Connect to the store, which etcdctl's variables name meanwhile, and delete all keys afterwards."""
+    """Yield a connection to the store, with etcdctl's variables pointing to it, and delete all keys afterwards."""
     try:
         with _pointing_to(_variables(cluster)), connect() as store:
             yield store

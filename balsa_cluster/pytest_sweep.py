@@ -19,7 +19,7 @@ NOT_INHERITED = ("PYTEST_XDIST_", "PYTEST_CURRENT_TEST")
 
 
 class Swept(pytest.Item):
-    """It stands in the place of the marked test, whose fixtures are set up only inside the sweep."""
+    """A pytest item that replaces a marked test, whose fixtures are set up only inside the sweep."""
 
     def __init__(self, *, test: pytest.Item, marker: pytest.Mark, **rest: Any) -> None:
         super().__init__(**rest)

@@ -20,12 +20,14 @@ class States:
         self._in_use = threading.Lock()
 
     def prepare(self) -> None:
-        """Start the command now, so that it has loaded its code when it is first asked."""
+        """Start `balsa snapshot --listen` now, so that it has loaded its code before the first request."""
         with self._in_use:
             self._process = self._process or self._start()
 
     def ask(self, *words: str) -> int:
-        """How many objects were noted, or written. Raises BalsaError."""
+        """Send a command to the `balsa snapshot` process, and return how many objects it recorded or wrote. Raises
+        BalsaError.
+        """
         with self._in_use:
             process = self._process = self._process or self._start()
             assert process.stdin is not None
@@ -48,14 +50,16 @@ class States:
             process, self._process = self._process, None
         if process is None:
             return
-        with process:  # which closes its input, and so ends it
+        with process:  # leaving the block closes the process's input, which ends it
             try:
                 process.communicate(timeout=CLOSE_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 process.kill()
 
     def _start(self) -> subprocess.Popen[str]:
-        """In a session of its own: Ctrl-C is for the tests, which may have something to bring back."""
+        """Start `balsa snapshot --listen` in its own session, so that it survives Ctrl-C and the tests can still
+        restore a snapshot.
+        """
         return subprocess.Popen(
             [*self._balsa.words, "snapshot", "--listen"],
             env=self._balsa.environment,

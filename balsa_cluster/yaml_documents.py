@@ -26,7 +26,7 @@ def parse(raw: bytes | str, source: str) -> list[Any]:
 
 @cache
 def _reader() -> ModuleType:
-    """Load it at its first use, since PyYAML is slow to import."""
+    """Load the YAML reader at its first use, since PyYAML is slow to import."""
     path = (INSTALLED if INSTALLED.is_dir() else CHECKOUT) / "certs" / "yaml_text.py"
     module = ModuleType("balsa_cluster._yaml_text")
     SourceFileLoader(module.__name__, str(path)).exec_module(module)

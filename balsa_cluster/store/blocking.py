@@ -47,7 +47,8 @@ class _Loop:
         try:
             yield entered
         except BaseException as error:
-            # Any error but the block's own: a KeyboardInterrupt that is raised in the loop would end it.
+            # A stand-in replaces the block's own error, since a KeyboardInterrupt raised in the loop would
+            # end the loop.
             self.run(manager.__aexit__(_BlockFailed, _BlockFailed(repr(error)), None))
             raise
         self.run(manager.__aexit__(None, None, None))
@@ -59,7 +60,7 @@ class _Loop:
         self._loop.close()
 
     async def _cancel_all(self) -> None:
-        """End the calls that other threads still wait for."""
+        """Cancel the calls that other threads still wait for."""
         others = asyncio.all_tasks() - {asyncio.current_task()}
         for each in others:
             each.cancel()

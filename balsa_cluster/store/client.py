@@ -62,7 +62,9 @@ class Store:
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
     ) -> TxnResult:
-        """Do `then` if every condition holds, and else `otherwise`, atomically and in one revision."""
+        """Run the operations of `then` if every condition holds, and else those of `otherwise`, atomically and in
+        one revision.
+        """
         request = [*map(_condition, when)], [*map(_request, then)], [*map(_request, otherwise)]
         with _translated():
             answer = await self._client.txn(*request)
@@ -77,7 +79,7 @@ class Store:
         watch = self._client.watch(*_span(key, prefix), start_revision=0 if after is None else after + 1)
         async with aclosing(_Changes(watch)) as changes:
             with _translated():
-                # A watch waits for a member for ever, and a read gives up.
+                # A watch would wait for a member for ever, so a read, which times out, comes first.
                 await self._client.range(_span(key, prefix)[0], count_only=True)
                 await anext(watch)  # from here on the store holds the changes for us
             yield changes
@@ -106,7 +108,9 @@ class Store:
 
 
 class _Changes(AsyncIterator[Change]):
-    """Unlike a generator, it goes on after a wait was cancelled, as by a timeout."""
+    """An iterator of a watch's changes. Unlike a generator, it stays usable after a wait was cancelled, as by a
+    timeout.
+    """
 
     def __init__(self, watch: library.Watch) -> None:
         self._watch = watch

@@ -18,7 +18,7 @@ from balsa_cluster.store._library import types
 from balsa_cluster.store.errors import LeaseLost, _translated
 from balsa_cluster.store.messages import Compare, Entry, Lease, _encoded, _entry, _span
 
-_ATTEMPTS = 5  # of a step that may be repeated, on a store that leaves the outcome of a write unknown
+_ATTEMPTS = 5  # how often a repeatable step is tried when the outcome of a write is unknown
 _RETRY_S = 0.2
 
 
@@ -32,7 +32,7 @@ class Lock:
 
     @property
     def held(self) -> Compare:
-        """The condition for a transaction that must not be applied once the lock has gone to another."""
+        """Return a condition that lets a transaction apply only while this holder still has the lock."""
         return Compare.create_revision(self.key, "=", self.token)
 
 
@@ -122,7 +122,7 @@ async def _predecessor(client: library.StoreClient, name: str, lock: Lock) -> tu
 
 
 async def _deletion(client: library.StoreClient, key: bytes, after_revision: int) -> None:
-    """Wait until the key is deleted, or until the history no longer tells."""
+    """Wait until the key is deleted, or until the revisions that would show it are compacted."""
     watch = client.watch(key, start_revision=after_revision + 1, filters=["NOPUT"])
     try:
         with suppress(library.Compacted):

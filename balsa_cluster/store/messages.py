@@ -24,7 +24,7 @@ class Entry:
 
     @property
     def text(self) -> str:
-        """The value, decoded as UTF-8."""
+        """Return the value, decoded as UTF-8."""
         return self.value.decode()
 
 
@@ -38,7 +38,7 @@ class Lease:
 
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has ended, or has not been renewed for so long that it may have."""
+        """Tell whether the lease has ended, or has not been renewed for so long that it may have."""
         return self._lost.is_set()
 
     async def lost(self) -> None:
@@ -57,7 +57,9 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
-    """`succeeded` says whether all conditions held. `entries` are those that the branch's `Get`s have found."""
+    """The result of a transaction. `succeeded` says whether all conditions held, and `entries` are those that the
+    branch's `Get`s have found.
+    """
 
     succeeded: bool
     revision: int
