@@ -28,4 +28,4 @@ bottom, each layer imports only those below it:
 
 from balsa_compat import hook
 
-hook.install()  # the names of earlier releases
+hook.install()  # this makes the module names of earlier releases importable

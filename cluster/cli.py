@@ -44,7 +44,7 @@ def _run(words: list[str]) -> int:
     words = selection.take(words, 0)
     if sys.platform != "linux" and _answer_without_linux(words):
         return 0
-    if words[:1] == ["at"]:  # it is typed again and again, and needs little
+    if words[:1] == ["at"]:  # `balsa at` is run often and needs few imports
         from cluster.commands import at
 
         return at.main(selection.take(selection.take(words, 1), 2)[1:])
@@ -54,8 +54,9 @@ def _run(words: list[str]) -> int:
 
 
 def _answer_without_linux(words: list[str]) -> bool:
-    """Answer for a command that needs Linux, whose module may not even import here. Return True if its help was
-    asked for and printed, and False for any other command. Raises ClusterError if it was to be run."""
+    """Handle a command that needs Linux on another system, where its module may not even import. Return True if its
+    help was asked for and printed, and False for any other command. Raises ClusterError if it was to be run.
+    """
     from cluster.commands import COMMANDS
     from cluster.components import AT_FIRST_USE, COMPONENTS
 

@@ -20,7 +20,8 @@ from cluster.store_access import StoreAccess
 from store.component.overload import stretched
 
 REQUEST_TIMEOUT_S = 5.0
-ANSWER_TIMEOUT_S = 30.0  # where somebody waits for the answer, and `health.guarded` ends a hopeless wait
+# This applies where a user waits for the answer; `health.guarded` ends a hopeless wait.
+ANSWER_TIMEOUT_S = 30.0
 FAILURES = (OSError, http.client.HTTPException)
 
 
@@ -49,7 +50,7 @@ class ClusterClient:
         return self._document(f"{self.spec.server()}{path}", self.api_context)
 
     def change(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> tuple[int, str]:
-        """Write to the API; the status and, of a refusal, the message. Raises `FAILURES`."""
+        """Send a write to the API, and return the status and, if it is refused, the message. Raises `FAILURES`."""
         url, data = f"{self.spec.server()}{path}", orjson.dumps(body) if body is not None else None
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         status, answer = request(method, url, self.api_context, data, {"Content-Type": kind})

@@ -25,8 +25,8 @@ class IpFamily(StrEnum):
 
 
 ETCD_PREFIX = "/registry"
-SHARED_MEMBER = "store-1"  # the one that other machines reach
-MTU_BYTES = 1450  # what VXLAN leaves of an Ethernet
+SHARED_MEMBER = "store-1"  # other machines reach only this member
+MTU_BYTES = 1450  # this is what VXLAN leaves of Ethernet's MTU
 SERVICE_CIDR_6 = "fd00:10:96::/112"
 CLUSTER_CIDR_6 = "fd00:10:244::/56"
 # What a control-plane machine serves to the others, by the distance from the port of `listen`.
@@ -65,9 +65,11 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class ClusterSpec:
-    """`counts` are by setting ("nodes"), as typed after `balsa up`, and `at_most` has the upper bound of those that
-    follow the load; `ports` are by "apiserver", "store-1/client", …;
-    `joining`: members of the store that were added to a running one and may not have its data yet."""
+    """The stored specification of a cluster. `counts` are by setting ("nodes"), as typed after `balsa up`, and
+    `at_most` has the upper bound of those that follow the load. `ports` are by listener: "apiserver",
+    "store-1/client" and so on. `joining` lists members that were added to a running store and may not have its data
+    yet.
+    """
 
     token: str = ""
     counts: dict[str, int] = field(default_factory=dict)
@@ -91,10 +93,10 @@ class ClusterSpec:
     listen: str = ""  # ADDRESS:PORT, for other machines
     mtu: int = MTU_BYTES  # between pods of two machines
     tls_san: str = ""  # further names of the API servers, with commas
-    machine: Identity | None = None  # from the first `balsa token --control-plane` on
+    machine: Identity | None = None  # this is set by the first `balsa token --control-plane`
     load_balancer_range: str = ""  # on a joined machine: that of the first one
     servers: tuple[Server, ...] = ()  # all control-plane machines; `state.roster` stores them
-    epoch: int = 1  # likewise
+    epoch: int = 1  # `state.roster` stores this too
 
     @property
     def role(self) -> Role:
@@ -104,13 +106,13 @@ class ClusterSpec:
 
     @property
     def is_removed(self) -> bool:
-        """Whether the cluster's machines are known, and this one is not among them."""
+        """Tell whether the cluster's machines are known and this one is not among them."""
         uids = {each.uid for each in self.servers}
         return self.machine is not None and bool(uids) and self.machine.uid not in uids
 
     @property
     def is_store_only(self) -> bool:
-        """Whether the members of the store are all that runs. Any other cluster has an API server."""
+        """Tell whether the cluster runs only the members of the store. Any other cluster has an API server."""
         return self.counts.get("apiservers") == 0
 
     def own_server(self) -> Server:
@@ -126,7 +128,9 @@ class ClusterSpec:
         return f"https://{server.address}:{self.outside()[1] + distance}"
 
     def store_token(self) -> str:
-        """Return the name from which the IDs of the store follow. After a recovery it is another store."""
+        """Return the token from which the store's IDs are derived. A recovery changes it, since it makes another
+        store.
+        """
         return self.token if self.epoch == 1 else f"{self.token}-{self.epoch}"
 
     def gateway(self) -> str:
@@ -177,7 +181,7 @@ class ClusterSpec:
         return next((value for name, _, value in given if name == flag), otherwise)
 
     def kubernetes_version(self) -> str:
-        """Return the release that the cluster passes for, such as `1.33`."""
+        """Return the release of Kubernetes that the cluster emulates, such as `1.33`."""
         return self.flag_value("apiserver", releases.FLAG, f"1.{releases.UNRECORDED}")
 
     def version_flags(self) -> list[str]:

@@ -24,9 +24,9 @@ REQUEST_SIZE_LIMIT_BYTES = 64 * 1024
 ANSWER_SIZE_LIMIT_BYTES = 64 * 1024 * 1024  # each process has its line in it, with all flags
 TIMEOUT_S = 10.0
 REQUEST_TIMEOUT_S = 1.0
-ATTEMPTS = 3  # of a request whose supervisor dies
+ATTEMPTS = 3  # a request is tried this often if the supervisor dies
 BACKLOG = 1024
-SUPERVISOR = "supervisor"  # its own name, where a process is named
+SUPERVISOR = "supervisor"  # the supervisor's name wherever a process is named
 
 Message = dict[str, Any]
 _Handler = Callable[[Message], Mapping[str, Any]]
@@ -104,14 +104,14 @@ class Start(TypedDict):
 
 
 class Freezing(TypedDict):
-    """Take no process for hung while the process `holder` lives, which stops them on purpose."""
+    """Suspend the detection of hung processes while the process `holder` lives, which stops them on purpose."""
 
     op: Literal["freezing"]
     holder: int
 
 
 class Listener(TypedDict):
-    """See cluster/supervisor/listeners.py, as for the next."""
+    """Claim or release a listener that the supervisor holds; see cluster/supervisor/listeners.py."""
 
     op: Literal["listen", "release"]
     pid: int
@@ -127,7 +127,7 @@ class Handover(TypedDict):
 
 
 class Upgrade(TypedDict):
-    """Answer, then become this program; see cluster/supervisor/record.py."""
+    """Answer, then execute this program in place of the supervisor; see cluster/supervisor/record.py."""
 
     op: Literal["upgrade"]
     argv: list[str]
@@ -152,7 +152,9 @@ class ProcessPlan(TypedDict):
 
 
 class ProcessStatus(ProcessPlan):
-    """What is not required here and in `Status` may be missing, as in the answers of earlier releases."""
+    """The status of one process. Fields that are not required here and in `Status` may be missing, as in the
+    answers of earlier releases.
+    """
 
     state: str
     pid: int
@@ -161,7 +163,7 @@ class ProcessStatus(ProcessPlan):
     last_exit: str  # for display; `crashed` is for decisions
     crashed: NotRequired[bool]
     outdated: NotRequired[bool]
-    faults: NotRequired[list[str]]  # likewise, with `cut_off`
+    faults: NotRequired[list[str]]  # for display; `cut_off` is for decisions
     cut_off: NotRequired[bool]
     shortage: NotRequired[str]  # a value of `Shortage`, if that caused the last exit
 
@@ -247,8 +249,9 @@ def call(home: Home, request: Request) -> object:
 
 
 def _exchange(home: Home, line: bytes, attempts: int = ATTEMPTS) -> bytes:
-    """Send the request again if the connection breaks. A successor that knows of a request answers it, so one that
-    gets no answer is forgotten."""
+    """Send a request and return the answer, retrying if the connection breaks. That is safe: a successor answers
+    any request that it knows of, so an unanswered one was forgotten.
+    """
     with socket.socket(socket.AF_UNIX) as connection:
         timeout_s = stretched(TIMEOUT_S)
         connection.settimeout(timeout_s)
@@ -263,7 +266,9 @@ def _exchange(home: Home, line: bytes, attempts: int = ATTEMPTS) -> bytes:
 
 
 def listen(home: Home) -> socket.socket:
-    """The supervisor's end. Only the holder of the lock calls it, so that an old socket file is stale."""
+    """Open the supervisor's control socket. Only the holder of the lock calls this, so an existing socket file is
+    stale.
+    """
     home.control.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX)
     try:

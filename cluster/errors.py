@@ -27,7 +27,7 @@ REMOVED_SERVER = (
 
 
 class ClusterError(Exception):
-    """Its text is the whole message: what is wrong and what to do."""
+    """The base of this package's errors. Its text is the whole message: what is wrong and what to do."""
 
 
 class AlreadyRunning(ClusterError): ...

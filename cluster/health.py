@@ -32,11 +32,12 @@ from cluster.store_access import StoreAccess
 from store.component.overload import Deadline
 from store.component.shortage import Shortage
 
-LOOK_INTERVAL_S = 0.3  # what is over by the next look is no trouble: a restart, the pause of a restore
+# What is over by the next poll, such as a restart or the pause of a restore, is not a problem.
+LOOK_INTERVAL_S = 0.3
 ELECTION_S = 2.0  # for so long the store may be without a leader, and for longer on a busy machine
 ETCD_TIMEOUT_S = 1.2  # a member without a majority says so after a second
 STARTING_S = 10.0  # until then a member may still be reading its log
-RECOVERED_S = 2.0  # a process that has crashed again and again counts when it has run for so long
+RECOVERED_S = 2.0  # a process in a crash loop counts as recovered when it has run this long
 PAUSED, STOPPED, CUT_OFF, DOWN = "paused", "stopped by a signal", "cut off", "down"
 
 Row = control.ProcessStatus
@@ -100,7 +101,7 @@ def guarded(home: Home, work: Callable[[], T], *, api: bool = True) -> T:
 
 
 def _watch(home: Home, api: bool, ended: threading.Event) -> None:
-    """Look again and again until `ended` is set. Raises Unavailable, NotRunning."""
+    """Poll the cluster's health until `ended` is set. Raises Unavailable, NotRunning."""
     election = Deadline(ELECTION_S)
     while not ended.wait(LOOK_INTERVAL_S):
         require(home, api=api)
@@ -116,12 +117,12 @@ def _watch(home: Home, api: bool, ended: threading.Event) -> None:
 
 
 def processes(home: Home) -> list[Row]:
-    """Return the supervisor's rows. Raises NotRunning, ClusterError."""
+    """Return the supervisor's status of each process. Raises NotRunning, ClusterError."""
     return with_signals(control.call(home, {"op": "status"})["processes"])
 
 
 def with_signals(rows: Sequence[Row]) -> list[Row]:
-    """Correct the state of the processes that were stopped past the supervisor, as by `kill -STOP`."""
+    """Correct the state of processes that were stopped without the supervisor, as by `kill -STOP`."""
     return [
         {**row, "state": STOPPED} if row["state"] == "running" and _is_stopped(row["pid"]) else row.copy()
         for row in rows
@@ -157,7 +158,9 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
     context = client.store_context(home)
 
     def health_of(name: str) -> int:
-        """A member without a leader may take long to say so, and is not silent."""
+        """Return the HTTP status of a member's readiness, or 0 if it does not answer. A member without a leader may
+        be slow to say so, and counts as unavailable if `/livez` answers.
+        """
         status: int = 0
         try:
             client.request("GET", f"{members[name]}/livez", context, timeout_s=ETCD_TIMEOUT_S)
@@ -196,7 +199,7 @@ def etcd_trouble(etcd: StoreAccess) -> str:
 
 
 def _unhealthy(etcd: StoreAccess, url: str) -> str:
-    try:  # with an alarm, such as that of a full disk, it still reads
+    try:  # a member with an alarm, such as that of a full disk, still serves reads
         status, _ = client.request(
             "GET", f"{url}/health?exclude=NOSPACE", etcd.context(), timeout_s=ETCD_TIMEOUT_S
         )
@@ -205,7 +208,7 @@ def _unhealthy(etcd: StoreAccess, url: str) -> str:
     return f"{url} has no leader, or is unhealthy" if status == HTTPStatus.SERVICE_UNAVAILABLE else ""
 
 
-# ---- what follows from it; pure
+# ---- pure functions that draw conclusions from the evidence
 
 
 def absence(row: Row) -> str:
@@ -218,12 +221,16 @@ def absence(row: Row) -> str:
 
 
 def _is_cut_off(row: Row) -> bool:
-    """Report whether a fault parts it from the others. Supervisors of earlier releases only describe faults."""
+    """Report whether a fault partitions the process from the others. Supervisors of earlier releases only describe
+    faults.
+    """
     return row.get("cut_off", any(each.startswith("partition") for each in row.get("faults", ())))
 
 
 def _is_between_crashes(row: Row) -> bool:
-    """A process in a crash loop has a PID for much of the time, and answers nobody."""
+    """Tell whether a process is in a crash loop. Such a process has a PID for much of the time, but answers no
+    requests.
+    """
     return row.get("restarts", 0) > 1 and has_crashed(row) and row["uptime_s"] < RECOVERED_S
 
 
@@ -245,12 +252,12 @@ def diagnose(rows: Sequence[Row], *, api: bool = True) -> str:
 
 
 def short_of_something(rows: Sequence[Row]) -> str:
-    """Name the processes that are down because they have run out of something, or return ""."""
+    """Name the processes that are down because a resource is exhausted, or return ""."""
     return _absent([row for row in rows if row.get("shortage") and absence(row) == DOWN])
 
 
 def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -> str:
-    """Say so if too many members know of no leader for the others to be a majority, or return ""."""
+    """Describe the missing leader if the members that may know one are too few for a majority, or return ""."""
     members = store_rows(rows)
     settled = [each["name"] for each in members if each["name"] in statuses and each["uptime_s"] > STARTING_S]
     lost = [name for name in settled if not int(statuses[name].get("leader") or 0)]

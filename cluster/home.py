@@ -47,7 +47,7 @@ NAME_PATTERN = r"[a-z0-9]([a-z0-9.-]{0,38}[a-z0-9])?"
 DEFAULT_NAME = ".balsa"
 UNIX_PATH_LIMIT_BYTES = 107
 LOCK_INTERVAL_S = 0.02
-LOCK_TIMEOUT_S = 0.2  # other commands hold it for a moment, to look or to tidy
+LOCK_TIMEOUT_S = 0.2  # other commands hold the lock briefly, to check it or to clean up
 
 
 def clusters_directory() -> Path:
@@ -109,7 +109,7 @@ class Home:
 
     @property
     def name(self) -> str:
-        """The name of the cluster, or "" for one that is known by its directory."""
+        """Return the name of the cluster, or "" for one that is known by its directory."""
         return self.root.name if self.root.parent == clusters_directory() else ""
 
     @classmethod
@@ -122,8 +122,9 @@ class Home:
 
     @classmethod
     def resolve(cls) -> Home:
-        """`$BALSA_HOME`, else the cluster `$BALSA_NAME`, else `.balsa` of the working directory. Raises
-        ClusterError."""
+        """Return the state directory: `$BALSA_HOME`, else that of the cluster `$BALSA_NAME`, else `.balsa` in the
+        working directory. Raises ClusterError.
+        """
         if not os.environ.get(HOME_VARIABLE) and (name := os.environ.get(NAME_VARIABLE)):
             return cls.named(name)
         try:
@@ -135,22 +136,24 @@ class Home:
 
     @classmethod
     def find(cls) -> Home:
-        """As `resolve`, but where the working directory has no cluster, the nearest directory above that has one
-        will do."""
+        """Return the state directory as `resolve` does, but if the working directory has no cluster, use the
+        nearest directory above that has one.
+        """
         here = cls.resolve()
         return here if here._owner() is not None else cls.find_above(here) or here
 
     @classmethod
     def find_above(cls, here: Home) -> Home | None:
-        """A cluster of this user; somebody else's could send kubectl anywhere. None if `$BALSA_HOME` or
-        `$BALSA_NAME` says which one is meant."""
+        """Find the nearest cluster of this user in the directories above; another user's could send kubectl
+        anywhere. Return None if there is none, or if `$BALSA_HOME` or `$BALSA_NAME` selects a cluster.
+        """
         if os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE):
             return None
         above = (cls(parent / DEFAULT_NAME) for parent in here.root.parent.parents)
         return next((each for each in above if each._owner() == os.geteuid()), None)
 
     def _owner(self) -> int | None:
-        """The user whose cluster it is; None: there is none, or it is closed to us."""
+        """Return the UID of the cluster's owner, or None if there is no cluster or it cannot be accessed."""
         try:
             return (self.membership if self.membership.exists() else self.spec).stat().st_uid
         except OSError:
@@ -195,14 +198,18 @@ class Home:
         return WrongDirectory(f"cannot use {self.root} as the state directory: {error.strerror}")
 
     def is_still(self, lock: int) -> bool:
-        """Whether this is the directory in which `lock` was taken: it may have been removed, or recreated."""
+        """Tell whether this is still the directory in which `lock` was taken. It may have been removed or
+        recreated.
+        """
         try:
             return os.path.samestat(os.fstat(lock), self.lock.stat())
-        except OSError as error:  # a kernel without memory, or a disk that fails, says nothing about that
+        except OSError as error:  # ENOMEM and EIO do not show that the directory is gone
             return error.errno in (errno.ENOMEM, errno.EIO)
 
     def is_running(self) -> bool:
-        """Raises WrongDirectory for one that belongs to another user."""
+        """Tell whether a process holds the cluster's lock. Raises WrongDirectory if the directory belongs to
+        another user.
+        """
         try:
             descriptor = os.open(self.lock, os.O_RDONLY)
         except (FileNotFoundError, NotADirectoryError):
@@ -218,7 +225,7 @@ class Home:
         return False
 
     def note_pid(self, lock: int) -> None:
-        """This process is the one that `lock` is held by."""
+        """Write this process's PID into the lock file, to name it as the holder."""
         try:
             os.ftruncate(lock, 0)
             os.pwrite(lock, str(os.getpid()).encode(), 0)

@@ -21,9 +21,10 @@ WORKING = ("", "learner", *_VOTERS)  # values of `Machine.store`
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """`store` is the role of its member, and empty on an existing etcd. `votes` counts its voting members, running
-    or not. `parts` says how many processes of each component run, and `problems` names those that do not.
-    `rivals` names the machines of a second cluster that it has met."""
+    """The status of a control-plane machine. `store` is the role of its member, and empty on an existing etcd.
+    `votes` counts its voting members, running or not. `parts` says how many processes of each component run, and
+    `problems` names those that do not. `rivals` names the machines of a second cluster that it has met.
+    """
 
     name: str
     address: str
@@ -44,7 +45,7 @@ class Machine:
 
 
 def survey(cluster: ClusterClient) -> list[Machine]:
-    """Ask all machines, which takes `other_servers.TIMEOUT_S` if one is off."""
+    """Collect the status of all control-plane machines, which takes `other_servers.TIMEOUT_S` if one is off."""
     spec = cluster.spec
     servers = sorted([spec.own_server(), *spec.other_servers()], key=lambda each: each.number)
     urls = {

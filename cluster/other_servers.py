@@ -54,7 +54,7 @@ def ask(
 
 
 def clock_skew(error: BaseException) -> str:
-    """Say of a machine what is wrong if a request to it failed on the dates of its certificate, or return ""."""
+    """Describe a machine's clock skew if a request to it failed on the dates of its certificate, or return ""."""
     if not isinstance(error, ssl.SSLCertVerificationError) or error.verify_code not in _WRONG_DATES:
         return ""
     now = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())
@@ -69,12 +69,14 @@ def call(cluster: ClusterClient, machine: str, request: control.Request) -> Any:
         server := next((each for each in cluster.spec.other_servers() if each.name == machine), None)
     ) is None:
         raise NoSuchProcess(f"there is no control-plane machine {machine!r}; `balsa status` lists them")
-    ask(cluster, server, "/roster")  # briefly, since it may be off
+    ask(cluster, server, "/roster")  # this fails quickly if the machine is off
     return ask(cluster, server, "/supervisor", request, control.TIMEOUT_S)
 
 
 def reports(cluster: ClusterClient, servers: Iterable[Server]) -> dict[Server, Report | None]:
-    """Ask machines how they stand. One that does not answer, or is another by now, has None."""
+    """Fetch the status of several machines. One that does not answer, or has been replaced by another, maps to
+    None.
+    """
 
     def or_none(server: Server) -> Report | None:
         with suppress(ClusterError):
@@ -85,7 +87,7 @@ def reports(cluster: ClusterClient, servers: Iterable[Server]) -> dict[Server, R
 
 
 def report(cluster: ClusterClient, server: Server) -> Report | None:
-    """Ask a machine how it stands, and return None if another one answers there. Raises ClusterError."""
+    """Fetch a machine's status, and return None if another machine answers at its address. Raises ClusterError."""
     found: Report = ask(cluster, server, "/status")
     return found if found["uid"] == server.uid else None
 
@@ -126,7 +128,9 @@ def is_alive(cluster: ClusterClient, server: Server) -> bool:
 
 
 def together(work: Callable[[T], R], items: Iterable[T]) -> Iterator[tuple[T, R]]:
-    """Yield each item with its result as soon as that is there. Nobody waits for those that are not read."""
+    """Run `work` on all items in threads, and yield each item with its result as it finishes. Unread results are
+    not waited for.
+    """
     results: queue.SimpleQueue[tuple[T, Any, Exception | None]] = queue.SimpleQueue()
 
     def run(item: T) -> None:

@@ -14,10 +14,10 @@ class Role(Enum):
 
     @property
     def is_server(self) -> bool:
-        """Whether the cluster has a list of control-plane machines that this one is, or was, on."""
+        """Tell whether the cluster has a list of control-plane machines that this one is, or was, on."""
         return self in (Role.FIRST_SERVER, Role.JOINED_SERVER)
 
     @property
     def has_joined(self) -> bool:
-        """Whether `balsa join` has given it its node."""
+        """Tell whether this machine got its node through `balsa join`."""
         return self in (Role.JOINED_SERVER, Role.WORKER)

@@ -46,7 +46,8 @@ class Group(StrEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class Setting(ABC):
-    """`name` is its flag without the leading dashes. `default` is as the help text shows it.
+    """A setting of `balsa up`. `name` is its flag without the leading dashes. `default` is as the help text shows
+    it.
 
     `unavailable(value)` says why this machine cannot have a value, and `refusal(old, new)` why an existing cluster
     cannot make a change; both return "" when there is no reason. `bare` is the value of the flag without one.
@@ -75,7 +76,7 @@ class Setting(ABC):
 
     @property
     def is_list(self) -> bool:
-        """Whether it takes several values, with commas between them."""
+        """Tell whether the setting takes several values, separated by commas."""
         return self.metavar.endswith(",...")
 
     def risks(self, value: Any) -> list[str]:
@@ -100,7 +101,7 @@ class Setting(ABC):
 @dataclass(frozen=True, kw_only=True)
 class ComponentFlag(Setting):
     components: tuple[str, ...]
-    flag: str = ""  # where the components call it otherwise
+    flag: str = ""  # this is set where the components name the flag differently
 
     def get(self, spec: ClusterSpec) -> str:
         return spec.flag_value(self.components[0], self._flag(), self.default)
@@ -125,7 +126,9 @@ class FeatureGates(ComponentFlag):
 
 @dataclass(frozen=True, kw_only=True)
 class KubernetesVersion(ComponentFlag):
-    """Even the default is stored, so that a later Balsa with a newer default does not raise a cluster."""
+    """The setting of the Kubernetes version. Even its default is stored, so that a later Balsa with a newer default
+    does not upgrade a cluster.
+    """
 
     def parse(self, text: str) -> str:
         if (release := f"1.{releases.minor_of(text)}") not in releases.MINORS:
@@ -229,7 +232,9 @@ class ApiPort(Setting):
         return spec.ports.get("apiserver", self.default)
 
     def put(self, spec: ClusterSpec, value: int | None) -> ClusterSpec:
-        """The default is no entry, until `spec_file.completed` finds a free port."""
+        """Return the specification with the API server's port set. The default leaves no entry, so that
+        `spec_file.completed` finds a free port.
+        """
         others = {name: port for name, port in spec.ports.items() if name != "apiserver"}
         return replace(spec, ports={"apiserver": value, **others} if value else others)
 

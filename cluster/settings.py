@@ -69,14 +69,14 @@ class EtcdServers(Field):
         return ",".join(dict.fromkeys(urls))
 
     def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
-        """Without an etcd, its other settings go too."""
+        """Return the specification with the etcd servers set. Clearing them resets the other etcd settings too."""
         usual = {} if value else {each.key: each.get(ClusterSpec()) for each in OF_ETCD}
         return super().put(replace(spec, **usual), value)
 
 
 @dataclass(frozen=True, kw_only=True)
 class _StoreOnly(Setting):
-    """It is stored as the numbers of all other processes, which are 0."""
+    """The setting `--store-only`. It is stored as a count of 0 for all other processes."""
 
     def get(self, spec: ClusterSpec) -> str:
         return ON if spec.is_store_only else OFF
@@ -95,7 +95,7 @@ def _range_refusal(old: str, _: str) -> str:
 
 
 def _network_refusal(old: str, _: str) -> str:
-    """Its addresses follow from it."""
+    """Return the message that refuses a change of the network mode, on which the cluster's addresses depend."""
     return (
         f"the network mode of an existing cluster cannot be changed: it is {old}; nothing was changed. "
         f"To create another cluster beside it, set {HOME_VARIABLE} to a new directory"

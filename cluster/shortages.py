@@ -62,7 +62,7 @@ def cgroup_of(pid: int, controller: str) -> Path:
 
 @contextmanager
 def noticing_deletion(home: Home) -> Iterator[None]:
-    """If the block fails after the state directory was deleted, raise a ClusterError that says that instead."""
+    """Raise a ClusterError that names the deletion, if the block fails after the state directory was deleted."""
     directory = os.open(home.logs, os.O_PATH)
     try:
         yield
@@ -118,7 +118,9 @@ def _is_out_of_descriptors(pid: str) -> bool:
 
 
 def _of_pids(home: Home) -> Iterator[str]:
-    """Check the supervisor's cgroup, or else ours, and those above it."""
+    """Yield a message for each cgroup at its PID limit, among the supervisor's (or else this process's) and those
+    above it.
+    """
     group = cgroup_of(_supervisor(home) or os.getpid(), "pids")
     for each in (group, *group.parents):
         with suppress(FileNotFoundError, ValueError):  # no controller there, or "max"

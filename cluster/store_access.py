@@ -22,7 +22,7 @@ REQUEST_TIMEOUT_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class StoreAccess:
-    """The fields are named as the API server's flags, which begin with --etcd-."""
+    """How to reach a cluster's store. The fields are named as the API server's flags, which begin with --etcd-."""
 
     servers: str
     cafile: str = ""
@@ -49,7 +49,7 @@ class StoreAccess:
         return [f"--etcd-{name.replace('_', '-')}={getattr(self, name)}" for name in given]
 
     def variables(self) -> dict[str, str]:
-        """Return those of etcdctl. Raises ClusterError."""
+        """Return the environment variables that point etcdctl at this store. Raises ClusterError."""
         login = self.login()
         given = {"ENDPOINTS": self.servers, "CACERT": self.cafile, "CERT": self.certfile, "KEY": self.keyfile}
         given["USER"] = f"{login.user}:{login.password}" if login else ""

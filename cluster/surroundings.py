@@ -1,4 +1,4 @@
-"""What the `balsa` command inherits from whoever starts it, and cannot work with."""
+"""Reset inherited process settings that the `balsa` command cannot work with."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ _SUPERVISORS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD}
 
 
 def settle() -> None:
-    """Make signals and the encoding usual. SIGINT and SIGHUP stay ignored, as `&` and `nohup` mean them."""
+    """Reset inherited signal settings, and make sure that the encoding is UTF-8. SIGINT and SIGHUP stay ignored, as
+    `&` and `nohup` intend.
+    """
     for number in (signal.SIGCHLD, signal.SIGTERM):  # without SIGCHLD, no child can be waited for
         if signal.getsignal(number) == signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL)
@@ -22,8 +24,10 @@ def settle() -> None:
 
 
 def _execute_in_utf8() -> None:
-    """Start again in UTF-8, which the arguments, variables and paths of pods have. Our other interpreters ignore
-    Python's own variables, so the locale has to say it; where that one is missing, Python takes UTF-8 too."""
+    """Re-execute this command with UTF-8, the encoding of pods' arguments, variables and paths. Balsa's other
+    interpreters ignore Python's own variables, so the locale is set; where that locale is missing, Python uses
+    UTF-8 too.
+    """
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONUTF8"}
     environment["LC_ALL" if os.environ.get("LC_ALL") else "LC_CTYPE"] = "C.UTF-8"
     os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], {**environment, _REEXECUTED: "1"})

@@ -15,7 +15,9 @@ ROOM_SHARE = 0.25
 
 @dataclass(slots=True)
 class Budget:
-    """`chosen_bytes`: the user's limit for each measurement, which replaces ours."""
+    """Limits how much a run writes to the store. `chosen_bytes` is the user's limit for each measurement, which
+    replaces the default.
+    """
 
     chosen_bytes: int = 0
     spent_bytes: int = 0

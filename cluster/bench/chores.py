@@ -12,7 +12,7 @@ from store.component.overload import Deadline
 
 RETRY_S, RETRY_INTERVAL_S = 15.0, 0.2
 WORKERS = 16
-# Of HTTP, and of gRPC; 0: there was no answer.
+# These HTTP and gRPC codes are retried; 0 means that there was no answer.
 TRANSIENT_CODES = (0, 429, 500, 502, 503, 504, 2, 4, 14)
 EXPIRED_CODES = (401, 16)
 
@@ -21,7 +21,7 @@ C = TypeVar("C", bound=Client[Any])
 
 
 async def retried(client: Client[Any], send: Callable[[], Awaitable[T]]) -> T:
-    """Send until there is an answer that another try would not change. Raises Failed."""
+    """Retry a request until it gets an answer that another attempt would not change. Raises Failed."""
     deadline, renew = Deadline(RETRY_S), client.server.renew_token
     while True:
         try:
@@ -43,7 +43,7 @@ async def for_each(
     workers: int = WORKERS,
     timeout_s: float = REQUEST_TIMEOUT_S,
 ) -> None:
-    """Do something for all items, with several clients at once. Raises the first failure."""
+    """Call `do` for each item, with several clients at once. Raises the first failure."""
     left = iter(items)
 
     async def work(index: int) -> None:

@@ -102,7 +102,7 @@ C = TypeVar("C", bound=Connection)
 
 
 class Client(Generic[C]):
-    """`index` spreads clients over the server's URLs."""
+    """A client with one connection at a time. `index` spreads clients over the server's URLs."""
 
     ALPN: ClassVar[str]
 
@@ -129,7 +129,9 @@ class Client(Generic[C]):
         return connection if connection and connection.is_usable and connection.answer is None else None
 
     def answered_s(self) -> float:
-        """Return when the last answer was read. Its task goes on later, after other connections have been read."""
+        """Return when the last answer was read. The waiting task resumes only later, after other connections have
+        been read.
+        """
         return self._connection.answered_s if self._connection else time.monotonic()
 
     async def connected(self) -> C:

@@ -23,15 +23,17 @@ RECOVERY_TIMEOUT_S, RECOVERY_INTERVAL_S = 60.0, 0.2
 
 
 def entries(texts: Sequence[str], seconds: float) -> list[Entry]:
-    """Read faults. Each has an equal part of the time, and by default lasts its middle third. Raises BadPlan."""
+    """Parse faults. Each gets an equal share of the time, and by default lasts for the middle third of it. Raises
+    BadPlan.
+    """
     return [plan.entry(words.split(each), default_for=f"{seconds / len(texts) / 3:.3f}s") for each in texts]
 
 
 class Faults:
-    """Those of one measurement. `blows` has their times, in seconds of the measurement."""
+    """The faults of one measurement. `blows` has their times, in seconds since the measurement began."""
 
     def __init__(self, ask: ClusterClient, planned: Sequence[Entry]) -> None:
-        """Draw the victims. Raises BadPlan if the cluster has none."""
+        """Choose the targets of the faults at random. Raises BadPlan if the cluster has none."""
         self._cluster = ask
         processes = strikes.victims(ask.home)
         self._strikes = [_drawn(each, processes) for each in planned]
@@ -76,7 +78,9 @@ class Faults:
                 control.call(self._cluster.home, {"op": "heal", "ids": leases})
 
     async def until_well(self) -> str:
-        """Wait until all that was struck is back; return what is still wrong after the time for that."""
+        """Wait until all targets of the faults have recovered. Return "", or what is still wrong after
+        the timeout.
+        """
         struck, deadline = {name for each in self.blows for name in each.struck}, Deadline(RECOVERY_TIMEOUT_S)
         while True:
             why = await asyncio.to_thread(steady.unwell, self._cluster, struck)

@@ -22,7 +22,7 @@ from typing import Any, Generic, Self, TypeVar
 from cluster.bench.connection import Client, Failed
 from cluster.bench.tally import Tally
 
-BACKOFF_S = 0.02  # after a failure in a closed loop, which would otherwise spin on a refused connection
+BACKOFF_S = 0.02  # a closed loop pauses after a failure, or it would spin on a refused connection
 THROTTLED_S = 1.0  # after 429 Too Many Requests: the least that an API server's Retry-After asks for
 STOP_GRACE_S = 1.0  # for the requests that are under way when a run is interrupted
 
@@ -33,9 +33,11 @@ class Load(Generic[C]):
     """What the clients of one workload do. Entering prepares it; then it can be measured any number of times."""
 
     unit = "requests"
-    counts_itself = False  # it tells `tally` of its successes, which are not the answers to its requests
+    # If true, the load reports its successes to `tally` itself, since they are not the answers to its
+    # requests.
+    counts_itself = False
     write_bytes = 0  # about how much one request adds to the store's history
-    fill_bytes = 0  # and how much its preparation adds
+    fill_bytes = 0  # about how much the preparation adds to the store's history
     first_s: float | None = None  # the latency of the first request, where that has to fill a cache
 
     def __init__(self) -> None:
@@ -54,7 +56,7 @@ class Load(Generic[C]):
         await self.close()
 
     async def prepare(self) -> None:
-        """Make what the requests need, and send one of them, so that a refusal is seen at once. Raises Failed."""
+        """Create what the requests need, and send one of them, so that a refusal is seen at once. Raises Failed."""
         with self.client(0) as client:
             await self.request(client, next(self.numbers), monotonic())
 
@@ -66,10 +68,10 @@ class Load(Generic[C]):
         raise NotImplementedError
 
     async def settle(self) -> None:
-        """Wait for what the requests of a measurement have set off."""
+        """Wait for the effects of a measurement's requests."""
 
     async def close(self) -> None:
-        """End its tasks and connections."""
+        """Cancel the load's tasks and close its connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +80,14 @@ class Pace:
     seconds: float
     warm_up_s: float = 0.0
     rate: float = 0.0  # per second, of all clients together; 0: as fast as they are answered
-    max_requests: float = math.inf  # then the measurement ends early
+    max_requests: float = math.inf  # the measurement ends early after this many requests
 
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """`cpu_share`: of one core, which the generator used. `busy_share`: with the time that it waited for a core."""
+    """The raw result of a measurement. `cpu_share` is the share of one core that the generator used, and
+    `busy_share` adds the time that it waited for a core.
+    """
 
     tally: Tally
     sent: int  # with the warm-up
@@ -116,7 +120,9 @@ class Generator:
                 await cancel(*tasks)
 
     async def _connect(self, clients: Sequence[Client[Any]]) -> None:
-        """Keep the handshakes out of the measurement. After a failure, the requests count what goes wrong."""
+        """Connect the clients in advance, to keep handshakes out of the measurement. A failure is left for the
+        requests to count.
+        """
         with suppress(Failed):
             for client in clients:
                 if not self._stop.is_set():
@@ -136,7 +142,7 @@ class Generator:
             await _first_of(stopped, finished)
             await _first_of(finished, timeout_s=STOP_GRACE_S)
             if finished.done():
-                finished.result()  # a client that has crashed is no slow server
+                finished.result()  # a client's crash must be raised, not mistaken for a slow server
         finally:
             await cancel(stopped, finished)
         due = min(math.ceil((tally.to_s - self._start_s) * self._pace.rate), self._pace.max_requests)

@@ -211,7 +211,7 @@ class GrpcClient(Client[GrpcConnection]):
         return await (self.free() or await self.connected()).call(method, message, None)
 
     async def stream(self, method: str, message: bytes, on_message: OnMessage) -> None:
-        """Send one message, and hand on all that answer it. Raises Failed when the stream ends."""
+        """Send one message, and pass each answer to `on_message`. Raises Failed when the stream ends."""
         await (await self.connected()).call(method, message, on_message)
         raise Failed(LOST)
 

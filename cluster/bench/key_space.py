@@ -13,7 +13,7 @@ from cluster.bench.http1 import HttpClient
 from store.client.types import prefix_end
 
 ROOT = b"/balsa-bench/"
-MAX_ABANDONED = 100  # that are found at a time
+MAX_ABANDONED = 100  # at most this many key spaces are found at a time
 FILL_KEYS, FILL_BYTES = 100, 512 * 1024  # in one transaction; etcd takes 128 operations and 1.5 MiB
 DEFAULT_QUOTA_BYTES = 2 * 1024**3
 ROOM_TIMEOUT_S = 2.0
@@ -60,7 +60,7 @@ class KeySpace:
         self.server = server
         self.prefix = ROOT + run.encode() + b"/"
         self.end = prefix_end(self.prefix)
-        self.leases: set[int] = set()  # that may be granted and are not revoked
+        self.leases: set[int] = set()  # these leases may have been granted and are not revoked yet
 
     def __str__(self) -> str:
         return f"the keys below {self.prefix.decode()}"
@@ -77,7 +77,7 @@ class KeySpace:
         await chores.for_each(GrpcClient, self.server, range(0, count, at_once), write)
 
     async def remove(self) -> None:
-        """Revoke its leases and delete its keys. Raises Failed."""
+        """Revoke the key space's leases and delete its keys. Raises Failed."""
         await chores.for_each(GrpcClient, self.server, list(self.leases), self._revoke)
         with GrpcClient(self.server) as client:
             await ask(client, etcd.DELETE_RANGE, etcd.range_(self.prefix, self.end))

@@ -81,7 +81,7 @@ async def abandoned(server: Server, timeout_s: float) -> list[Namespace]:
 
 class Namespace:
     def __init__(self, server: Server, run: str, suffix: str = "") -> None:
-        """`suffix` numbers the further namespaces of cluster-load."""
+        """Name the namespace of a run. `suffix` numbers the additional namespaces of cluster-load."""
         self.server, self.run = server, run
         self.name = PREFIX + run + suffix
         self._path = f"{NAMESPACES}/{self.name}"
@@ -94,7 +94,9 @@ class Namespace:
         return f"{'/apis/apps/v1' if kind == 'deployment' else '/api/v1'}/namespaces/{self.name}/{kind}s"
 
     async def create(self) -> None:
-        """Create it with a service account, since pods need one and there may be no controller to make it."""
+        """Create the namespace and a service account, since pods need one and there may be no controller to make
+        it.
+        """
 
         def named(name: str) -> dict[str, Any]:
             return {"metadata": {"name": name, "labels": {objects.LABEL: self.run}}}
@@ -139,7 +141,7 @@ class Namespace:
             await chores.for_each(HttpClient, self.server, names, delete)
 
     async def remove(self) -> None:
-        """Delete it, and wait until it is gone. Raises Failed."""
+        """Delete the namespace, and wait until it is gone. Raises Failed."""
         accounts = self.collection("serviceaccount")
         with HttpClient(self.server) as client:
             if self._was_refused or await ask(client, "GET", self._path, ignored=[NOT_FOUND]) is None:
@@ -158,7 +160,7 @@ class Namespace:
                 await asyncio.sleep(REMOVAL_INTERVAL_S)
 
     async def _finalize(self, client: HttpClient, namespace: dict[str, Any]) -> None:
-        """Do the work of the namespace controller, for an API server that runs without one."""
+        """Empty and finalize the namespace, for an API server that runs without a namespace controller."""
         for kind in ("deployment", "pod", "configmap", "serviceaccount", "event"):
             await ask(client, "DELETE", f"{self.collection(kind)}?gracePeriodSeconds=0", ignored=[NOT_FOUND])
         await ask(client, "PUT", f"{self._path}/finalize", {**namespace, "spec": {}}, [NOT_FOUND, CONFLICT])

@@ -18,11 +18,13 @@ from store.component.overload import stretched
 
 Place = KeySpace | Namespace
 
-ANSWER_TIMEOUT_S = 1.8  # with the start of the command, less than 3 s
+ANSWER_TIMEOUT_S = 1.8  # with the command's start-up, this stays below 3 s
 
 
 async def reach(target: Target, sides: Collection[str], remarks: list[str]) -> list[Place]:
-    """Make sure that the target answers, and return what killed runs have left. Raises ClusterError."""
+    """Check that the target answers, and return the namespaces and key spaces that killed runs have left. Raises
+    ClusterError.
+    """
     await asyncio.to_thread(target.require, API in sides)
     timeout_s, found = stretched(ANSWER_TIMEOUT_S), list[Place]()
     if target.store and STORE in sides:
@@ -67,7 +69,7 @@ async def _log_in(store: Server, login: tuple[str, str], timeout_s: float) -> st
 
 
 async def remove(target: Target, place: Place) -> str:
-    """Remove a place with all in it; return why that is not possible, or ""."""
+    """Remove a namespace or a key space with its contents. Return why that is not possible, or ""."""
     try:
         await asyncio.to_thread(target.require, isinstance(place, Namespace))
         await place.remove()

@@ -17,17 +17,19 @@ CLIENTS, SECONDS, FAULT_SECONDS = 16, 10.0, 15.0
 VALUE_BYTES = 256
 CLUSTER_LOAD, PODS = "cluster-load", 3000
 CREATE, REST, ROLLOUT, DELETE = PHASES = ("create", "rest", "rollout", "delete")
-TOUR = ("store-put", "store-range", "api-create", "api-get")  # of a plain `balsa bench`
+TOUR = ("store-put", "store-range", "api-create", "api-get")  # a plain `balsa bench` runs these
 TOUR_SECONDS = 2.5  # for each of its six steps, which with warm-up and cleanup makes about 30 s
 
 
 class BadUsage(ClusterError):
-    """What was asked for makes no sense; nothing has been measured."""
+    """The arguments are invalid; nothing has been measured."""
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """The first encoding and kind are the defaults. An option that is empty or 0 here does not apply."""
+    """A kind of load with its options. The first encoding and kind are the defaults. An option that is empty or 0
+    here does not apply.
+    """
 
     help: str
     side: str = API
@@ -72,7 +74,9 @@ WORKLOADS = {
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One measurement. Those that are equal can be compared. `size_bytes` 0: an object's natural size."""
+    """The parameters of one measurement; results of equal steps can be compared. A `size_bytes` of 0 means an
+    object's natural size.
+    """
 
     workload: str
     clients: int
@@ -87,7 +91,7 @@ class Step:
 
     @property
     def title(self) -> str:
-        """Name the workload, and whatever of it but the number of clients is worth saying."""
+        """Name the workload and its notable options, without the number of clients."""
         usual = step(self.workload)
         is_store = WORKLOADS[self.workload].side == STORE
         words = (
@@ -130,7 +134,9 @@ class Choices:
 
 
 def steps(names: Sequence[str], choices: Choices, sides: Sequence[str] = (STORE, API)) -> list[Step]:
-    """Make a step of each combination. `sides`: those that the target has. Raises BadUsage."""
+    """Make a step for each combination of workload and options. `sides` says whether the target has a store, an API
+    or both. Raises BadUsage.
+    """
     for name in names:
         _check(name, sides)
     chosen = names or [name for name in TOUR if WORKLOADS[name].side in sides]

@@ -21,8 +21,8 @@ FORMAT = 1
 BUSY_LOAD = 1.5  # for each core
 FILE_MARK = re.compile(rb'\{\s*"balsa_bench":')
 PERCENTILES = {"p50": 50, "p90": 90, "p99": 99, "p99.9": 99.9, "max": 100}
-POINT_SAMPLES = 25  # slices are joined until a point has so many samples,
-LEAST_POINTS = 20  # as long as so many points stay
+POINT_SAMPLES = 25  # slices are merged until a point has this many samples
+LEAST_POINTS = 20  # merging stops before fewer than this many points remain
 
 
 class Point(msgspec.Struct):
@@ -59,7 +59,7 @@ class Comparison(msgspec.Struct):
     baseline_per_s: float
     ratio: float
     p99_ratio: float | None
-    differences: list[str] = []  # in how the two were measured
+    differences: list[str] = []  # how the conditions of the two measurements differ
 
 
 class Objective(msgspec.Struct):

@@ -48,7 +48,7 @@ class Settings:
 
 
 class Run:
-    """Fills in an outcome, and hands each result to `measured` as soon as it has it."""
+    """One benchmark run. It fills in an outcome, and passes each result to `measured` as soon as it has it."""
 
     def __init__(
         self, target: Target, settings: Settings, outcome: Outcome, measured: Callable[[Result], None]
@@ -58,8 +58,8 @@ class Run:
         self._places: dict[str, Place] = {}
         self._budget = Budget(settings.max_write_bytes)
         self._stop = asyncio.Event()
-        self._cancellable: asyncio.Future[Any] | None = None  # what a signal ends
-        self._is_careful = False  # the first signal must let what goes on end by itself
+        self._cancellable: asyncio.Future[Any] | None = None  # a signal cancels this
+        self._is_careful = False  # while true, the first signal lets the current work finish
         self._doing = "connecting"
         self._began_s = monotonic()
         self._load: Load[Any] | None = None  # while it is measured
@@ -78,7 +78,9 @@ class Run:
         return f"{self._doing}: {passed_s:.0f} of {tally.seconds:.0f} s, {number(per_s)}/s"
 
     def overdue(self) -> str:
-        """Say so if the target should have answered by now, and only a busy machine keeps the run waiting."""
+        """Return a remark if the target should have answered by now and only a busy machine keeps the run waiting,
+        or "".
+        """
         is_late = (
             self._doing == "connecting" and monotonic() - self._began_s > places.ANSWER_TIMEOUT_S + GRACE_S
         )
@@ -86,7 +88,7 @@ class Run:
         return remark if is_late else ""
 
     async def run(self) -> None:
-        """Raises ClusterError if the target cannot be measured at all."""
+        """Run the benchmark's steps and clean up. Raises ClusterError if the target cannot be measured at all."""
         await self._reach()
         for each in SIGNALS:
             asyncio.get_running_loop().add_signal_handler(each, self._interrupt)
@@ -103,7 +105,7 @@ class Run:
         sides = {WORKLOADS[each.workload].side for each in self._settings.steps}
         for place in await places.reach(self._target, sides, self._outcome.remarks):
             self._outcome.remarks.append(f"An earlier run has left {place}; {CLEAN} removes that.")
-        self._faults()  # which refuses those that cannot strike
+        self._faults()  # this refuses faults that have no target
 
     def _interrupt(self) -> None:
         is_first, self._outcome.interrupted = not self._stop.is_set(), True
@@ -215,7 +217,9 @@ class Run:
                 await faults.heal()
 
     async def _recover(self, step: Step, faults: Faults) -> None:
-        """Wait for what was struck, also after a signal: the cleanup needs the cluster."""
+        """Wait until the targets of the faults have recovered, even after a signal, since the cleanup needs the
+        cluster.
+        """
         self._doing = f"{step}: waiting for the recovery"
         if not self._stop.is_set():
             self._outcome.failures += faults.left_out(self._outcome.results[-1].seconds)
@@ -234,7 +238,9 @@ class Run:
         return self._places[side]
 
     async def _allowance_bytes(self, place: Place) -> int:
-        """Ask the store for its room, unless it may be another one than that of the API server."""
+        """Return how many bytes a measurement may write. The store is asked for its free space, unless it may not
+        be the API server's.
+        """
         store = self._target.store if self._target.own or isinstance(place, KeySpace) else None
         return self._budget.allowance_bytes(await key_space.room_bytes(store) if store else None)
 

@@ -63,8 +63,9 @@ class Tally:
         del self.slices[max(1, math.ceil(round(self.seconds / self.slice_s, 6))) :]
 
     def longest_pause(self, from_s: float, to_s: float, begun_by_s: float = math.inf) -> tuple[float, float]:
-        """Return the beginning and end of the longest time without a success between these seconds of the
-        measurement, of those that had begun by then."""
+        """Return the beginning and end of the longest pause without a success between `from_s` and `to_s`. Only
+        pauses that had begun by `begun_by_s` count.
+        """
         pauses = [(each.pause_end_s - each.pause_s, each.pause_end_s) for each in self.slices]
         pauses.append((self.last_success_s - self.from_s, self.seconds))
         inside = [

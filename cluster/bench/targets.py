@@ -33,7 +33,9 @@ PLUGIN_TIMEOUT_S = 120.0  # it may wait for a login in the browser
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """`own`: the cluster, if it is Balsa's and so can take faults. `login`: the user and password of an etcd."""
+    """What a benchmark measures. `own` is the cluster, if it is Balsa's and so can take faults. `login` has the
+    user and password of an etcd.
+    """
 
     name: str
     api: Server | None = None
@@ -53,7 +55,7 @@ class Target:
 
 
 def own() -> Target:
-    """Find the cluster that every other command means. Raises ClusterError."""
+    """Return the target for the cluster that other `balsa` commands would use. Raises ClusterError."""
     home, spec = spec_file.existing()
     api = None if spec.is_store_only else replace(KubeConfig.load(home.admin), server=spec.server())
     client = ClusterClient(home, spec)
@@ -107,7 +109,9 @@ def api_server(config: KubeConfig) -> Server:
 
 
 def etcd(endpoints: Sequence[str], cacert: str = "", cert: str = "", key: str = "") -> Server:
-    """Take what etcdctl takes: a bare address has TLS if a certificate is given. Raises ClusterError."""
+    """Describe an etcd from the arguments that etcdctl takes. A bare address uses TLS if a certificate is given.
+    Raises ClusterError.
+    """
 
     def make_tls() -> ssl.SSLContext:
         context = tls.client_context(cacert) if cacert else tls.client_context_of()

@@ -11,14 +11,14 @@ from cluster.report.chart import duration, number
 from cluster.report.page import BAD, GOOD, WARNING, Verdict
 
 EXIT_MEASURED, EXIT_FAILED, EXIT_BAD_USAGE = range(3)
-SATURATED_SHARE = 0.9  # of the time, in which the generator ran or waited for a core
-BEHIND_SHARE = 0.01  # of the requests that were due, never sent
-RECOVERED_SHARE = 0.5  # of the throughput before a fault
+SATURATED_SHARE = 0.9  # the generator is saturated if it ran or waited for a core for this share of the time
+BEHIND_SHARE = 0.01  # the generator is behind if this share of the due requests was never sent
+RECOVERED_SHARE = 0.5  # throughput has recovered at this share of its level before a fault
 _NOTABLE_PAUSE_S = 0.25
 
 
 def status(outcome: Outcome) -> int:
-    """Errors during a fault are what the run is about, and no failure."""
+    """Return the exit status of a run. Errors during an injected fault are expected and do not fail it."""
     if outcome.interrupted:
         return EXIT_INTERRUPTED
     return EXIT_FAILED if outcome.failures or any(map(_failure, outcome.results)) else EXIT_MEASURED

@@ -23,7 +23,9 @@ _MAX_SERVICES = 8
 
 
 def is_workload(text: str) -> bool:
-    """A label's key could look the same, but its prefix would be a domain."""
+    """Tell whether the text names a workload as KIND/NAME. A label's key has the same form, but its prefix is a
+    domain.
+    """
     kind, _, name = text.partition("/")
     return kind.lower().removesuffix(".apps") in _RESOURCES and bool(name) and not set(name) & set("/=!, ")
 
@@ -47,7 +49,9 @@ def faults(workload: str, namespace: str) -> list[str]:
 
 
 def checks(workload: Obj, services: list[Obj]) -> list[str]:
-    """Ask its Services as its readiness probes ask its pods; without Services, one pod has to be ready. Pure."""
+    """Derive a workload's checks, without I/O. Its Services are requested as its readiness probes request its pods;
+    without Services, one pod has to be ready.
+    """
     template = workload["spec"]["template"]
     labels = (template.get("metadata") or {}).get("labels") or {}
     own = [
@@ -57,7 +61,7 @@ def checks(workload: Obj, services: list[Obj]) -> list[str]:
     ]
     found = [_check(each, template["spec"]["containers"]) for each in own[:_MAX_SERVICES]]
     name = f"{workload['kind'].lower()}/{meta.name_of(workload)}"
-    # A status leaves both out at 0.
+    # A status omits either field when it is 0.
     count = "numberAvailable" if workload["kind"] == "DaemonSet" else "readyReplicas"
     found = found or [[name, f"jsonpath={{.status.{count}}}", f"name={name} has a ready pod"]]
     return [shlex.join([*each, f"namespace={meta.namespace_of(workload)}"]) for each in found]

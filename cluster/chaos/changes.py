@@ -15,7 +15,9 @@ MAX_MARKS = 2000
 
 
 def marks(home: Home, began: float) -> list[Mark]:
-    """The first ones. The verdict does not depend on them, so a journal that is off or damaged gives fewer."""
+    """Return the first MAX_MARKS changes of pods and nodes since `began`, from the journal. The verdict does not
+    depend on them, so a journal that is off or damaged only gives fewer.
+    """
     found: list[Mark] = []
     with suppress(BadJournal, NoKey, ClusterError, OSError):
         for change in journals.of_cluster(home).changes(Moment(time_ms=int(began * 1000))):

@@ -1,4 +1,4 @@
-"""The steady state, as it is written. Pure.
+"""Parse and evaluate the checks that define the steady state. Pure.
 
 http://127.0.0.1:30080/health status=200 contains=ok
 deployment/web condition=Available          pod/db-0 jsonpath={.status.phase}=Running namespace=shop
@@ -35,7 +35,9 @@ _FIELD = re.compile(r"\{(?P<path>.+)\}(=(?P<value>.*))?")
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """`tolerate_s`: how long it may fail in one round, all failures together; None: it only has to recover."""
+    """A check that runs during faults. `tolerate_s` is how long it may fail in total in one round; with None it
+    only has to recover.
+    """
 
     kind: str
     subject: str
@@ -101,7 +103,7 @@ def _check_wanted(subject: str, given: dict[str, str]) -> None:
 
 
 def unmet(check: Check, obj: dict[str, Any]) -> str:
-    """Why the object is not as `kubectl wait --for` would want it; empty when it is."""
+    """Return why the object fails the check, as `kubectl wait --for` would evaluate it, or "" if it passes."""
     if field := _FIELD.fullmatch(check.options.get("jsonpath", "")):
         found = [
             str(each).lower() if isinstance(each, bool) else str(each)

@@ -20,7 +20,7 @@ _NOBODY = "none"  # as the leader, while an election goes on
 
 @dataclass(frozen=True, slots=True)
 class Election:
-    """`at_s`: when the first member knew the winner, in seconds of the run."""
+    """An election of the store's leader. `at_s` is when the first member knew the winner, in seconds of the run."""
 
     at_s: float
     term: int
@@ -31,8 +31,9 @@ class Election:
 
 
 def during(home: Home, began: float, seconds: float) -> list[Election]:
-    """List the elections in so many seconds from `began`, which counts from the epoch. A member that comes back
-    learns of an earlier one, which is no news."""
+    """List the elections within `seconds` of the Unix time `began`. A member that comes back and learns of an
+    earlier election adds none.
+    """
     first: dict[int, Election] = {}
     found = (each for log in home.logs.glob("store-*.log*") for each in _of_log(log, began))
     for each in sorted(found, key=lambda each: each.at_s):
@@ -41,7 +42,7 @@ def during(home: Home, began: float, seconds: float) -> list[Election]:
 
 
 def _of_log(path: Path, began: float) -> Iterator[Election]:
-    """Yield what a log says of leaders. No verdict depends on it, so one that cannot be read gives fewer."""
+    """Yield the elections in a member's log. No verdict depends on them, so an unreadable log only gives fewer."""
     with suppress(OSError, ValueError), path.open(errors="replace") as lines:
         for line in (each for each in lines if "leader" in each):
             if (found := _TEXT.match(line) or _JSON.match(line)) and found[3] != _NOBODY:

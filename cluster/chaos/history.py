@@ -24,11 +24,11 @@ WATCHERS = 4
 
 
 class Violation(ClusterError):
-    """The text says what promise the store has broken."""
+    """The store has broken a guarantee; the message says which."""
 
 
 class Undecided(ClusterError):
-    """The text says why the history could not be verified."""
+    """The history could not be verified; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,9 @@ class Judgement:
 
 
 class History:
-    """It is recorded from the moment at which it is made. No key has the load's prefix before `revision`."""
+    """A history of operations on the store, recorded from its creation on. No key has the load's prefix before
+    `revision`.
+    """
 
     def __init__(self, clients: Sequence[StoreClient], load: Load, seed: int, revision: int) -> None:
         self._client, self._load = clients[0], load
@@ -57,7 +59,9 @@ class History:
         return sum(len(each.history) for each in self.workers)
 
     async def judge(self, members: Sequence[str]) -> Judgement:
-        """End the load. The store, whose members have these URLs, must be healed. Raises Violation, Undecided."""
+        """Stop the load and verify the history. The store, whose members have these URLs, must be healed. Raises
+        Violation, Undecided.
+        """
         self._stop.set()
         await asyncio.gather(*self._working)
         revision = await self._last_write()
@@ -73,7 +77,7 @@ class History:
         await asyncio.gather(*self._working, *self._watching, return_exceptions=True)
 
     async def _last_write(self) -> int:
-        """A watcher that was shown this one has been shown all."""
+        """Write a final key and return its revision. A watcher that has seen this revision has seen every write."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTLE_TIMEOUT_S):
                 while True:
@@ -115,7 +119,9 @@ class History:
 
 
 def judged(history: Sequence[Operation], shown: Sequence[Sequence[Change]]) -> Judgement:
-    """`shown`: the changes that each watcher saw. Pure. Raises Violation, Undecided."""
+    """Check that the history is linearizable and that the watchers agree with it. `shown` holds the changes that
+    each watcher saw. The check does no I/O. Raises Violation, Undecided.
+    """
     changes = _agreed(shown)
     give_hints(history, shown[0])
     verdict = check(history)

@@ -111,8 +111,9 @@ class Change(Protocol):
 
 
 def give_hints(history: Sequence[Operation], changes: Sequence[Change]) -> None:
-    """Say of operations without an answer when they happened, if a change shows it: a put by its value,
-    which no other wrote; a delete by being the first that explains one which nobody was told of."""
+    """Give unanswered operations the revision at which they took effect, if a change shows it. A put is recognised
+    by its unique value; a delete is matched if it is the first to explain a deletion that no client was told of.
+    """
     written = {each.value: each.mod_revision for each in changes if each.version}
     claimed = {
         (do.key, operation.hint)
@@ -177,7 +178,9 @@ class _Search:
         self._furthest = 0
 
     def run(self) -> Verdict:
-        """Depth first; a frame is (first operation not taken, those taken behind it, open ones taken, state)."""
+        """Search depth first for a linearization. A node of the search holds the first operation that is not
+        linearized yet, the later ones that are, the unanswered ones that are, and the state.
+        """
         steps = 0
         seen = {(0, 0, 0, self._empty)}
         stack = [self._next(0, 0, 0, self._empty)]
@@ -205,7 +208,9 @@ class _Search:
     def _next(
         self, base: int, taken: int, opened: int, state: State
     ) -> Iterator[tuple[int, int, int, State]]:
-        """What may have happened next: what was called before anything that is not taken returned."""
+        """Yield the nodes that can follow this one. An operation can come next if it was called before any of the
+        remaining operations returned.
+        """
         limit, candidates = math.inf, []
         position, bits = base, taken
         while position < len(self._known):
@@ -241,7 +246,7 @@ class _Search:
             yield new_base, new_taken, opened, after
 
     def _step(self, state: State, operation: Operation) -> State | None:
-        """The state after the operation; None if it cannot have been answered so in this state."""
+        """Return the state after the operation, or None if its recorded answer is impossible in this state."""
         place = self._place
         holds = True
         for key, value in operation.compares:

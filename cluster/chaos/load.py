@@ -24,7 +24,9 @@ GROUP_KEYS = 4
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """`lease`: the one that all keys end with. `pause_s`: between two operations of a client."""
+    """The parameters of the load on the store. All keys are attached to `lease`, and `pause_s` lies between two
+    operations of a client.
+    """
 
     prefix: bytes
     lease: int = 0

@@ -51,7 +51,9 @@ class Asker:
         return b"%s-%d" % (self.name.encode(), self._written)
 
     def told(self, operation: Operation, response: Any, now: float) -> None:
-        """`response` is the store's own, or its client's: their fields are named alike."""
+        """Record the answer to an operation. `response` may come from the store or from its client, whose fields
+        have the same names.
+        """
         operation.returned = now
         operation.hint = response.revision
         if hasattr(response, "responses"):
@@ -68,13 +70,13 @@ class Asker:
                 self._seen[do.key] = do.value
 
     def forget(self, most: int) -> None:
-        """Drop what was seen once it is more than that, for keys that go out of use."""
+        """Forget the values seen once there are more than `most`, since keys go out of use."""
         if len(self._seen) > most:
             self._seen.clear()
 
 
 def _result(response: Any) -> Value:
-    """What was there before a write, or what a read found."""
+    """Return the value and version that a write replaced or a read found, or None if there was no key."""
     if hasattr(response, "kvs"):
         found: Sequence[Any] = response.kvs
     elif hasattr(response, "prev_kvs"):

@@ -9,15 +9,15 @@ from cluster.chaos.elections import Election
 from cluster.errors import EXIT_INTERRUPTED
 
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
-MAX_OUTAGES = 10_000  # of one check; after that, the last one grows
+MAX_OUTAGES = 10_000  # a check records this many; after that, its last outage grows
 MAX_REASON_CHARS = 300
 _MAX_NAMED_PODS = 4
 SLOW_FACTOR, SLOW_MARGIN_S = (
     3.0,
     0.05,
 )  # answers are slow when they take so many times the usual, and so much more
-API_NAME = "the Kubernetes API"  # of the check that every run has
-STORE_NAME = "the store"  # of that check, where the cluster is only a store
+API_NAME = "the Kubernetes API"  # this names the check that every run has
+STORE_NAME = "the store"  # this replaces it where the cluster is only a store
 UNREADABLE = (
     "the API server"  # begins the reason when an object could not be read, which says nothing about it
 )
@@ -31,7 +31,9 @@ HEADLINES = {
 
 @dataclass(slots=True)
 class Outage:
-    """From the first try that failed, which ended at `noticed_s`, to the next one that did not."""
+    """An outage of a check, from the first failed attempt, which ended at `noticed_s`, to the next
+    successful one.
+    """
 
     from_s: float
     to_s: float
@@ -51,7 +53,7 @@ class Record:
     trouble: str = ""
     outages: list[Outage] = field(default_factory=list)
     slowest_s: dict[int, float] = field(default_factory=dict)  # of good answers, in each second
-    asks_api: bool = False  # so its speed is the API server's
+    asks_api: bool = False  # if true, the check's latency is that of the API server
 
     def note(self, began_s: float, ended_s: float, trouble: str) -> None:
         trouble = trouble[:MAX_REASON_CHARS]
@@ -77,7 +79,7 @@ class Record:
         return ordered[len(ordered) // 4] if ordered else 0.0
 
     def slowed(self, from_s: float, to_s: float, usual_s: float) -> Slow | None:
-        """Say so if most seconds of this time had slow answers."""
+        """Return a `Slow` record if most seconds of this period had slow answers, and else None."""
         seconds = range(int(from_s), int(to_s) + 1)
         took_s = median([self.slowest_s[each] for each in seconds if each in self.slowest_s] or [0.0])
         return Slow(self.name, took_s, usual_s, self.asks_api) if is_slow(took_s, usual_s) else None
@@ -119,7 +121,7 @@ class Felt:
 
 @dataclass(slots=True)
 class Blow:
-    """A strike that has landed."""
+    """A fault that was injected, with its targets and times."""
 
     fault: str
     struck: list[str]
@@ -154,7 +156,7 @@ class Round:
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """Something that the cluster did."""
+    """An event of the cluster, for the timeline."""
 
     at_s: float
     lane: str
@@ -204,7 +206,7 @@ class Outcome:
         ]
 
     def finish(self, now_s: float) -> None:
-        """End the run. Only now is it known how quick the answers usually were."""
+        """End the run, and mark slow answers in its rounds, since the usual latency is known only now."""
         self.seconds = now_s
         for record in self.checks:
             usual_s = record.usual_s()
@@ -248,6 +250,8 @@ class Outcome:
 
 
 def _beginning_s(outage: Outage, round_: Round) -> float:
-    """Date an outage whose first try was under way when a fault or its round began, from that moment."""
+    """Return when an outage began. If its first attempt was under way when a fault or the round began, it counts
+    from that moment.
+    """
     moments_s = (round_.from_s, min((each.from_s for each in round_.blows), default=round_.from_s))
     return max([outage.from_s, *(each for each in moments_s if each <= outage.noticed_s)])

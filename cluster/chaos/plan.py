@@ -119,7 +119,7 @@ def _minutes(text: str) -> float:
 
 def entry(said: Sequence[str], default_for: str = DEFAULTS["for"]) -> Entry:
     """Parse the words of one fault. Raises BadPlan."""
-    # `balsa kill` has a flag for it.
+    # `--leader` is accepted too, since `balsa kill` has that flag.
     kind, *rest = ("leader" if each == "--leader" else each for each in said)
     known = ["count", *KINDS[words.choice("a fault", kind, list(KINDS))].options]
     if kind == POD_KILL:
@@ -167,7 +167,7 @@ def _selector(text: str) -> str:
 
 
 def settings_of(document: Any) -> Settings:
-    """From what a YAML file holds. Raises BadPlan."""
+    """Convert the contents of a plan's YAML file to settings. Raises BadPlan."""
     if not isinstance(document, dict):
         raise BadPlan("a plan is a mapping, with keys such as faults and checks")
     settings = Settings()
@@ -184,7 +184,7 @@ def settings_of(document: Any) -> Settings:
 
 
 def _line(key: str, item: Any) -> str:
-    """A fault or a check that is written as a mapping, in words."""
+    """Convert a fault or a check that is written as a mapping to its command-line form."""
     if key not in HEADS or not isinstance(item, dict):
         return _text(key, item)
     heads = [_text(name, item[name]) for name in HEADS[key] if name in item]

@@ -40,7 +40,7 @@ Probe = Callable[[], Awaitable[str]]
 
 
 def opened(check: Check, home: Home, client: Client) -> AbstractAsyncContextManager[Probe]:
-    """Entering raises BadPlan, and FAILURES."""
+    """Return a context manager that opens the probe of a check. Entering it raises BadPlan or FAILURES."""
     if check.kind == checks.HTTP:
         return _http(check)
     if check.kind == checks.SERVICE:
@@ -50,7 +50,7 @@ def opened(check: Check, home: Home, client: Client) -> AbstractAsyncContextMana
 
 
 def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextManager[Probe]:
-    """Do as `opened` does, in a cluster of only a store. Raises BadPlan."""
+    """Open the probe of a check as `opened` does, in a cluster that has only a store. Raises BadPlan."""
     if check.kind in (checks.OBJECT, checks.SERVICE):
         raise BadPlan(f"the check {check.subject} {NO_API}")
     if check.kind == checks.STORE:
@@ -60,7 +60,9 @@ def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextMan
 
 @asynccontextmanager
 async def _store(cluster: ClusterClient) -> AsyncIterator[Probe]:
-    """Each try is a linearizable read, which needs a leader with its majority."""
+    """Yield a probe that does a linearizable read, which succeeds only if the store has a leader with a
+    majority.
+    """
 
     async def probe() -> str:
         try:
@@ -74,7 +76,9 @@ async def _store(cluster: ClusterClient) -> AsyncIterator[Probe]:
 
 
 def _proxy_path(check: Check) -> str:
-    """The API server's proxy reaches a Service that has no port on this machine."""
+    """Return the path of a Service in the API server's proxy, which also reaches one without a port on this
+    machine.
+    """
     name = ":".join(filter(None, (check.subject.partition("/")[2], check.options.get("port"))))
     # Such a request would leave the proxy, with the administrator's rights.
     if ".." in re.split("[/?#]", unquote(check.options["path"])):
@@ -85,7 +89,7 @@ def _proxy_path(check: Check) -> str:
 
 @asynccontextmanager
 async def _http(check: Check, context: ssl.SSLContext | None = None) -> AsyncIterator[Probe]:
-    """Each try is a new connection, as a new visitor's is."""
+    """Yield a probe that sends an HTTP GET. Each attempt opens a new connection, as a new visitor would."""
     try:
         context = context or ssl.create_default_context(cafile=check.options.get("ca"))
     except OSError as error:
@@ -110,7 +114,9 @@ async def _http(check: Check, context: ssl.SSLContext | None = None) -> AsyncIte
 
 
 async def _once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    """aiohttp repeats a GET whose connection broke, which would hide what users feel."""
+    """Send a request without a retry. aiohttp repeats a GET whose connection broke, which would hide failures that
+    users see.
+    """
     try:
         return await send(request)
     except aiohttp.ClientSSLError:
@@ -134,7 +140,7 @@ async def _object(check: Check, client: Client) -> AsyncIterator[Probe]:
 
 
 async def _discover(client: Client, kind: str) -> GVR:
-    """By any name that kubectl takes."""
+    """Find a resource through discovery, by any name that kubectl accepts. Raises BadPlan if there is none."""
 
     async def read(path: str) -> Any:
         return json.loads((await client.request("GET", path)).body)

@@ -30,7 +30,7 @@ from control_plane.client.client import Client
 from store.client import StoreError
 
 LOOK_INTERVAL_S = 0.2
-PATIENCE_S = 3.0  # then the user is told what is waited for
+PATIENCE_S = 3.0  # after this long, the user is told what the run waits for
 
 
 class Run:
@@ -42,10 +42,10 @@ class Run:
         self._leases: list[tuple[str, int]] = []  # of the present round, each with its machine
         self._before = steady.Before()
         self._watching: list[asyncio.Task[None]] = []
-        self._pods: dict[Entry, int] = {}  # how many that each pod-kill matches were ready at the start
+        self._pods: dict[Entry, int] = {}  # how many pods that each pod-kill matches were ready at the start
 
     async def run(self, rounds: Iterable[Sequence[Strike]]) -> Outcome:
-        """Raises BadPlan, before anything is broken."""
+        """Run the rounds of faults and return the outcome. Raises BadPlan before any fault is injected."""
         task = asyncio.create_task(self._run(rounds))
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, task.cancel)
@@ -97,7 +97,7 @@ class Run:
             opened.push_async_callback(_cancel, self._watching[-1])
 
     async def _round(self, planned: Sequence[Strike]) -> bool:
-        """Whether the cluster has recovered from it."""
+        """Inject the faults of one round, and return whether the cluster has recovered from them."""
         rounds = self._outcome.rounds
         rounds.append(round_ := Round(len(rounds) + 1, rounds[-1].to_s if rounds else self._clock()))
         try:
@@ -123,7 +123,7 @@ class Run:
                 self._say(f"{'':>10}{line}")
 
     async def _aimed(self, strike: Strike) -> Strike:
-        with suppress(ClusterError):  # the strike says so, when it is left out
+        with suppress(ClusterError):  # the error is reported when the fault is left out
             return await asyncio.to_thread(strikes.aimed, self._cluster, strike, self._plan.spare)
         return strike
 
@@ -157,7 +157,9 @@ class Run:
         await asyncio.sleep(strike.for_s)
 
     async def _recover(self, round_: Round, struck: Collection[str]) -> str:
-        """Some harm shows late, so all has to be well after the rest too."""
+        """Wait for recovery, and return what is still wrong, or "". Some harm shows late, so the cluster is checked
+        again after the rest period.
+        """
         healed_s = self._clock()
         if why := await self._until_well(struck):
             return why
@@ -170,7 +172,7 @@ class Run:
         return ""
 
     async def _until_well(self, struck: Collection[str]) -> str:
-        """What is still wrong when the time to recover is over; empty: nothing."""
+        """Wait until the cluster is healthy. Return "", or what is still wrong when the time to recover is over."""
         since_s, has_said = self._clock(), False
         while True:
             await asyncio.sleep(LOOK_INTERVAL_S)

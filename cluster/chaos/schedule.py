@@ -29,14 +29,16 @@ Processes = Mapping[str, str]  # name → component
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """`processes` is empty for a leader, for pods, and for the node that hosts one. `lot` chooses among pods."""
+    """A planned fault. `processes` is empty if the target is a leader, pods, or the node that hosts one. `lot` is
+    the seed for choosing among pods.
+    """
 
     entry: Entry
     fault: Fault
     processes: tuple[str, ...]
     for_s: float
     lot: int
-    after_s: float = 0.0  # the beginning of its round
+    after_s: float = 0.0  # the delay from the beginning of its round
 
     def __str__(self) -> str:
         if self.fault.kind == POD_KILL:
@@ -50,7 +52,9 @@ class Strike:
 
 class Schedule:
     def __init__(self, plan: Plan, processes: Processes) -> None:
-        """Raises BadPlan when a fault of the plan could never come."""
+        """Check the plan against the cluster's processes. Raises BadPlan if one of its faults could never be
+        injected.
+        """
         self._plan = plan
         self._processes = processes
         self._limits = _limits(plan, processes)
@@ -63,7 +67,7 @@ class Schedule:
             raise BadPlan("the limits and what is spared leave nothing to break")
 
     def __iter__(self) -> Iterator[list[Strike]]:
-        """Every fault of the plan comes once before any comes again."""
+        """Yield the faults of each round. Every fault of the plan occurs once before any is repeated."""
         rng = random.Random(self._plan.seed)
         deck: deque[Entry] = deque()
         for _ in range(self._plan.rounds):
@@ -99,7 +103,9 @@ class Schedule:
             )
 
     def _draw(self, entry: Entry, others: Sequence[Strike], rng: random.Random) -> Strike | None:
-        """None when the limits have no room for it beside the others."""
+        """Choose the targets of a fault at random. Return None if it would exceed the limits together with
+        `others`.
+        """
         room = Counter(self._limits)
         for other in others:
             room.subtract(self._broken_by(other))
@@ -129,8 +135,9 @@ class Schedule:
 
 
 def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
-    """Unless the plan says otherwise, the store keeps its majority, and the others one process; but what has no
-    process to spare can lose one."""
+    """Return how many processes of each component may be broken at once. Unless the plan says otherwise, the store
+    keeps its majority and other components keep one process, but the limit is never less than one.
+    """
     sizes = Counter(processes.values())
     usual = {
         name: max(1, (size - 1) // 2 if name in ("store", MACHINE) else size - 1)
@@ -143,7 +150,7 @@ def _limits(plan: Plan, processes: Processes) -> dict[str, int]:
 
 
 def candidates(entry: Entry, processes: Processes) -> list[str]:
-    """The processes that it may mean. Raises BadPlan."""
+    """List the processes that an entry of the plan may target. Raises BadPlan."""
     fitting = {name: of for name, of in processes.items() if _can_strike(entry, of)}
     if "store" not in processes.values() and "store" in (
         KINDS[entry.kind].component,
@@ -168,7 +175,9 @@ def candidates(entry: Entry, processes: Processes) -> list[str]:
 
 
 def _can_strike(entry: Entry, component: str) -> bool:
-    """The supervisor holds all other faults, so it can only be killed, and only by name."""
+    """Tell whether the entry's fault applies to a component. The supervisor maintains all other faults, so it can
+    only be killed, and only if it is named.
+    """
     if component == SUPERVISOR:
         return entry.kind == "kill" and entry.target == SUPERVISOR
     if component == MACHINE:  # the faults that fit any process do not fit a machine
@@ -177,7 +186,7 @@ def _can_strike(entry: Entry, component: str) -> bool:
 
 
 def drawn(entry: Entry, processes: Sequence[str], rng: random.Random) -> Strike:
-    """With one value from each of its ranges."""
+    """Build the fault of an entry, with a random value from each of the entry's ranges."""
     delay_s, offset_s, for_s = (
         round(rng.uniform(*each), 3) for each in (entry.delay_s, entry.offset_s, entry.for_s)
     )

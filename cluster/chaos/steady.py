@@ -29,7 +29,7 @@ STORE = Check(checks.STORE, "", STORE_NAME, {}, 0.1, 2.0, None)
 
 
 async def watch(check: Check, probe: probes.Probe, record: Record, clock: Callable[[], float]) -> None:
-    """One try after another, until it is cancelled."""
+    """Run the probe at the check's interval and record each result, until cancelled."""
     while True:
         began_s = clock()
         try:
@@ -51,7 +51,7 @@ def _reads_object(check: Check) -> bool:
 
 
 def failing(records: Sequence[Record], since_s: float) -> str:
-    """The first check that has not passed since then; empty when all have."""
+    """Describe the first check that has not passed since `since_s`, or return "" if all have."""
     for each in records:
         if each.trouble or each.tried_s < since_s:
             return f"{each.name}: {each.trouble or 'it has not answered yet'}"
@@ -59,7 +59,9 @@ def failing(records: Sequence[Record], since_s: float) -> str:
 
 
 def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
-    """Why the cluster could not take the next fault; empty when it could. It blocks. Raises ClusterError."""
+    """Return why the cluster is not ready for the next fault, or "" if it is. The call blocks. Raises
+    ClusterError.
+    """
     rows = strikes.processes(ask.home)
     for name, row in rows.items():
         if row["faults"]:
@@ -101,7 +103,7 @@ def _runs(server: Server, node: meta.Object) -> bool:
 
 
 def nodes_of(client: ClusterClient, planned: Sequence[Strike]) -> list[str]:
-    """List the nodes that these strikes hit, themselves or with their machines. It blocks."""
+    """List the nodes that these faults affect, directly or through their machines. The call blocks."""
     names = [name for each in planned for name in each.processes]
     own = [name for name in names if name.startswith("node-")]
     own += client.spec.node_names() if JOINED in names else []
@@ -116,7 +118,9 @@ def nodes_of(client: ClusterClient, planned: Sequence[Strike]) -> list[str]:
 
 
 def unreplaced(ask: ClusterClient, at_start: Mapping[Entry, int]) -> str:
-    """Pods that were killed count as broken until as many are ready as at the start. It blocks."""
+    """Describe a target that has fewer ready pods than at the start, or return "" if all killed pods are replaced.
+    The call blocks.
+    """
     for entry, wanted in at_start.items():
         try:
             ready = sum(strikes.pods(ask, entry).values())
@@ -128,7 +132,7 @@ def unreplaced(ask: ClusterClient, at_start: Mapping[Entry, int]) -> str:
 
 
 def pods_on(ask: ClusterClient, nodes: Collection[str]) -> dict[str, bool]:
-    """Those that should run, and whether each is ready. It blocks."""
+    """Map each pod that should run on these nodes to whether it is ready. The call blocks."""
     lists = (ask.api(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")[0] for node in nodes)
     return {
         f"pod/{meta.name_of(pod)} in {meta.namespace_of(pod)}": meta.condition_is_true(pod, "Ready")
@@ -147,6 +151,8 @@ class Before:
     pods: Mapping[str, bool] = field(default_factory=dict)
 
     def missed(self, ask: ClusterClient) -> str:
-        """A pod that was ready, is still there, and is not ready again. It blocks."""
+        """Describe a pod that was ready before the fault, still exists and is not ready now, or return "". The call
+        blocks.
+        """
         now = pods_on(ask, self.nodes)
         return next((f"{name} is not ready" for name in now if self.pods.get(name) and not now[name]), "")

@@ -32,7 +32,9 @@ class StoreCheck:
         self._lost = asyncio.Event()
 
     async def keep_recording(self) -> None:
-        """Before each round. Raises StoreError."""
+        """Before a round, check the history if it is full, and begin a new one if none is being recorded. Raises
+        StoreError.
+        """
         if self._history is not None and self._history.length >= FULL_OPERATIONS:
             await self.judge()
         if self._history is None and self._plan.store_clients and not self._cluster.spec.etcd_servers:
@@ -72,12 +74,13 @@ class StoreCheck:
         self._opened.push_async_callback(self._history.close)
 
     async def _client(self, turn: int) -> StoreClient:
-        """Each knows one member only, and so goes on asking one that is cut off: that is where stale answers
-        would come from. The first one, which also keeps the lease, knows all."""
+        """Open a store client. Each knows only one member, and so keeps asking one that is cut off, which is where
+        stale answers would come from. Only the first client, which also renews the lease, knows all members.
+        """
         members = [self._members[(turn - 1) % len(self._members)]] if turn else self._members
         return await self._opened.enter_async_context(StoreClient(members, self._cluster.store_context))
 
 
 async def _revoke(client: StoreClient, lease: int) -> None:
-    with suppress(StoreError, TimeoutError):  # then it runs out
+    with suppress(StoreError, TimeoutError):  # if this fails, the lease expires
         await asyncio.wait_for(client.lease_revoke(lease), REVOKE_TIMEOUT_S)

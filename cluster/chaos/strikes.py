@@ -26,14 +26,15 @@ ELECTION_INTERVAL_S = 0.2
 
 
 def processes(home: Home) -> dict[str, control.ProcessStatus]:
-    """As the supervisor shows them, by name. Raises ClusterError, as everything here does."""
+    """Return the supervisor's status of each process, by name. Raises ClusterError, as everything here does."""
     return {row["name"]: row for row in control.call(home, {"op": "status"})["processes"]}
 
 
 def victims(home: Home) -> dict[str, str]:
-    """Map what a fault can strike to its component. The supervisor is a component of its own."""
+    """Map each possible target of a fault to its component. The supervisor is a component of its own."""
     status = control.call(home, {"op": "status"})
-    if "code" not in status:  # it loads its code for faults only now, and dies if that has changed
+    # An earlier release's supervisor loads its code for faults only now, and dies if that has changed.
+    if "code" not in status:
         raise ClusterError(
             "an earlier release of Balsa runs this cluster; `balsa up` restarts it with this one"
         )
@@ -42,13 +43,13 @@ def victims(home: Home) -> dict[str, str]:
 
 
 def all_victims(client: ClusterClient) -> dict[str, str]:
-    """As `victims`, with the control-plane machines if there are several."""
+    """Return the targets that `victims` returns, and the control-plane machines too if there are several."""
     machines = client.spec.servers if client.spec.other_servers() else ()
     return {**dict.fromkeys((each.name for each in machines), MACHINE), **victims(client.home)}
 
 
 def place_of(client: ClusterClient, victim: str, kind: str) -> tuple[str, str]:
-    """Return the other machine that a victim is on, or "", and its name there."""
+    """Return the machine that a target is on, or "" for this one, and the target's name there."""
     machine, _, name = (victim, "", victim) if KINDS[kind].component == MACHINE else victim.rpartition("/")
     return "" if machine == client.spec.own_server().name else machine, name
 
@@ -60,7 +61,7 @@ def land(
     spare: Collection[str] = (),
     begins: Callable[[], object] = lambda: None,
 ) -> tuple[int, list[str]]:
-    """Inject a fault; return the id of its lease, which is 0 for pods, and who was struck.
+    """Inject a fault. Return the ID of its lease, which is 0 for pods, and the names of its targets.
 
     `begins` is called when the victims are known and nothing is broken yet: harm may show before this returns."""
     if strike.fault.kind == POD_KILL:
@@ -86,7 +87,9 @@ def land(
 
 
 def aimed(client: ClusterClient, strike: Strike, spare: Collection[str]) -> Strike:
-    """Return the strike with a node that has one of the pods now, if it asks for that."""
+    """Resolve a fault on the node that hosts certain pods to one such node. Any other fault is returned
+    unchanged.
+    """
     if strike.processes or not (entry := strike.entry).hosting:
         return strike
     hosts = {each["spec"].get("nodeName") for each in _running(client, entry.hosting, entry.namespace)}
@@ -100,7 +103,7 @@ def _running(client: ClusterClient, target: str, namespace: str) -> list[dict[st
         raise BadPlan(f"a fault of pods {NO_API}")
     try:
         selector = aim.selector(client, target, namespace)
-    except BadPlan as error:  # in the midst of a run, that is no fault of the plan
+    except BadPlan as error:  # during a run, this is not an error of the plan
         raise ClusterError(str(error)) from error
     found, why = client.api(gvr.target(gvr.PODS.path(namespace), {"labelSelector": selector}))
     if found is None:
@@ -126,8 +129,9 @@ def _leader(client: ClusterClient, component: str, spare: Collection[str]) -> st
 
 
 def pods(ask: ClusterClient, entry: Entry) -> dict[str, bool]:
-    """Those that may be killed, the oldest first, and whether each is ready.
-    Nobody would replace a pod without a controller."""
+    """Map the pods that may be killed, oldest first, to whether each is ready. Pods without a controller are left
+    out, since nothing would replace them.
+    """
     living = _running(ask, entry.target, entry.namespace)
     living.sort(key=lambda each: (each["metadata"]["creationTimestamp"], meta.name_of(each)))
     names = [meta.name_of(each) for each in living if meta.controller_of(each)]

@@ -14,7 +14,7 @@ Span = tuple[float, float]  # seconds: the least and the most
 
 
 class BadPlan(ClusterError):
-    """What was asked for makes no sense; nothing has been broken."""
+    """The plan is invalid; no fault has been injected."""
 
 
 def split(text: str) -> list[str]:
@@ -29,7 +29,7 @@ def split(text: str) -> list[str]:
 
 
 def options(of: str, words: Sequence[str], known: Sequence[str]) -> dict[str, str]:
-    """An option without a value is "true"."""
+    """Parse NAME=VALUE words into a mapping. An option without a value is "true"."""
     found: dict[str, str] = {}
     for word in words:
         name, has_value, value = word.partition("=")
@@ -52,7 +52,7 @@ def seconds(name: str, text: str, most_s: float, least_s: float = 0.0) -> float:
 
 
 def span(name: str, text: str, most_s: float, least_s: float = 0.0) -> Span:
-    """`3s`, or `2s..5s`."""
+    """Parse a duration such as `3s`, or a range such as `2s..5s`, into its lower and upper bounds."""
     first, is_range, last = text.partition("..")
     low, high = (seconds(name, each, most_s, least_s) for each in (first, last if is_range else first))
     if low > high:

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class BadFile(ClusterError):
-    """Its text begins with the file, the line and the key."""
+    """A cluster file is invalid. The message begins with the file, the line and the key."""
 
 
 def parse(raw: bytes, file: str) -> Entry:

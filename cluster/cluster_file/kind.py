@@ -68,7 +68,9 @@ def read(top: Entry) -> Description:
 
 
 def _nodes(listed: Entry, found: Description) -> None:
-    """Make a node of each. As in kind, those of the control plane are tainted if there are several nodes."""
+    """Add a node for each entry of kind's list. As in kind, those of the control plane are tainted if there are
+    several nodes.
+    """
     items = listed.items()
     if len(items) > MAX_PROCESSES:
         listed.fail(f"a cluster has at most {MAX_PROCESSES} nodes")
@@ -135,7 +137,9 @@ def _patched_labels(patches: Entry) -> dict[str, str]:
 
 
 def _ports(node: str, listed: Entry, found: Description) -> None:
-    """Without a listenAddress, a port is open at 127.0.0.1 alone, where kind opens it to the network."""
+    """Add a kind node's port mappings to the settings. Without a listenAddress, a port is open only at 127.0.0.1,
+    whereas kind opens it to the network.
+    """
     taken = {each.place for each in port_mappings.parse(found.chosen.get("ports", ""))}
     for item in listed.items():
         if not (text := _port(node, item, found)) or _value(item, "ports", text, found) is None:
@@ -149,7 +153,7 @@ def _ports(node: str, listed: Entry, found: Description) -> None:
 
 
 def _port(node: str, item: Entry, found: Description) -> str:
-    """Spell a mapping as the setting does; warn and return "" if there is no way."""
+    """Convert kind's port mapping to the syntax of the setting. Warn and return "" if it cannot be expressed."""
     inside, outside, address, protocol = _texts(
         item, "containerPort", "hostPort", "listenAddress", "protocol"
     )
@@ -166,7 +170,7 @@ def _port(node: str, item: Entry, found: Description) -> str:
 
 
 def _mounts(node: str, listed: Entry, found: Description) -> None:
-    """As in kind, a relative path starts at the working directory."""
+    """Add a kind node's mounts to the settings. As in kind, a relative path starts at the working directory."""
     for item in listed.items():
         inside, outside, read_only = _texts(item, "containerPath", "hostPath", "readOnly")
         mode = ":ro" if yaml_text.resolve(read_only) is True else ""

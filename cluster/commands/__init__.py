@@ -17,14 +17,16 @@ from cluster.past import moment
 if TYPE_CHECKING:
     from argparse import ArgumentParser, Namespace
 
-# Under `balsa at`, their answers would pass for those of the past.
+# These commands are refused under `balsa at`, where their answers would be mistaken for those of the past.
 OF_THE_PRESENT = ("bench", "cloud", "dashboard", "export", "revert", "save", "snapshot", "status")
-# A cluster of only a store has nothing for these.
+# These commands need an API, which a cluster of only a store lacks.
 _OF_THE_API = ("cloud", "history", "kubeconfig", "net", "restore", "revert", "save", "snapshot", "token")
 
 
 class Command(NamedTuple):
-    """Commands that share a module name their two functions, as `module:function` below `cluster`."""
+    """A subcommand of `balsa`. Commands that share a module name their two functions as `module:function` below
+    `cluster`.
+    """
 
     name: str
     help: str

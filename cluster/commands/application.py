@@ -74,7 +74,7 @@ def restart(
 
 
 def _own_ingresses(client: ClusterClient, objects: Sequence[Object]) -> list[Object]:
-    """Return those that the built-in controller serves."""
+    """Return the Ingresses among `objects` that the built-in controller serves."""
     ingresses = [each for each in objects if (each["apiVersion"], each["kind"]) == (_NETWORKING, "Ingress")]
     if not ingresses or not client.spec.counts["ingress_controllers"]:
         return []
@@ -95,7 +95,9 @@ def _is_done(client: ClusterClient, declared: Object) -> bool:
 
 
 def is_rolled_out(workload: Object) -> bool:
-    """Decide as `kubectl rollout status` does; a Job must be complete. Pure."""
+    """Tell whether a workload is rolled out, as `kubectl rollout status` decides it. A Job must be complete or
+    suspended.
+    """
     spec, status = workload["spec"], workload.get("status") or {}
     if workload["kind"] == "Job":
         return bool(spec.get("suspend")) or meta.condition_is_true(workload, "Complete")
@@ -139,7 +141,9 @@ def urls(client: ClusterClient, objects: Sequence[Object]) -> list[str]:
 
 
 def taken_node_ports(client: ClusterClient) -> list[TakenPort]:
-    """Try the node ports of Services without a ready pod. The proxy opens them, and notices, only later."""
+    """List the unavailable node ports of Services without a ready pod. The proxy opens them, and notices, only
+    once a pod is ready.
+    """
     refused = [
         TakenPort(_namespace(each), meta.name_of(each), "127.0.0.1", number, "TCP", os.strerror(error))
         for each in (client.api("/api/v1/services")[0] or {}).get("items", ())
@@ -158,7 +162,7 @@ def taken_node_ports(client: ClusterClient) -> list[TakenPort]:
 
 
 def check_ports(before: ClusterSpec | None, spec: ClusterSpec, progress: Progress) -> None:
-    """Look at the ports that a start is about to open. Raises ClusterError for one that cannot be had."""
+    """Check the ports that a start is about to open. Raises ClusterError for one that is not available."""
     held = {each.place for each in settings.PORTS.of(before)} if before else set()
     for each in settings.PORTS.of(spec):
         if (served := served_port(each)) != each.port:

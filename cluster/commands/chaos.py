@@ -32,7 +32,7 @@ from cluster.state import spec_file
 from control_plane.client.gvr import SERVICES
 from store.component import output
 
-SEEDS = 1_000_000  # that are drawn: short enough to be typed
+SEEDS = 1_000_000  # random seeds stay below this, so that they are short enough to type
 _KINDS = "\n".join(
     f"  {name + ' SELECTOR' if name == POD_KILL else name:<19}"
     f"{' '.join(f'{each}={OPTIONS[each]}' for each in kind.options):<23}{kind.help}"
@@ -111,7 +111,7 @@ def run(args: Namespace) -> int:
 
 def _run(args: Namespace) -> int:
     settings = _settings(args)
-    plans.of(settings)  # what is wrong with it is said before the cluster is asked
+    plans.of(settings)  # report an invalid plan before the cluster is asked
     _aim(settings)
     plan = plans.of(settings)
     wanted = Path(args.report)
@@ -138,13 +138,13 @@ def _run(args: Namespace) -> int:
 
 
 def _by_name(entry: plans.Entry, client: ClusterClient) -> plans.Entry:
-    """Return the entry with the name of the machine whose address its target is, if it is one."""
+    """Return the entry with its target replaced by a machine's name, if the target is that machine's address."""
     names = {each.address: each.name for each in client.spec.servers}
     return dataclasses.replace(entry, target=names.get(entry.target, entry.target))
 
 
 def _carry_out(args: Namespace, client: ClusterClient, plan: Plan, rounds: Schedule) -> Outcome:
-    from cluster.chaos import changes  # with the clients, which a single fault does without
+    from cluster.chaos import changes  # this imports the clients, which a single fault does not need
     from cluster.chaos.run import Run
 
     def say(line: str) -> None:
@@ -183,13 +183,15 @@ def _settings(args: Namespace) -> Settings:
 
 
 def _aim(settings: Settings) -> None:
-    """Put faults and checks in the place of a workload, unless some are given. A replay then needs no workload."""
+    """Replace the plan's workload by faults and checks for it, unless some are given. A replay then needs no
+    workload.
+    """
     workload, namespace = settings.single.pop("workload", ""), settings.single.pop("namespace", "")
     if not workload:
         if namespace:
             raise BadPlan("--namespace is that of a workload; faults and checks take namespace=NAME")
         return
-    from cluster.past import source  # it takes a while
+    from cluster.past import source  # this is slow to import
 
     spec_file.require_api(f"the workload {workload}")
     client = ClusterClient(*spec_file.existing())

@@ -164,7 +164,9 @@ def _names(spec: ClusterSpec) -> list[str]:
 
 
 def _checked(home: Home, spec: ClusterSpec, names: list[str]) -> list[str]:
-    """Validate the names of nodes before anything happens. Raises ClusterError."""
+    """Validate the names of nodes before anything is changed, and return them without duplicates. Raises
+    ClusterError.
+    """
     for name in names:
         if name not in _names(spec):
             raise ClusterError(f"this cloud has no instance {name!r}; `balsa cloud ls` lists them")

@@ -107,7 +107,7 @@ def _log_sources(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
 
 
 def _names(parsed_args: Namespace, resource: gvr.GVR) -> list[str]:
-    """List some names, or none if the cluster does not answer at once."""
+    """List some names of a resource's objects for completion, or none if the cluster does not answer at once."""
     from cluster.past import source
 
     with contextlib.suppress(ClusterError, CertsError):

@@ -57,7 +57,7 @@ def run(args: Namespace) -> int:
 
 
 def _all(args: Namespace) -> int:
-    """Go through all clusters; one that fails does not keep the others running."""
+    """Stop or delete every cluster. A failure with one does not keep the others running."""
     if selection.typed_name:
         raise ClusterError("--all and --name exclude each other")
     homes = [each for each in catalog.homes(Home.find()) if args.delete or each.is_running()]
@@ -135,7 +135,9 @@ def _check_deletable(home: Home) -> None:
 
 
 def _delete(home: Home, others: list[str]) -> None:
-    """`others` names the control-plane machines that have the rest of the cluster."""
+    """Delete the cluster's state on this machine, and print what remains. `others` names the control-plane machines
+    that have the rest of the cluster.
+    """
     if home.role().is_server:
         from cluster.machines import autostart
 

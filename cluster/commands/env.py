@@ -42,7 +42,7 @@ def lead_to_own_store(words: list[str]) -> None:
     try:
         os.environ.update(variables(*spec_file.existing()))
     except ClusterError:
-        return  # the command itself says what it needs
+        return  # the command itself reports what it lacks
 
 
 def run(_: Namespace) -> int:

@@ -33,7 +33,9 @@ def run(args: Namespace) -> int:
 
 
 def _controllers(text: str) -> str:
-    """Check the names now: envtest hides what its programs print. kube-controller-manager's spellings count too."""
+    """Validate and normalise controller names, also in kube-controller-manager's spelling. It is done now because
+    envtest hides what its programs print.
+    """
     if not text:
         return ""
     from control_plane.controllers import registry

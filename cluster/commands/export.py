@@ -1,4 +1,4 @@
-"""`balsa export DIR`: what somebody needs who was not there. Objects and events are left out while no API server
+"""`balsa export DIR`: write the evidence for a later review. Objects and events are left out while no API server
 answers; Secrets always are, and in the journal they are encrypted with a key that stays behind."""
 
 from __future__ import annotations

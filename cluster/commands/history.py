@@ -44,7 +44,8 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    args = Namespace(**{"all_namespaces": False, "no_status": False, **vars(args)})  # programs may lack them
+    # A calling program may omit these options.
+    args = Namespace(**{"all_namespaces": False, "no_status": False, **vars(args)})
     home = Home.find()
     if args.follow:
         moment.require_present("history --follow")
@@ -104,7 +105,7 @@ def document(change: Change, cause: Change | None) -> dict[str, Any]:
 
 
 def _nothing(journal: Journal, wanted: ChangeFilter, until: Moment, has_since: bool) -> str:
-    """Say why there is no change to show: an object that is not known at all has not "not changed"."""
+    """Say why there is no change to show. An unknown object gets another message than an unchanged one."""
     begins = journal.begins()
     if begins is None:
         return journal.why_empty()

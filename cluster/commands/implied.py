@@ -14,12 +14,15 @@ from cluster.commands.hints import as_typed, home_assignment
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 from cluster.state import catalog, project
 
-_MAKING = ("up", "run", "join", "leave", "test-operator", "open")  # each finds its own
+# Each of these commands finds its own cluster.
+_MAKING = ("up", "run", "join", "leave", "test-operator", "open")
 _CHANGING = ("revert", "restore", "kill", "pause", "resume", "chaos", "cloud", "bench", "down")
 
 
 def choose(command: str) -> None:
-    """Select such a cluster, and say so."""
+    """Select the cluster that the project's file or kubectl's context implies, if no other is chosen, and
+    say so.
+    """
     if command in (*selection.ABOUT_ALL, *_MAKING):
         return
     is_named = bool(os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE))
@@ -44,7 +47,7 @@ def announce(args: Namespace) -> None:
     if (other := _of_kubectl()) is not None and other.root.resolve() != meant.root.resolve():
         how = f"for that one, begin the command with {home_assignment(other)}"
         _say(f"warning: this changes {_shown(meant)}, but kubectl's context is {_shown(other)}; {how}")
-    elif args.command_name != "down":  # which names it itself
+    elif args.command_name != "down":  # `down` names the cluster itself
         _say(f"cluster: {_shown(meant)}")
 
 

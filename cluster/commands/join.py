@@ -176,7 +176,7 @@ def leave(args: Namespace) -> int:
         return _leave_as_server(home, spec, args.force)
     with Progress(sys.stdout, time.monotonic()).during("leaving"):
         stop.stop(home)
-        with suppress(ClusterError):  # damaged files do not keep anybody in
+        with suppress(ClusterError):  # damaged files must not prevent leaving
             has_left = member.resign_unfinished(home)
         with suppress(ClusterError):
             name = joined.load(home).name
@@ -229,7 +229,7 @@ def _remove_lost(name: str) -> int:
 
 
 def up(home: Home) -> int:
-    """Start the node again. One that cannot reach its cluster goes on trying, as after a reboot."""
+    """Start a joined machine's node again. If it cannot reach its cluster it keeps trying, as after a reboot."""
     fork.import_aiohttp()
     from cluster.machines import member
 

@@ -19,7 +19,7 @@ from cluster.log_view.selection import Find, Selection
 from cluster.past import moment, source
 from control_plane.api import meta
 
-ALL = -1  # lines, as kubectl has it
+ALL = -1  # this number of lines means all, as in kubectl
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -70,7 +70,8 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(args: Namespace) -> int:
-    args = Namespace(**{"short_n": [], "previous": False, **vars(args)})  # programs may lack them
+    # A calling program may omit these options.
+    args = Namespace(**{"short_n": [], "previous": False, **vars(args)})
     home = Home.find()
     if args.follow:
         moment.require_present("logs --follow")
@@ -90,13 +91,15 @@ def run(args: Namespace) -> int:
         return process_logs.run(Namespace(process=args.names[0], tail=tail, follow=args.follow))
     if args.previous and any(each in processes or each in COMPONENTS for each in args.names):
         args.wrong_usage("--previous is for containers; the log of a process has all its runs")
-    with suppress(KeyboardInterrupt):  # how following ends
+    with suppress(KeyboardInterrupt):  # Ctrl-C is how the user stops following
         merge.show(home, _selection(home, args), span, _finder(), args)
     return 0
 
 
 def _take_short_n(home: Home, args: Namespace) -> int | None:
-    """Move the namespace of `-n` to `args.namespace`, and return its number of lines, which it also stands for."""
+    """Interpret `-n`, which means a namespace or a number of lines. Store the first in `args.namespace`, and return
+    the second.
+    """
     lines = None
     for text in args.short_n:
         if text.isdigit() and args.tail is None and not any(sources.pods(home, f"{text}_*_*")):
@@ -142,7 +145,7 @@ def _selection(home: Home, args: Namespace) -> Selection:
 
 
 def _finder() -> Find:
-    """Return a function that asks the API, for which nothing is done before its first call."""
+    """Return a function that reads from the API, and connects only at its first call."""
 
     @cache
     def connect() -> tuple[source.Source, ApiClient]:
@@ -157,7 +160,7 @@ def _finder() -> Find:
 
 
 def _is_process(home: Home, name: str) -> bool:
-    """Say whether a name is neither a component's nor a pod's."""
+    """Tell whether a name means a process rather than a component or a pod."""
     if "/" in name or name in COMPONENTS or any(sources.pods(home, f"*_{name}_*")):
         return False
     return remote.client_of(home) is None or name in sources.processes(home)

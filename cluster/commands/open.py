@@ -80,7 +80,7 @@ def run(args: Namespace) -> int:
 
 
 def _find_by_name(args: Namespace) -> None:
-    """Take what is no file for the name of a snapshot of the cluster, if that has one."""
+    """Resolve an argument that is not a file to the cluster's snapshot of that name, if there is one."""
     if args.snapshot.exists() or len(args.snapshot.parts) != 1:
         return
     home = Home.find()
@@ -101,7 +101,7 @@ def _check_readable(path: Path) -> None:
 def _check_whole(path: Path) -> None:
     """Raise ClusterError for a snapshot that was damaged. A copy of `member/snap/db` has no checksum."""
     rest = path.stat().st_size % snapshot_file.ALIGNMENT_BYTES
-    if not rest or not _is_bbolt(path):  # of another kind of file, the server says what it is not
+    if not rest or not _is_bbolt(path):  # for another kind of file, the server reports what is wrong
         return
     try:
         snapshot_file.check(path)
@@ -115,7 +115,7 @@ def _check_whole(path: Path) -> None:
 
 
 def _is_bbolt(path: Path) -> bool:
-    """Say whether either of the two meta pages is sound."""
+    """Tell whether the file is a bbolt database, which it is if either of its two meta pages is valid."""
     with path.open("rb") as file:
         for offset in (0, *PAGE_SIZES):
             file.seek(offset)
@@ -155,7 +155,7 @@ def _values(path: Path, directory: Path) -> Path | None:
 
 
 def _say(args: Namespace, answer: server.Message, shell: bool) -> None:
-    """Print what the user should know before the command speaks."""
+    """Print notes on the opened snapshot before the command's own output."""
     if answer["left_out"]:
         print(
             f"note: not in a snapshot: {', '.join(answer['left_out'])} (served by other servers)",
@@ -170,7 +170,7 @@ def _say(args: Namespace, answer: server.Message, shell: bool) -> None:
 
 def _end(pid: int) -> None:
     try:
-        os.kill(pid, signal.SIGKILL)  # it keeps nothing
+        os.kill(pid, signal.SIGKILL)  # the server has nothing to save
         os.waitpid(pid, 0)
     except (ProcessLookupError, ChildProcessError):
         return

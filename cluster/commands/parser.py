@@ -58,7 +58,7 @@ def run(words: list[str]) -> int:
         return _fail(str(error), error)
     except CertsError as error:
         return _fail(f"{error}; `balsa kubeconfig` creates missing certificates again", error)
-    except BrokenPipeError:  # the reader of our output has seen enough
+    except BrokenPipeError:  # the reader of the output has closed the pipe
         sys.stderr.close()
         return 0
     except OSError as error:  # a disk that is full or read-only, a file of another user
@@ -85,7 +85,7 @@ def _fail(text: str, error: Exception) -> int:
 
 
 def _hide_from_git(command: str) -> None:
-    """Protect a cluster that an earlier release has made, whichever command meets it first."""
+    """Hide the state directory from git. An earlier release may not have done so, so any command does it."""
     if command not in selection.ABOUT_ALL and (home := Home.find()).admin.exists():
         git.hide(home)
 

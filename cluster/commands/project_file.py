@@ -54,7 +54,7 @@ def _home_of(file: Path) -> Home:
 
 
 def risks(described: Description, objects: Iterable[dict[str, Any]]) -> list[str]:
-    """List how a file reaches beyond a cluster on loopback. Pure."""
+    """List the ways in which a cluster file reaches beyond a cluster on loopback. It changes nothing."""
     chosen = described.chosen
     found = settings.risks(chosen)
     found += [
@@ -76,9 +76,7 @@ def _host_paths(value: Any) -> Iterator[str]:
 
 def confirm(home: Home, file: Path, found: list[str]) -> None:
     """Ask about the risks that were not accepted before. Raises ClusterError for a no, and without a terminal."""
-    if accepted := [
-        *project.accepted(home)
-    ]:  # so the state directory is the user's, and not the repository's
+    if accepted := [*project.accepted(home)]:  # the state directory is then the user's, not the repository's
         accepted += _in_effect(home)
     if not (new := [each for each in found if each not in accepted]):
         return

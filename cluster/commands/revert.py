@@ -23,7 +23,7 @@ from control_plane.api import meta
 from control_plane.client.gvr import GVR, NAMESPACES, PERSISTENT_VOLUMES
 from control_plane.journal import BadJournal, Difference, Journal, Kind, Moment, NoKey, Reference
 
-MAX_ATTEMPTS = 5  # while a controller writes the status
+MAX_ATTEMPTS = 5  # a write is retried this often while a controller changes the status
 MANAGER = "?fieldManager=balsa-revert"
 NOT_WITH_IT = {"PersistentVolumeClaim": "the journal has no contents of volumes"}
 IMMUTABLE = ("immutable", "may not change", "Forbidden: updates to", "cannot change", "may not be changed")
@@ -109,7 +109,9 @@ def _as_it_was(journal: Journal, target: Reference, wanted: Moment) -> Past:
 
 
 def _inside(journal: Journal, namespace: str, past: Past) -> list[tuple[Reference, Past]]:
-    """Read what was in a namespace and is nobody's product, in the order of writing. Raises BadJournal, NoKey."""
+    """Read the objects of a namespace that nothing else generated, in the order in which to write them. Raises
+    BadJournal, NoKey.
+    """
     found = []
     for key, packed in journal.state(Moment(revision=past.revision)).objects.items():
         if (each := Reference.parse(key)).namespace == namespace and not contents.is_passing(each):
@@ -119,7 +121,7 @@ def _inside(journal: Journal, namespace: str, past: Past) -> list[tuple[Referenc
 
 
 def _revert_all(api: ApiClient, namespace: str, inside: list[tuple[Reference, Past]], dry_run: bool) -> None:
-    """Revert each, also after one has failed. Raises ClusterError at the end."""
+    """Revert each object of a namespace, even after one has failed. Raises ClusterError at the end."""
     is_gone = dry_run and api.find(NAMESPACES.path("", namespace)) is None
     failed = 0
     for target, past in inside:
@@ -181,7 +183,9 @@ class Reversal:
         return self._report(past, present, result, dry_run)
 
     def among_many(self, dry_run: bool, *, is_gone: bool) -> list[str]:
-        """Carry it out for an object of a namespace, without a word if it is as it was. Raises ClusterError."""
+        """Revert the object as one of a whole namespace, and return the lines to print, none if it is unchanged.
+        Raises ClusterError.
+        """
         present, past = None if is_gone else self._api.find(self._path), self._past.obj
         if present is None and contents.has_finished(past):
             return [f"{self._named} is left out, since it had finished and would run again"]
@@ -202,7 +206,9 @@ class Reversal:
         return "its data cannot come back: the journal has no contents of volumes"
 
     def _write(self, past: Obj, present: Obj | None, dry_run: bool) -> tuple[Obj | None, Obj]:
-        """Return the object before and after. Raises Refused, and ClusterError if somebody else was faster."""
+        """Write the past object, and return the object before and after. Raises Refused, and ClusterError if
+        somebody else has changed it first.
+        """
         query = f"{MANAGER}&dryRun=All" if dry_run else MANAGER
         if present is None:
             try:
@@ -227,7 +233,9 @@ class Reversal:
         )
 
     def _with_present_owners(self) -> Obj:
-        """Point to owners that were made again: with a dead owner, the garbage collector deletes the object."""
+        """Return the past object with references to its recreated owners. With a dead owner, the garbage collector
+        would delete it.
+        """
         past = self._past.obj
         owners = []
         for owner in past["metadata"].get("ownerReferences") or ():
@@ -241,7 +249,7 @@ class Reversal:
         return past | {"metadata": past["metadata"] | {"ownerReferences": owners}} if owners else past
 
     def _hand_back(self, written: Obj, managers: list[Obj]) -> None:
-        """Give the fields to their previous managers, which a write that changes fields cannot."""
+        """Restore the object's previous field managers, which a write that changes fields cannot do."""
         for _ in range(MAX_ATTEMPTS):
             with suppress(Refused):
                 now = self._api.find(self._path)

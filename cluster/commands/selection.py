@@ -12,7 +12,7 @@ from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
 FLAG = "--name"
 ABOUT_ALL = ("ls", "completion", "envtest")  # commands that are about no single cluster
 
-typed_name = ""  # suggested commands need it too
+typed_name = ""  # the value of `--name`, which suggested commands need too
 overrules_home = False  # the shell has a $BALSA_HOME, which `select` has replaced
 
 
@@ -26,7 +26,7 @@ def select(name: str) -> None:
 
 
 def variables(home: Home) -> dict[str, str]:
-    """Return what the calling shell has to export so that `balsa` means this cluster, whatever it meant before."""
+    """Return the variables that the calling shell has to export so that `balsa` uses this cluster."""
     if home.name:
         return {**({HOME_VARIABLE: ""} if typed_name and overrules_home else {}), NAME_VARIABLE: home.name}
     return {HOME_VARIABLE: str(home.root)} if os.environ.get(NAME_VARIABLE) else {}

@@ -101,7 +101,7 @@ def run_restore(args: Namespace) -> int:
     if args.name != _BEFORE:
         _checked(args.name.removesuffix("~"))
     state = _load(home, args.name)
-    health.require(home)  # once only: a restore pauses the API servers itself
+    health.require(home)  # check only once, since a restore pauses the API servers itself
     # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
     keeps = args.name != _BEFORE and not unfinished_restore.warning(home)
 

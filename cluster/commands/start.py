@@ -97,7 +97,7 @@ class Contents:
     def __init__(self, described: Description) -> None:
         """Render the charts and read the manifests. Raises ClusterError."""
         self.manifests: list[Manifest] = []
-        self.objects: list[dict[str, Any]] = []  # of both
+        self.objects: list[dict[str, Any]] = []  # the objects of both charts and manifests
         if described.charts or described.manifests:
             from cluster.lifecycle import manifests
 

@@ -86,7 +86,7 @@ def run(args: Namespace) -> int:
         *_ingress(status, spec),
         "" if spec.is_store_only else images.situation(home),
         mixture,
-        # With a problem, these follow its message.
+        # If there is a problem, these are printed after its message instead.
         *(() if problem else (health.short_of_something(status["processes"]), *shortages.measure(home))),
     ]
     _print_processes(status["processes"], leaders, memory)
@@ -144,7 +144,7 @@ def _standing(node: dict[str, Any]) -> str:
 
 
 def _membership(home: Home) -> tuple[list[str], str]:
-    """Return what a machine that has joined says of itself, and what is wrong. Raises ClusterError."""
+    """Return a joined machine's status lines, and its problem if it has one. Raises ClusterError."""
     from cluster.machines import member
     from cluster.state import joined
 
@@ -186,7 +186,7 @@ def _ingress(status: control.Status, spec: ClusterSpec) -> list[str]:
 
 
 def _memory_bytes(status: control.Status) -> dict[str, int]:
-    """Measure each process, by name. The supervisor's figure includes its standby."""
+    """Return the memory (PSS) of each process, by name. The supervisor's figure includes its standby."""
     pss = process_table.pss_bytes
     own = pss(status["supervisor_pid"]) + pss(status.get("standby_pid", 0))
     return {row["name"]: pss(row["pid"]) for row in status["processes"]} | {control.SUPERVISOR: own}
@@ -221,7 +221,7 @@ def _print_machines(servers: list[Machine], problem: str) -> None:
     print()
     rows = [(each.name, each.address, each.state, each.store or "-", parts(each)) for each in servers]
     output.print_table([("MACHINE", "ADDRESS", "STATE", "STORE", "PARTS"), *rows])
-    if (verdict := machine_status.verdict(servers)) != problem:  # which is printed last
+    if (verdict := machine_status.verdict(servers)) != problem:  # the problem is printed last
         print(as_typed(verdict))
 
 

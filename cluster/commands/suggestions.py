@@ -52,7 +52,9 @@ def _with_leader_flag(words: list[str]) -> list[str]:
 
 
 def _with_workload_flag(words: list[str]) -> list[str]:
-    """argparse would take the first word that is no flag's value for an action."""
+    """Insert `--workload` before the first positional word if that has a slash. argparse would otherwise take it
+    for an action.
+    """
     for at, (last, each) in enumerate(zip(["", *words], words, strict=False)):
         is_value = last.startswith("-") and "=" not in last and last != "--dry-run"
         if not is_value and not each.startswith("-"):

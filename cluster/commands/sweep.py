@@ -42,9 +42,10 @@ from store.component import output
 from store.component.flags import parse_duration
 
 ONE_OF_EACH = {"stores": 1, "apiservers": 1, "schedulers": 1, "controller_managers": 1}
-SIMULATED_NODES = {"nodes": 0, "hollow_nodes": 3}  # whose pods get ready, whatever their images are
+# Pods on simulated nodes get ready whatever their images are.
+SIMULATED_NODES = {"nodes": 0, "hollow_nodes": 3}
 IN_A_SWEEP = "BALSA_SWEEP"  # tells the test kit that a cluster runs already
-LINE_INTERVAL_S = 15.0  # of progress, where the output is no terminal
+LINE_INTERVAL_S = 15.0  # progress is printed this often where the output is not a terminal
 EPILOG = """\
 faults: kill, lose (the answer), 409, 429, 500, hold (a watch), 410 (broken watches), stale (an older view),
         down (until the next change), race (another writer), overlap (a paused leader wakes)
@@ -265,7 +266,9 @@ def _settings(args: Namespace) -> Settings:
 
 
 def _writers(args: Namespace) -> dict[Path, Callable[[Outcome], str]]:
-    """Choose the files now, so that no sweep is in vain. Raises BadPlan."""
+    """Map each output file to the function that renders it. The files are checked now, so that no sweep is in vain.
+    Raises BadPlan.
+    """
     wanted = ((args.report, files.REPORT_MARK, report.page), (args.junit, report.JUNIT_MARK, report.junit))
     try:
         return {files.place(path, mark): write for path, mark, write in wanted if path is not None}
@@ -280,7 +283,7 @@ async def _sweep(
     steps: Sequence[Step],
     outcome: Outcome,
 ) -> None:
-    logging.disable(logging.WARNING)  # of connections that the faults break
+    logging.disable(logging.WARNING)  # silence the warnings about connections that the faults break
     # A thread waits for each instance of the operator, and for each step.
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(4 * len(clusters)))
     ignored = [Ignored.parse(each) for each in settings.ignored]
@@ -324,7 +327,7 @@ async def _show_progress(doing: Sequence[str], outcome: Outcome) -> None:
 
 
 def _replay(fault: str) -> str:
-    """Return the command as it was typed, for one fault."""
+    """Return the command as it was typed, restricted to one fault."""
     words, typed = [], iter(sys.argv[1:])
     for word in typed:
         if word.partition("=")[0] not in _NOT_REPLAYED:

@@ -20,7 +20,7 @@ from cluster.machines import invitation, keys
 from cluster.state import spec_file
 from control_plane.api import meta
 
-TTL_S, CONTROL_PLANE_TTL_S = 24 * 3600.0, 2 * 3600.0  # as kubeadm's token, and its keys
+TTL_S, CONTROL_PLANE_TTL_S = 24 * 3600.0, 2 * 3600.0  # kubeadm's token and keys last as long
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -78,7 +78,7 @@ def run(args: Namespace) -> int:
 
 
 def _open_up(home: Home, spec: ClusterSpec) -> ClusterSpec:
-    from cluster.machines import autostart, servers  # they take a while
+    from cluster.machines import autostart, servers  # these are slow to import
 
     health.require(home)
     is_new, progress = not spec.role.is_server, Progress(sys.stderr, time.monotonic())

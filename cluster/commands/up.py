@@ -231,7 +231,7 @@ def _await_own_node(home: Home, progress: Progress) -> None:
 def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list[host_ports.TakenPort]:
     found = host_ports.taken(home.nodes / host_ports.LOCK)
     if is_copy and spec is not None:
-        from cluster.commands import application  # it takes a while
+        from cluster.commands import application  # this is slow to import
 
         found += application.taken_node_ports(ClusterClient(home, spec))
     return list({each[:5]: each for each in found}.values())
@@ -240,8 +240,9 @@ def _taken_ports(home: Home, spec: ClusterSpec | None, *, is_copy: bool) -> list
 def _as_project(
     home: Home, file: Path | None, described: Description, contents: start.Contents, must_ask: bool
 ) -> Callable[[], None]:
-    """Get the user's yes for a file that was found, and return what notes it once the cluster runs. To name the
-    file is a yes. Raises ClusterError."""
+    """Ask the user to confirm a project file that was found, and return a function that records it once the cluster
+    runs. Naming the file counts as confirmation. Raises ClusterError.
+    """
     if file is None or file.name != USUAL_FILE.name:
         return lambda: None
     risks = project_file.risks(described, contents.objects)
@@ -258,7 +259,7 @@ def _mention_alternatives(home: Home) -> None:
 
 
 def advice(home: Home) -> list[str]:
-    """Return what to type next."""
+    """Return the commands that the user should type next."""
     kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
     if ":" in str(home.kubeconfig):

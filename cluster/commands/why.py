@@ -76,7 +76,8 @@ def _of_all(state: Source) -> tuple[Cause, World]:
     spec = spec_file.load(state.home) if whole.is_present else None
     servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.role.is_server else []
     causes = machines.explain(servers)
-    if spec and spec.store_names() and not spec.other_servers():  # of several machines, the survey tells
+    # With several machines, the survey covers the store.
+    if spec and spec.store_names() and not spec.other_servers():
         causes += [each for each in [_of_store(state.home)] if not each.healthy]
     return namespaces.explain_all(fetch.by_namespace(whole), causes), whole
 

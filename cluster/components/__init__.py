@@ -41,7 +41,7 @@ register(registry.COMPONENT)
 register(machine_agent.COMPONENT)
 
 
-# What no cluster is made of: a command starts it when it needs it.
+# These programs are not part of any cluster's plan; a command starts one when it needs it.
 AT_FIRST_USE = {"past": "control_plane.apiserver.past.main"}
 
 
@@ -53,13 +53,15 @@ def not_back(client: ClusterClient, process: str, component: str) -> str:
 
 
 def load(component: str) -> Callable[[list[str]], int]:
-    """The component's `main(argv) -> exit status`."""
+    """Import a component and return its `main(argv) -> exit status`."""
     main: Callable[[list[str]], int] = _module(component).main
     return main
 
 
 def preload(component: str) -> None:
-    """Do once what each of its processes begins with. Its module keeps what `parser()` and `preload()` make."""
+    """Run a component's start-up work once, on behalf of all its processes. Its module caches the results of
+    `parser()` and `preload()`.
+    """
     for name in ("parser", "preload"):
         if prepare := getattr(_module(component), name, None):
             prepare()

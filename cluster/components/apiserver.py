@@ -72,7 +72,9 @@ def _unrecorded_version(spec: ClusterSpec) -> list[str]:
 
 
 def _store_flags(place: Place) -> list[str]:
-    """The members of other machines are in a file, so that no API server restarts when they change."""
+    """Return the API server's flags for reaching the store. The members on other machines are listed in a file, so
+    that no API server restarts when they change.
+    """
     access = StoreAccess.of(place.home, place.spec)
     if not place.spec.role.is_server or place.spec.etcd_servers:
         return access.flags()
@@ -100,8 +102,9 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
 
 
 def _not_back(client: ClusterClient, process: str) -> str:
-    """They share a port, so that any of them may answer. One connection is answered by one process, and that is the
-    one meant if it is no older."""
+    """Return why a restarted API server is not ready yet, or "". API servers share a port, so any of them may
+    answer. One process serves a whole connection, and it is taken for the restarted one if its uptime is no longer.
+    """
     rows = control.call(client.home, {"op": "status"})["processes"]
     uptime_s = next(row["uptime_s"] for row in rows if row["name"] == process)
     port = client.spec.ports["apiserver"]

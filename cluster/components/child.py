@@ -33,17 +33,18 @@ class Child:
     restarts: int = 0
     started_at: float = 0.0
     delay_s: float = 0.0
-    due: float = 0.0  # when restarting
+    due: float = 0.0  # when the process is restarted
     last_exit: str = ""
-    kill_at: float = 0.0  # not 0: it has been told to end, for good or for its successor
-    end_at: float = 0.0  # not 0: until then it sends its clients to others
-    resume_at: float = 0.0  # not 0: whoever suspended it wants it back then, whatever happens to them
-    down_until: float = 0.0  # a fault keeps it from being started again before
-    killed_pid: int = 0  # killed on request, which is no crash and brings no delay
+    kill_at: float = 0.0  # if not 0, the process was told to end, and is killed at this time
+    end_at: float = 0.0  # if not 0, the process sends its clients to others until this time
+    # If not 0, the paused process is resumed at this time, even if whoever paused it is gone.
+    resume_at: float = 0.0
+    down_until: float = 0.0  # a fault keeps the process from being restarted before this time
+    killed_pid: int = 0  # this PID was killed on request, which is no crash and causes no backoff
     successor: Process | None = None
     handles: Handles | None = None  # while it runs
     has_crashed: bool = False  # its last exit was its own doing
     is_outdated: bool = False  # it runs with earlier code or certificates
     is_executed: bool = False  # it runs the code that was on the disk at its start, not the supervisor's
-    is_hung: bool = False  # it is being killed for that
+    is_hung: bool = False  # it is being killed because it hangs
     shortage: Shortage | None = None  # the cause of its last exit, or why it could not be started

@@ -17,8 +17,9 @@ RANGES = (
 
 
 def load_balancer_range(spec: ClusterSpec) -> str:
-    """The cluster's alone: it follows from a port that no other cluster of this machine has (the ports that
-    `state.ports` gives away are fewer than RANGES, so that no two lead to the same one)."""
+    """Return the address range of this cluster's load balancers. It is unique on this machine, because it is
+    derived from a port that no other cluster has, and `state.ports` allocates fewer than RANGES ports.
+    """
     number = spec.ports[f"{NAME}-1"] % RANGES
     return f"127.{1 + number // 256}.{number % 256}.0/24"
 
@@ -41,7 +42,7 @@ def _flags(place: Place) -> tuple[str, ...]:
 
 
 def cloud_config(home: Home) -> Path:
-    """What the user has done to the cloud."""
+    """Return the path of the file that records the user's changes to the simulated cloud."""
     return home.root / DIRECTORY / "state.json"
 
 

@@ -16,9 +16,10 @@ LOCAL = ("127.0.0.1", "localhost")
 
 @dataclass(frozen=True, slots=True)
 class Count:
-    """`setting` names it: `balsa up --SETTING N`, with dashes. `help`: what is said of it, if it is no number of
-    processes. `by_load`: it may follow the load, between two bounds. `is_implied`: it has no flag, since
-    another setting decides it."""
+    """How many processes a component has. `setting` names the number, as in `balsa up --SETTING N` with dashes.
+    `help` describes it if it is not a number of processes. With `by_load` it may follow the load between two
+    bounds. With `is_implied` it has no flag, since another setting decides it.
+    """
 
     setting: str
     default: int
@@ -30,7 +31,7 @@ class Count:
 
 
 class StopPhase(IntEnum):
-    """Clients end before what they speak to."""
+    """The order in which processes are stopped: clients before the servers that they use."""
 
     CLIENT = 1
     APISERVER = 2
@@ -69,7 +70,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """A stage of the start. `missing` says what it still waits for; empty: reached."""
+    """A stage of the start. `missing` returns what it still waits for, or "" once it is reached."""
 
     name: str
     missing: Callable[[], str]
@@ -77,7 +78,8 @@ class Stage:
 
 @dataclass(frozen=True, slots=True)
 class Component:
-    """`module` has `main(argv) -> exit status`, which is also `balsa NAME`, and `parser()`, which takes its flags.
+    """A kind of process that a cluster runs. `module` has `main(argv) -> exit status`, which is also `balsa NAME`,
+    and `parser()`, which takes its flags.
 
     `names` gives the processes for a count; `ports` those of a process, of which status shows the first. `listen`
     names the supervisor's sockets that its processes inherit. `final` says what some exit statuses mean after which

@@ -22,7 +22,7 @@ def _flags(place: Place) -> tuple[str, ...]:
 
 
 def _ready(client: ClusterClient) -> Stage:
-    """Without this account no pod can be created."""
+    """Return the stage that waits for the default service account, without which no pod can be created."""
     path = "/api/v1/namespaces/default/serviceaccounts/default"
     return Stage("default service account", lambda: client.api(path)[1])
 

@@ -29,7 +29,9 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
 
 
 def _ready(client: ClusterClient) -> Stage:
-    """The process that plays them knows; to list thousands of nodes again and again would slow it down."""
+    """Return the stage that waits for the hollow nodes. It asks their process, which repeated lists of thousands of
+    nodes would slow down.
+    """
     count = client.spec.counts["hollow_nodes"]
     return Stage(
         f"{count} hollow node{'' if count == 1 else 's'} Ready",

@@ -16,15 +16,18 @@ def _ports(process: str) -> tuple[str, ...]:
 
 
 def address(spec: ClusterSpec) -> str:
-    """The last one of the load balancers' range, which no service gets; empty where there is no such range."""
+    """Return the last address of the load balancers' range, which no Service gets, or "" if there is no
+    such range.
+    """
     has_own = f"{cloud_controller_manager.NAME}-1" in spec.ports
     found = cloud_controller_manager.load_balancer_range(spec) if has_own else spec.load_balancer_range
     return str(IPv4Network(found)[-1]) if found else ""
 
 
 def ports(spec: ClusterSpec) -> tuple[int, ...]:
-    """Return its ports at 127.0.0.1 for HTTP and HTTPS; none in a cluster that never had it. Its count is no guide:
-    that is 0 in the supervisor's plan until its first use."""
+    """Return the ingress controller's HTTP and HTTPS ports at 127.0.0.1, or none if the cluster never had it. Its
+    count is not used, since that is 0 in the supervisor's plan until its first use.
+    """
     if f"{NAME}-1/http" not in spec.ports:
         return ()
     chosen = dict(each.partition("=")[::2] for each in spec.flags.get(NAME, ()))

@@ -23,12 +23,16 @@ def flags(place: Place, component: str) -> tuple[str, ...]:
 
 
 def leaf(component: str) -> Leaf:
-    """One for all its processes, and there even without any, for a program that takes their place."""
+    """Describe the certificate that all processes of a component share. It is issued even if there are none, for a
+    program that takes their place.
+    """
     return Leaf(component, "ca", f"system:kube-{component}", sans=LOCAL, kubeconfig=True)
 
 
 def holder(lease: str) -> Callable[[ClusterClient], str]:
-    """The process that holds this Lease of kube-system; one of another machine is MACHINE/PROCESS."""
+    """Make a function that returns the process that holds this Lease of kube-system. A process of another machine
+    is named MACHINE/PROCESS.
+    """
 
     def ask_for_it(client: ClusterClient) -> str:
         answer, _ = client.api(f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{lease}")

@@ -39,7 +39,9 @@ def _flags(place: Place) -> tuple[str, ...]:
 
 
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
-    """It has the CA's key, so no lesser role would hold it back."""
+    """List the machine agent's certificates. It is in system:masters: it has the CA's key, so a lesser role would
+    not restrict it.
+    """
     names = (*LOCAL, spec.gateway())
     leaf = Leaf(NAME, "ca", f"balsa:{NAME}", ("system:masters",), names, kubeconfig=True)
     for_servers = (

@@ -24,7 +24,8 @@ PREFIX_OF_NODE = {4: 24, 6: 64}  # by IP version
 IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT = 97, 95  # kubelet's 85 and 80, for the same reason
 THRESHOLDS = (
     f"--eviction-hard={EVICTION_HARD}",
-    "--eviction-pressure-transition-period=30s",  # with kubelet's 5m, who has freed the disk would wait that long
+    # With kubelet's 5m, a user who has freed the disk would wait that long.
+    "--eviction-pressure-transition-period=30s",
     f"--image-gc-high-threshold={IMAGE_GC_HIGH_PERCENT}",
     f"--image-gc-low-threshold={IMAGE_GC_LOW_PERCENT}",
 )
@@ -32,7 +33,7 @@ _RESERVED_LABEL = re.compile(r"([^/]*\.)?(kubernetes|k8s)\.io/")
 
 
 def pod_cidr(spec: ClusterSpec, number: int) -> str:
-    """The pods' ranges of node `number` (from 1), of each IP family one."""
+    """Return the pod CIDRs of node `number` (from 1), one for each IP family, separated by commas."""
     return ",".join(_part(each, number) for each in spec.cluster_cidrs().split(","))
 
 
@@ -81,8 +82,9 @@ def cluster_flags(spec: ClusterSpec) -> tuple[str, ...]:
 
 
 def _registration(shape: NodeShape) -> Iterator[str]:
-    """A node has its taints and labels before any pod is scheduled, except the labels that only an administrator
-    may set, such as roles: `balsa up` adds those."""
+    """Yield the flags that give a node its taints and labels before any pod is scheduled. Labels that only an
+    administrator may set, such as roles, are left for `balsa up` to add.
+    """
     labels = [f"{key}={value}" for key, value in shape.labels.items() if not _RESERVED_LABEL.match(key)]
     if labels:
         yield f"--node-labels={','.join(labels)}"
@@ -91,13 +93,13 @@ def _registration(shape: NodeShape) -> Iterator[str]:
 
 
 def _log_age(spec: ClusterSpec) -> list[str]:
-    """The logs of ended pods are kept as long as the journal."""
+    """Return the flag that keeps the logs of ended pods for as long as the journal is kept."""
     flags = (each.partition("=") for each in spec.flags.get("apiserver", ()))
     return [f"--ended-logs-max-age={age}" for name, _, age in flags if name == "--journal-max-age"]
 
 
 def _ingress_ports(spec: ClusterSpec) -> list[str]:
-    """Only a node with published ports has to know them."""
+    """Return the flag with the ingress controller's ports, which only a node with published ports needs."""
     is_needed = any(each.startswith("--published-ports=") for each in spec.flags.get("node", ()))
     ports = ingress_controller.ports(spec)
     return [f"--ingress-ports={ports[0]},{ports[1]}"] if is_needed and ports else []
@@ -113,7 +115,9 @@ def _names(spec: ClusterSpec) -> list[str]:
 
 
 def _leaves(spec: ClusterSpec) -> list[Leaf]:
-    """Clients in pods reach the kubelet's port at the node's InternalIP."""
+    """List the nodes' certificates. Each includes the node's InternalIP, at which clients in pods reach the
+    kubelet's port.
+    """
     return [
         Leaf(
             name,
@@ -128,7 +132,9 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
 
 
 def _ready(client: ClusterClient) -> Stage:
-    """After a restart the nodes are still Ready from before, so their agents are asked too."""
+    """Return the stage that waits for the nodes. After a restart they are still Ready from before, so their agents
+    are asked too.
+    """
     names = _names(client.spec)
     starting = list(names)
 

@@ -15,10 +15,11 @@ from cluster.home import Home
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """`listen` names the supervisor's sockets that it inherits, each announced as `--listen-fd`; `final` says what
-    some exit statuses mean after which it is not started again. `server`: the apiserver that its kubeconfig leads
-    to, which it reads when it starts. `lasting_argv`: `argv` without what only a first start needs, so that two are
-    equal if a process of the one can go on as the other."""
+    """A planned process. `listen` names the supervisor's sockets that it inherits, each announced as `--listen-fd`.
+    `final` explains the exit statuses after which it is not restarted. `server` is the API server in its
+    kubeconfig, which it reads when it starts. `lasting_argv` is `argv` without what only a first start needs, so
+    that two plans are equal if a running process fits both.
+    """
 
     name: str
     component: str
@@ -78,5 +79,7 @@ def _process(component: Component, place: Place) -> Process:
 
 
 def _outside(spec: ClusterSpec) -> str:
-    """The names count too: an API server that restarts shows its new certificate at once."""
+    """Return the address and the names by which other machines reach this one. The names are included because a
+    restarted API server presents its new certificate at once.
+    """
     return " ".join(filter(None, (spec.listen, spec.tls_san)))

@@ -11,7 +11,7 @@ from cluster.components.component import LOCAL, Component, Count, Leaf, Place, S
 from cluster.errors import ClusterError
 from store.component.exits import EXIT_REMOVED
 
-# Only this timeout tells of a leader whose machine is lost. On one machine, its closed connections do.
+# Only this timeout detects a leader whose machine is lost. On one machine, its closed connections do.
 ELECTION_TIMEOUT_MS = 600
 _CRASHES = 3  # after so many, `balsa up` names the reason
 
@@ -24,7 +24,9 @@ def _flags(place: Place) -> tuple[str, ...]:
     home, spec, name = place.home, place.spec, place.name
 
     def urls(member: str, listener: str, distance: int) -> list[str]:
-        """Other machines reach one member. The URL that it advertises comes last."""
+        """List the URLs of a member's listener, with the advertised one last. Only one member is reachable from
+        other machines.
+        """
         own = f"https://127.0.0.1:{spec.ports[f'{member}/{listener}']}"
         return [own, spec.url_of(spec.own_server(), distance)] if _is_shared(spec, member) else [own]
 
@@ -92,7 +94,9 @@ def _keeps_crashing(client: ClusterClient) -> bool:
 
 
 def _not_back(client: ClusterClient, process: str) -> str:
-    """Until then no other member may be stopped: most have to run."""
+    """Return why a restarted member is not healthy yet, or "". Until it is, no other member may be stopped, since a
+    majority has to run.
+    """
     answer, reason = client.store(f"https://127.0.0.1:{client.spec.ports[f'{process}/client']}/health")
     return "" if answer and str(answer.get("health")) == "true" else reason or "it does not know a leader yet"
 

@@ -12,19 +12,19 @@ from cluster.why.cause import Cause
 from cluster.why.world import World
 from control_plane.api import meta
 
-MAX_PODS = 3000  # beyond, the question is a load of its own: all objects are listed
+MAX_PODS = 3000  # with more pods the query is too costly, since it lists all objects
 _MAX_URLS = 50
 
 
 def document(whole: World, spec: ClusterSpec | None) -> dict[str, Any]:
-    """Describe a world of all namespaces."""
+    """Build the page's list of problems, remarks and URLs from the objects of all namespaces."""
     found = namespaces.explain_all(fetch.by_namespace(whole))
     links = list(_links(whole, Urls(spec, whole.all("ingressclasses")))) if spec else []
     return {"problems": list(_problems(found)), "remarks": list(found.facts), "urls": links[:_MAX_URLS]}
 
 
 def _problems(cluster: Cause) -> Iterator[dict[str, Any]]:
-    """A namespace is only the place of what is wrong in it."""
+    """Yield the cluster's problems as JSON. An active namespace is not listed itself; the problems in it are."""
     for each in cluster.because:
         kind, _, name = each.about.partition("/")
         is_place = kind == "namespace" and each.says.startswith("is active")

@@ -17,7 +17,7 @@ Row = dict[str, Any]
 
 
 class Change(NamedTuple):
-    """`row` is None for what is gone. `at_ms` is 0 for what was there before anybody looked."""
+    """A change of one row. `row` is None for a deletion, and `at_ms` is 0 for a row that existed from the start."""
 
     at_ms: int
     kind: str
@@ -26,7 +26,7 @@ class Change(NamedTuple):
 
 
 class Page:
-    """What one page has not been told yet."""
+    """The changes that have not been sent to one open page yet."""
 
     def __init__(self) -> None:
         self.waiting: dict[tuple[str, str], Change] = {}
@@ -48,7 +48,7 @@ class Board:
         self.versions: dict[str, int] = {}  # at which each kind was listed first
         self.states: dict[str, Row] = {}  # how each kind fares: loading, live, refused
         self.past: deque[Change] = deque(maxlen=PAST_LIMIT)  # with what was there *before* each change
-        self.loaded = asyncio.Event()  # all kinds, or refused
+        self.loaded = asyncio.Event()  # this is set once every kind is loaded or refused
         self._pages: set[Page] = set()
 
     @property
@@ -56,7 +56,9 @@ class Board:
         return bool(self._pages)
 
     def open(self) -> Page:
-        """Together with reading `rows` in the same turn of the loop, nothing is missed."""
+        """Register a page for future changes. A caller that reads `rows` in the same turn of the loop misses
+        nothing.
+        """
         page = Page()
         self._pages.add(page)
         return page
@@ -65,14 +67,16 @@ class Board:
         self._pages.discard(page)
 
     def load(self, kind: str, rows: Mapping[str, Row]) -> None:
-        """What has been there all along."""
+        """Store rows that existed from the start, without recording them in the history."""
         for id_, row in rows.items():
             if self.rows[kind].get(id_) != row:
                 self.rows[kind][id_] = row
                 self._tell(Change(0, kind, id_, row))
 
     def put(self, kind: str, id_: str, row: Row | None, remember: bool = True) -> None:
-        """A change; None: it is gone. What moves all the time is remembered now and then only."""
+        """Change a row, or delete it if `row` is None, and notify the pages. Rows that change constantly pass
+        `remember` only now and then, to keep the history short.
+        """
         before = self.rows[kind].get(id_)
         if before == row:
             return
@@ -86,21 +90,23 @@ class Board:
         self._tell(Change(at_ms, kind, id_, row))
 
     def record(self, kind: str, id_: str, row: Row, limit: int) -> None:
-        """Add to a series whose rows say their own time, and so are no changes. The oldest beyond `limit` goes."""
+        """Append a row to a time series, and drop the oldest beyond `limit`. Such rows carry their own time, so
+        they are not recorded as changes.
+        """
         self.load(kind, {id_: row})
         if len(series := self.rows[kind]) > limit:
             del series[oldest := next(iter(series))]
             self._tell(Change(0, kind, oldest, None))
 
     def replace(self, kind: str, rows: Mapping[str, Row]) -> None:
-        """All there is of a kind now."""
+        """Replace all rows of a kind with `rows`."""
         for id_ in self.rows[kind].keys() - rows.keys():
             self.put(kind, id_, None)
         for id_, row in rows.items():
             self.put(kind, id_, row)
 
     def precede(self, former: Sequence[Change]) -> None:
-        """What happened before everything that is known so far."""
+        """Prepend changes that are older than everything in the history."""
         self.past.extendleft(reversed(former[max(0, len(former) + len(self.past) - PAST_LIMIT) :]))
         for page in self._pages:
             page.former = [*former, *page.former]

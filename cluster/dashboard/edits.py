@@ -29,7 +29,7 @@ Object = dict[str, Any]
 T = TypeVar("T")
 
 _MAX_KEPT = 32  # proposals and undos; the oldest is forgotten
-_MAX_ATTEMPTS = 5  # while a controller writes the status
+_MAX_ATTEMPTS = 5  # a write is retried this often while a controller changes the status
 _MAX_DIFFERENCES = 200
 _MANAGER = "balsa-dashboard"
 _ROOT = re.compile(r"api/v1|apis/(?P<group>[a-z0-9][a-z0-9.-]*)/(?P<version>[a-z0-9]+)")
@@ -42,7 +42,7 @@ _LOST = {
 
 
 class BadEdit(ValueError):
-    """The page has asked for something that is no change."""
+    """The page has sent an invalid edit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class _Place:
 
 @dataclass(frozen=True, slots=True)
 class _Proposal:
-    """None stands for an object that is not there."""
+    """An edit that awaits confirmation. None stands for an object that does not exist."""
 
     place: _Place
     seen: Object | None
@@ -100,7 +100,7 @@ class Edits:
         return await self._client.find(place.resource, place.name, place.namespace)
 
     async def _write(self, proposal: _Proposal, *, dry_run: bool) -> tuple[Object | None, Object | None]:
-        """Return the object before and after."""
+        """Write a proposal, retrying after conflicts, and return the object before and after."""
         present = proposal.seen
         for _ in range(_MAX_ATTEMPTS):
             try:

@@ -23,7 +23,9 @@ INTERVAL_S = 0.05  # between messages: a page draws no faster
 
 
 async def messages(board: Board, hello: Mapping[str, Any]) -> AsyncGenerator[bytes, None]:
-    """Without an end. To be left through `contextlib.aclosing`."""
+    """Yield a page's messages without end: the current state first, then changes. Use it with
+    `contextlib.aclosing`.
+    """
     page = board.open()
     snapshot = {kind: list(rows.items()) for kind, rows in board.rows.items()}
     past = list(board.past)

@@ -23,7 +23,7 @@ class File:
 
 
 def load() -> dict[str, File]:
-    """By path below the page's address; the page itself is at ""."""
+    """Load the page's files, keyed by their path below its address. The page itself has the key ""."""
     found = {
         path.relative_to(ROOT).as_posix(): _read(path)
         for path in sorted(ROOT.rglob("*"))

@@ -19,12 +19,12 @@ from control_plane.client.types import BOOKMARK, DELETED, WatchEvent
 
 PAGE = 500
 RETRY_S = 1.0
-REFUSED_RETRY_S = 30.0  # somebody may grant it meanwhile
+REFUSED_RETRY_S = 30.0  # somebody may grant the permission meanwhile
 FORBIDDEN, GONE = 403, 410
 
 
 async def run(client: Client, board: Board, namespace: str) -> None:
-    """`namespace`: the kubeconfig's."""
+    """Keep the board up to date with the objects of every kind. `namespace` is that of the kubeconfig."""
     for kind in rows.KINDS:
         board.say(kind, "loading")
     await asyncio.gather(*(_Follower(client, board, kind, namespace).run() for kind in rows.KINDS))
@@ -61,7 +61,7 @@ class _Follower:
         await asyncio.sleep(REFUSED_RETRY_S if error.code == FORBIDDEN else RETRY_S)
 
     async def _list(self) -> str:
-        """Show all there is; return the version from which to watch."""
+        """List all objects onto the board, and return the resourceVersion from which to watch."""
         if self._what.from_now:
             page = await self._client.list(self._what.gvr, self._namespace, limit=1)
             self._board.versions.setdefault(self._kind, int(page.resource_version or 0))

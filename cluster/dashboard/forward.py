@@ -27,13 +27,13 @@ SHELL = ("sh", "-c", "command -v bash >/dev/null && exec bash || exec sh")
 
 
 def is_readable(path: str) -> bool:
-    """`path`: as it is sent, still quoted."""
+    """Tell whether the page may read this API path. `path` is still percent-encoded, as it was sent."""
     parts = URL(path, encoded=True).path.split("/")
     return path.startswith(READABLE) and "proxy" not in parts and ".." not in parts
 
 
 async def read(client: Client, request: web.Request, target: str) -> web.StreamResponse:
-    """The API's answer as it comes. Raises ConnectionFailed while nothing was sent."""
+    """Forward a GET to the API and stream its answer. Raises ConnectionFailed only if nothing has been sent yet."""
     headers = {"User-Agent": client.user_agent, "Accept": request.headers.get("Accept", JSON)}
     async with client.transport.stream("GET", target, headers, IDLE_TIMEOUT_S) as answer:
         response = web.StreamResponse(status=answer.status)
@@ -57,7 +57,9 @@ class Terminals:
         self._token = TokenSource(config.token, config.token_file)
 
     async def run(self, page: web.WebSocketResponse, namespace: str, pod: str, container: str) -> None:
-        """Until either side ends. Raises aiohttp.ClientError: the API's refusal."""
+        """Connect the page's socket to a shell in a container, until either side ends. Raises aiohttp.ClientError
+        if the API refuses.
+        """
         query = [("stdin", "true"), ("stdout", "true"), ("tty", "true"), ("container", container)]
         query += [("command", word) for word in SHELL]
         url = f"{self._server}{gvr.PODS.path(namespace, pod, 'exec')}?{urlencode(query)}"
@@ -87,7 +89,7 @@ async def _copy(source: Socket, target: Socket) -> None:
 
 
 def refusal(error: aiohttp.ClientError) -> str:
-    """What to tell the user, who has no status line before him."""
+    """Explain a failed exec request to the user, who cannot see the HTTP status."""
     if isinstance(error, aiohttp.WSServerHandshakeError):
         return f"the API server refused it with status {error.status}; `kubectl exec` says why"
     return str(error)

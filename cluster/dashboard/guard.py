@@ -30,7 +30,7 @@ def headers(scheme: str, host: str) -> dict[str, str]:
 
 
 def is_local(host: str) -> bool:
-    """Whether a `Host` names this machine's loopback: directly, or at the end of an SSH tunnel."""
+    """Tell whether a `Host` header names this machine's loopback, directly or at the end of an SSH tunnel."""
     found = _HOST.fullmatch(host)
     if found is None:
         return False
@@ -42,5 +42,5 @@ def is_local(host: str) -> bool:
 
 
 def is_own(origin: str, scheme: str, host: str) -> bool:
-    """Whether a request's `Origin` is the page that this server has sent."""
+    """Tell whether a request's `Origin` is the page that this server has sent."""
     return origin == f"{scheme}://{host}"

@@ -13,14 +13,14 @@ from dataclasses import dataclass
 from cluster.dashboard.board import Row
 from cluster.dashboard.pulse import Pulse
 
-OUTAGE_MS = 1000  # a leader that misses one look has not fallen, while the probe is answered
+OUTAGE_MS = 1000  # a leader that misses one poll has not failed while the probe is answered
 
 Rows = Mapping[str, Row]
 
 
 @dataclass(slots=True)
 class Reign:
-    """The store's leader as it was last seen leading, and what has become of it since."""
+    """The store's leader as it was last seen leading, and what has happened to it since."""
 
     row: Row
     term: int
@@ -57,7 +57,7 @@ class Incidents:
         return found
 
     def _follow(self, now_ms: int, tenure: Reign, leader: str, term: int) -> dict[str, Row]:
-        """Tell what has become of the leader, if anything has."""
+        """Return the incident of the last known leader by ID, or nothing if its leadership was not interrupted."""
         is_elected = bool(leader) and term > tenure.term
         is_out = not leader and now_ms - self._pulse.answered_ms > OUTAGE_MS
         tenure.is_interrupted |= is_elected or is_out or bool(tenure.cause)
@@ -87,7 +87,7 @@ class Incidents:
 
 
 def cause(before: Row, after: Row | None) -> str:
-    """Say what has happened to a process between two looks; empty if nothing bad has."""
+    """Say what has happened to a process between two polls, or return "" if nothing bad has."""
     if after is None:
         return "was removed"
     if before["pid"] and before["pid"] != after["pid"]:

@@ -31,7 +31,7 @@ from store.client import StoreClient, StoreError
 
 INTERVAL_S = 1.0
 SELDOM = 4  # intervals
-REMEMBERED = 10  # intervals: so often memory and log positions are kept for the timeline
+REMEMBERED = 10  # memory and log positions are kept for the timeline once in this many intervals
 MAX_LOADS = 600  # ten minutes
 MAX_INCIDENTS = 200
 LOG_BYTES = 200_000
@@ -43,12 +43,12 @@ STORE = "store"
 
 
 def signal(home: Home, process: str, verb: str) -> object:
-    """What `balsa kill`, `pause` and `resume` do. Raises ClusterError."""
+    """Signal a process, as `balsa kill`, `pause` and `resume` do. Raises ClusterError."""
     return control.call(home, {"op": "signal", "process": process, "signal": SIGNALS[verb]})
 
 
 def end_of_log(home: Home, process: str) -> bytes:
-    """Whole lines. Raises ClusterError, OSError."""
+    """Return the whole lines in the last LOG_BYTES of a process's log. Raises ClusterError, OSError."""
     with process_logs.path_of(home, process).open("rb") as file:
         start = max(0, file.seek(0, 2) - LOG_BYTES)
         file.seek(start)
@@ -82,13 +82,14 @@ class Machine:
                         await asyncio.to_thread(asking.join, INTERVAL_S)
                     await self._look(store, turn, incidents)
                     turn += 1
-                else:  # what happens while nobody looks cannot be dated
+                else:  # events cannot be dated while no page is open
                     incidents = Incidents(self.pulse)
                 await asyncio.sleep(INTERVAL_S)
 
     async def _look(self, store: StoreClient, turn: int, incidents: Incidents) -> None:
         try:
-            # The members first: then the supervisor knows the cause of every election that they tell of.
+            # The members are asked first, so that the supervisor knows the cause of every election that they
+            # report.
             names = [*self.board.rows["processes"]] or [each["name"] for each in await self._processes()]
             logs = await self._logs(store, names)
             found = await self._processes()
@@ -108,7 +109,7 @@ class Machine:
             self.board.put("gauges", "servers", self.servers, remember=turn % REMEMBERED == 0)
         self.board.say("processes", "live")
         self._record_incidents(rows, logs, incidents)
-        if turn:  # the first look has nothing to compare CPU times with
+        if turn:  # the first poll has nothing to compare CPU times with
             self._record_load(rows, gauges)
 
     async def _processes(self) -> list[control.ProcessStatus]:
@@ -166,7 +167,7 @@ class Machine:
         return {name: answer for name, answer in zip(names, answers, strict=True) if answer}
 
     def _row(self, found: control.ProcessStatus, logs: dict[str, Row]) -> Row:
-        """What stays the same for a while, so that a change of it is an event."""
+        """Build the row of a process. It holds only values that rarely change, so that each change is an event."""
         name, component = found["name"], COMPONENTS[found["component"]]
         previous = self.board.rows["processes"].get(name, {})
         started_s = round(time.time() - found["uptime_s"], 1) if found["pid"] else 0
@@ -204,7 +205,7 @@ class Machine:
         }
 
     def _cpu(self, each: control.ProcessStatus) -> float:
-        """Processors used since the last look."""
+        """Return how many CPU cores the process has used, on average, since the previous poll."""
         name, pid, now_s = each["name"], each["pid"], time.monotonic()
         used_s = process_table.cpu_s(pid) if pid else 0.0
         before = self.processor.get(name)

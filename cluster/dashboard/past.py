@@ -23,7 +23,7 @@ MAX_HISTORY = 200
 MAX_DIFFERENCES = 3
 MAX_VALUE_CHARS = 1000
 HEARTBEAT = ".lastHeartbeatTime"
-UNTOLD = ("leases", "endpointslices", "endpoints")  # they follow from others, or only say that somebody lives
+UNTOLD = ("leases", "endpointslices", "endpoints")  # these follow from other objects, or are only heartbeats
 
 Object = dict[str, Any]
 
@@ -31,8 +31,9 @@ _KINDS = {(each.gvr.group, each.gvr.resource): kind for kind, each in rows.KINDS
 
 
 def former(journal: Journal, since_ms: int, versions: Mapping[str, int]) -> list[Change]:
-    """Changes with the rows from before them, as the board remembers its own: of each kind those up to the version
-    at which it was listed. Raises BadJournal, OSError."""
+    """Read earlier changes from the journal, each with the row from before it, as the board records its own. Each
+    kind is read up to the version at which it was listed. Raises BadJournal, OSError.
+    """
     found: list[Change] = []
     catch_up(journal.directory)
     changes = journal.changes(Moment(time_ms=since_ms), Moment(revision=max(versions.values(), default=0)))
@@ -47,13 +48,15 @@ def former(journal: Journal, since_ms: int, versions: Mapping[str, int]) -> list
 
 
 def authored(journal: Journal, since: Moment, until: Moment) -> list[Object]:
-    """For the timeline: the latest changes of that time, without heartbeats. Raises BadJournal, OSError."""
+    """Return the latest changes of a period for the timeline, without heartbeats. Raises BadJournal, OSError."""
     reported = (each for each in journal.changes(since, until) if each.object.resource not in UNTOLD)
     return list(filter(None, map(_told, deque(reported, maxlen=MAX_AUTHORED))))
 
 
 def _told(noted: Noted) -> Object | None:
-    """None for what changes nothing that can be seen, as a heartbeat."""
+    """Convert a change to an entry of the timeline. Return None if it changes nothing visible, as with a
+    heartbeat.
+    """
     kind = _KINDS.get(noted.object[:2])
     reported: Object = {
         "revision": noted.revision,
@@ -83,7 +86,9 @@ def _told(noted: Noted) -> Object | None:
 
 
 def rows_at(journal: Journal, moment: Moment) -> dict[str, dict[str, Object]]:
-    """All rows of a moment that is older than the changes which a page has. Raises BadJournal, NoKey, OSError."""
+    """Rebuild all rows from the journal, for a moment that is older than the changes which a page has. Raises
+    BadJournal, NoKey, OSError.
+    """
     found: dict[str, dict[str, Object]] = {kind: {} for kind in rows.KINDS if kind != "events"}
     for name, packed in journal.state(moment).objects.items():
         if (kind := _KINDS.get(Reference.parse(name)[:2], "")) in found:
@@ -93,7 +98,7 @@ def rows_at(journal: Journal, moment: Moment) -> dict[str, dict[str, Object]]:
 
 
 def object_at(journal: Journal, target: Reference, moment: Moment) -> Object | None:
-    """The object as it was; None if it was not there. Raises BadJournal, NoKey, OSError."""
+    """Return the object as it was at a moment, or None if it did not exist. Raises BadJournal, NoKey, OSError."""
     if target[:2] == ("", "secrets"):
         raise NoKey("the dashboard does not show the contents of Secrets")
     catch_up(journal.directory)
@@ -102,14 +107,16 @@ def object_at(journal: Journal, target: Reference, moment: Moment) -> Object | N
 
 
 def history(journal: Journal, target: Reference) -> list[Object]:
-    """One object's latest changes as `balsa history` tells them, the last first. Raises BadJournal, OSError."""
+    """Return an object's latest changes as `balsa history` shows them, newest first. Raises BadJournal, OSError."""
     catch_up(journal.directory)
     changes = deque(journal.changes(of=target), maxlen=MAX_HISTORY)
     return [_entry(change, cause) for change, cause in reversed(journal.with_causes(changes))]
 
 
 def _entry(change: Noted, cause: Noted | None) -> Object:
-    """Tell one change. `differences` has the two sides of each line of `details` that is a difference."""
+    """Convert one change to an entry of the history. `differences` has the two sides of each line of `details` that
+    is a difference.
+    """
     details = history_text.details(change, cause)
     by_line = {history_text.difference(each): each for each in change.differences()}
     return {
@@ -133,7 +140,9 @@ def _text(value: Any) -> str:
 
 
 def reference(kind: str, namespace: str, name: str) -> Reference:
-    """`kind` is one that has rows, or a resource with its group: `sites.example.com`."""
+    """Build the reference to an object. `kind` is one that has rows, or a resource with its group, such as
+    `sites.example.com`.
+    """
     if known := rows.KINDS.get(kind):
         return Reference(known.gvr.group, known.gvr.resource, namespace, name)
     resource, _, group = kind.partition(".")

@@ -12,7 +12,7 @@ LOCAL, USER = 1, 7  # columns
 
 
 def is_own(address: str, port: int, table: Path = TCP) -> bool:
-    """Whether the socket that has this address belongs to the user of this process."""
+    """Tell whether the socket with this address belongs to the user of this process."""
     return _user_of(address, port, table) == os.geteuid()
 
 

@@ -23,7 +23,7 @@ from store.client import DeleteRangeResponse, RangeResponse, StoreError
 KEY = b"/registry.balsa_probe"  # beside the cluster's own keys, where a user of an etcd may write
 INTERVAL_S = 0.05  # an election after a kill takes little more than 0.1 s
 PROBES_A_SAMPLE = 5
-WARM_UP_PROBES = 15  # they measure the making of connections
+WARM_UP_PROBES = 15  # the first probes measure the opening of connections
 MAX_SAMPLES = 2400  # ten minutes
 TIMEOUT_S = 3.0
 UNWATCHED_S = 1.0

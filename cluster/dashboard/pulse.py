@@ -31,7 +31,7 @@ class Pulse:
         self.begin(0)
 
     def begin(self, now_ms: int) -> None:
-        """Forget everything: the time in which nobody probed is no outage."""
+        """Reset all measurements, so that the time without probes does not count as an outage."""
         self._gaps: deque[Gap] = deque(maxlen=MAX_GAPS)
         self._latencies_ms: list[float] = []
         self._revision = self._sampled_revision = 0

@@ -67,7 +67,9 @@ class Raft:
         }
 
     async def write(self, names: Sequence[str]) -> dict[str, Any]:
-        """Have a member add an entry to the log that changes no key. Raises ClusterError."""
+        """Send a write that changes no key through one member, which adds an entry to the log. Raises
+        ClusterError.
+        """
         if len(names) != 1 or names[0] not in self._clients:
             raise ClusterError("name one member of the store")
         try:
@@ -123,7 +125,7 @@ def _cut(home: Home, names: Sequence[str]) -> dict[str, Any]:
         "holder": os.getpid(),
     }
     lease = control.call(home, request)["id"]
-    if str(fault) not in _faults(home)[names[0]]:  # the supervisor has passed over the peer
+    if str(fault) not in _faults(home)[names[0]]:  # the supervisor has ignored the peer
         control.call(home, {"op": "heal", "ids": [lease]})
         raise ClusterError(_EARLIER_RELEASE)
     return {}

@@ -40,8 +40,9 @@ async def ask(client: Client, namespace: str, service: str) -> Object:
 def explain(
     policies: Sequence[Object], slices: Sequence[Object], pods: Sequence[Object], namespaces: Iterable[Object]
 ) -> Object:
-    """`open`: nobody is kept away. `clients`: groups of pods, and how many of each are let through to a pod behind
-    the service. Pure."""
+    """Work out, without I/O, which pods the NetworkPolicies let reach a Service. In the result, `open` says that no
+    pod is blocked, and `clients` lists groups of pods with how many of each can reach a pod behind the Service.
+    """
     known = {each.address: each for each in map(Pod.of, pods) if each}
     table = Table(policies, known.values(), {meta.name_of(each): meta.labels(each) for each in namespaces})
     servers = list(_servers(slices))[:MAX_SERVERS]
@@ -67,7 +68,9 @@ def _servers(slices: Iterable[Object]) -> Iterator[Server]:
 
 
 def _maker(pod: Mapping[str, Any]) -> str:
-    """The deployment rather than its replica set of the day."""
+    """Return the name of a pod's workload: its Deployment rather than the current ReplicaSet, or the pod itself if
+    it has no controller.
+    """
     controller = meta.controller_of(pod)
     if controller is None:
         return meta.name_of(pod)

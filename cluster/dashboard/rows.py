@@ -30,7 +30,9 @@ PRESSURES = ("MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailabl
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """`from_now`: only what comes is shown; there may be very many of them."""
+    """A kind of object on the board. With `from_now`, only new objects are shown, since there may be very many old
+    ones.
+    """
 
     gvr: GVR
     show: Callable[[Object], Row]

@@ -63,8 +63,9 @@ _Part = TypeVar("_Part")
 
 @dataclass(slots=True)
 class Server:
-    """`is_owner`: the page may signal processes and read the journal; else it does only what the API lets it.
-    A cluster of only a store has neither `config` nor `client`."""
+    """The dashboard's HTTP server. With `is_owner` the page may signal processes and read the journal; otherwise it
+    can do only what the API allows. A cluster of only a store has neither `config` nor `client`.
+    """
 
     home: Home
     config: KubeConfig | None
@@ -105,7 +106,7 @@ class Server:
         app.router.add_get("/{path:.*}", self._file)
         return app
 
-    # Who may
+    # Authorisation
 
     @web.middleware
     async def _guarded(self, request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -137,7 +138,7 @@ class Server:
         ):
             raise web.HTTPForbidden(text="this request comes from another page")
         open_to_all = request.match_info.handler in (self._file, self._login)
-        if not open_to_all and not is_socket:  # a socket says its key itself
+        if not open_to_all and not is_socket:  # a WebSocket sends its key in its first message
             self._admit(request, request.headers.get(KEY_HEADER, ""))
 
     def _admit(self, request: web.Request, key: str) -> None:
@@ -166,10 +167,12 @@ class Server:
             body=found.body, content_type=found.content_type, charset="utf-8", headers=headers
         )
 
-    # What the page is told
+    # Data for the page
 
     async def _open(self, request: web.Request) -> tuple[web.WebSocketResponse, dict[str, Any]]:
-        """A socket, and its first message. Raises HTTPUnauthorized after it was told so."""
+        """Accept a WebSocket and return it with its first message. If that has no valid key, close the socket and
+        return an empty message.
+        """
         socket = web.WebSocketResponse(heartbeat=HEARTBEAT_S, compress=False, max_msg_size=MAX_REQUEST_BYTES)
         await socket.prepare(request)
         try:
@@ -230,7 +233,7 @@ class Server:
 
     async def _world(self, namespace: str) -> World:
         world = await why.fetch(self.home, _of_api(self.config), namespace)
-        if self.is_owner:  # they are read from files, past RBAC
+        if self.is_owner:  # logs are read from files, which bypasses RBAC
             world.last_lines = partial(attempts.last_lines, self.home)
         return world
 
@@ -251,7 +254,9 @@ class Server:
     # The past
 
     def _journal(self) -> Journal:
-        """It is open to the cluster's owner, for whom no RBAC is asked. Raises HTTPForbidden."""
+        """Open the journal, which only the cluster's owner may read, since RBAC is not checked. Raises
+        HTTPForbidden.
+        """
         if not self.is_owner:
             raise web.HTTPForbidden(
                 text="the past is open to the cluster's owner only, not with --kubeconfig"
@@ -311,14 +316,16 @@ class Server:
 
 
 def _of_api(part: _Part | None) -> _Part:
-    """Return a part that only a cluster with an API has. Raises ClusterError."""
+    """Return `part`, or raise ClusterError if it is None because the cluster has no API."""
     if part is None:
         raise ClusterError(f"this {NO_API}")
     return part
 
 
 def _cookie(request: web.Request) -> str:
-    """Servers on all ports of an address share its cookies, so each needs a name of its own."""
+    """Return the name of the session cookie. It includes the port, because all ports of an address share their
+    cookies.
+    """
     return f"balsa-dashboard-{request.host.rpartition(':')[2]}"
 
 

@@ -39,8 +39,9 @@ class Sessions:
         self._sessions: dict[str, Session] = {}  # by cookie
 
     def new_code(self, is_personal: bool = False) -> str:
-        """For a link; the oldest of too many works no more. `is_personal`: only programs of this user may use it,
-        as others can read it in the browser's command line."""
+        """Create the code of a login link; beyond MAX_LINKS the oldest one stops working. With `is_personal`, only
+        programs of this user may use it, since others can read it in the browser's command line.
+        """
         code = secrets.token_urlsafe(SECRET_BYTES)
         self._links[code] = _Link(self._now() + LINK_LIFETIME_S, is_personal)
         while len(self._links) > MAX_LINKS:
@@ -48,7 +49,9 @@ class Sessions:
         return code
 
     def redeem(self, code: str, is_own_program: Callable[[], bool]) -> Session | None:
-        """None for a code that was used, is too old, was never given, or was given to somebody else."""
+        """Exchange a link's code for a new session. Return None if the code is used, expired, unknown or meant for
+        another user.
+        """
         link = self._links.get(code)
         if link is None or link.ends_at_s <= self._now() or (link.is_personal and not is_own_program()):
             return None

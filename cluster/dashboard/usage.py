@@ -21,7 +21,7 @@ POD_METRICS = GVR("metrics.k8s.io", "v1beta1", "pods")
 INTERVAL_S = 5.0
 _MAX_SAMPLES = 120
 UNWATCHED_S = 1.0
-MAX_NODES, MAX_PODS = 50, 1000  # beyond, the question is a load of its own: every node is asked
+MAX_NODES, MAX_PODS = 50, 1000  # with more, the query is too costly, since it asks every node
 
 
 async def run(client: Client, board: Board) -> None:

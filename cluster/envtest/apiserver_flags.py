@@ -150,7 +150,7 @@ def _only_plugins(items: Sequence[str], result: Translation) -> None:
 
 
 def _limit(name: str, items: Sequence[str], result: Translation) -> None:
-    """Leave out 0, which is no limit for kube-apiserver, and would admit no request here."""
+    """Pass on a limit unless it is 0, which means no limit to kube-apiserver but would admit no request here."""
     if items and items[-1] == "0":
         result.ignored[f"--{name}=0"] = "Balsa always has a limit"
     else:
@@ -158,7 +158,7 @@ def _limit(name: str, items: Sequence[str], result: Translation) -> None:
 
 
 def _pass_on(name: str, items: Sequence[str], result: Translation) -> None:
-    """Add the items to the flag, of which Balsa would take only the last."""
+    """Append the items to the flag's list, since Balsa would use only the last of repeated flags."""
     prefix = f"--{name}="
     before = [each.removeprefix(prefix) for each in result.flags if each.startswith(prefix)]
     if items:

@@ -27,7 +27,7 @@ COMPONENTS = {"etcd": "store", "kube-apiserver": "apiserver"}
 
 
 def ensure(extras: Extras) -> Path:
-    """Write the directory, and return it. Raises OSError."""
+    """Write the directory of envtest's programs, and return its path. Raises OSError."""
     scripts = {program: _script(program, extras) for program in COMPONENTS}
     digest = hashlib.sha256(b"".join(scripts.values())).hexdigest()[:12]
     directory = user_directories.cache() / "envtest" / digest
@@ -44,7 +44,7 @@ def _script(program: str, extras: Extras) -> bytes:
 
 
 def _link_kubectl(link: Path) -> None:
-    """The real directory has one too, which a few suites use."""
+    """Link to the installed kubectl, if any. envtest's real assets include one, which a few suites use."""
     found = shutil.which("kubectl")
     if found and not link.exists():
         link.unlink(missing_ok=True)

@@ -32,7 +32,7 @@ class Lacking(NamedTuple):
     harmless: Collection[str] = ("",)
 
 
-# It gets the items of a list, and notes in the translation what becomes of them.
+# A rule gets the items of a list, and records in the translation what becomes of them.
 ListRule = Callable[[Sequence[str], Translation], None]
 
 
@@ -52,7 +52,9 @@ class Table:
 
 
 def translate(words: Sequence[str], table: Table, own: Collection[str]) -> Translation:
-    """Sort the words of a command line. `own` has the flags of Balsa's component, with their dashes."""
+    """Classify the flags of a command line as passed on, ignored or refused. `own` has the flags of Balsa's
+    component, with their dashes.
+    """
     tuning = {name: reason for reason, names in table.tuning.items() for name in names.split()}
     lacking = {name: each for each in table.lacking for name in each.names.split()}
     result = Translation()

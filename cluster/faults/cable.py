@@ -51,7 +51,7 @@ class Cable:
         self._state = state
 
     def forget_state(self) -> None:
-        """Have the next `set` rewire the link, which somebody else may have changed."""
+        """Make the next `set` rewire the link, which somebody else may have changed."""
         self._state = None
 
     def _rewire(self, wanted: Faults) -> None:

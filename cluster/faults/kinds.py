@@ -28,10 +28,10 @@ class Fault:
     offset_s: float = 0.0
     direction: str = "both"
     mode: str = "fail"
-    peer: str = ""  # a partition with one cuts a store member off from this member alone
+    peer: str = ""  # if set, a partition cuts a store member off from this member only
 
     def hooks(self) -> dict[str, Any]:
-        """Return what the process is told: arguments of `store.component.faults.Faults`."""
+        """Return the fault's settings for its process, as arguments of `store.component.faults.Faults`."""
         if self.peer:
             return {"cut_peers": [self.peer]}
         return {name: value for name, value in KINDS[self.kind].hooks(self).items() if value}
@@ -50,7 +50,7 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    component: str = ""  # the only one that it can strike
+    component: str = ""  # if set, the fault applies only to this component
     options: tuple[str, ...] = ()  # of `OPTIONS`
     kills: bool = False  # the process is killed, and not restarted while the fault lasts
     help: str = ""

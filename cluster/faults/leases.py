@@ -29,7 +29,7 @@ from node import linux
 from node.runtime.leftovers import end_pods
 from store.component import faults, logs
 
-LOOK_INTERVAL_S = 0.2  # for holders that have ended, and to try again what could not be healed
+LOOK_INTERVAL_S = 0.2  # this often, ended holders are detected and failed heals are retried
 
 log = logs.get("supervisor")
 
@@ -106,7 +106,7 @@ class Leases:
         return list(self._held)
 
     def heal_unknown(self) -> None:
-        """End the faults that a previous supervisor began and could not tell us of any more."""
+        """End the faults that a previous supervisor injected but did not hand over."""
         for name in self._children():
             if (self._home.faults / name).exists() and not self._on(name):
                 if self._has_cables and self._children()[name].process.component == "node":
@@ -188,7 +188,8 @@ class Leases:
             self._heal(name)
             if (child := self._children().get(name)) is None:
                 continue
-            child.due, child.delay_s = child.down_until, 0.0  # its crashes were not its own doing
+            # The fault caused its crashes, so there is no backoff.
+            child.due, child.delay_s = child.down_until, 0.0
             if KINDS[lease.fault.kind].pauses and child.pid:
                 reboots = KINDS[lease.fault.kind].reboots and not _takes_requests(child.process)
                 self._signal(name, "SIGKILL" if reboots else "SIGCONT")
@@ -205,7 +206,9 @@ class Leases:
             self._unhealed.discard(name)
 
     def _apply(self, name: str) -> None:
-        """Make the process what its leases say. It may have left the cluster. Raises OSError, ClusterError."""
+        """Apply to a process exactly the faults that its leases hold. It may have left the cluster. Raises OSError,
+        ClusterError.
+        """
         leases, child = self._on(name), self._children().get(name)
         hooks = {key: value for lease in leases for key, value in lease.fault.hooks().items()}
         if peers := [lease.fault.peer for lease in leases if lease.fault.peer]:

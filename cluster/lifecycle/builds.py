@@ -44,7 +44,9 @@ def save(wanted: Build, image_id: str, scratch: Path) -> Path:
 
 @cache
 def builder() -> str:
-    """Return the first that works; Docker's client may be installed without an engine. Raises ClusterError."""
+    """Return the first image builder that works; Docker's client may be installed without an engine. Raises
+    ClusterError.
+    """
     for name in filter(shutil.which, _BUILDERS):
         with suppress(subprocess.TimeoutExpired):
             asked = subprocess.run(

@@ -19,9 +19,10 @@ _OF_THE_STORE = ("store_only", "stores", "store", "flags")
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """`chosen` has values by the key of their setting. `reset` has keys and COMPONENT=--FLAG, which return to their
-    defaults. A new cluster gets `preferred_ranges` where it has network namespaces, and `fill` writes its data
-    before its processes start."""
+    """What `balsa up` is asked to change. `chosen` has values by the key of their setting. `reset` has keys and
+    COMPONENT=--FLAG, which return to their defaults. A new cluster gets `preferred_ranges` where it has network
+    namespaces, and `fill` writes its data before its processes start.
+    """
 
     chosen: Mapping[str, Any]
     reset: tuple[str, ...] = ()
@@ -50,7 +51,9 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
 
 
 def _refusal_of_kind(spec: ClusterSpec, changed: ClusterSpec) -> str:
-    """A whole cluster would lose its pods, and a store has keys that no API server wrote."""
+    """Return why a cluster cannot change to or from store-only, or "" if it does not change. A whole cluster would
+    lose its pods, and a plain store has keys that no API server wrote.
+    """
     if spec.is_store_only == changed.is_store_only:
         return ""
     if spec.is_store_only:

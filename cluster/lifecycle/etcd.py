@@ -46,7 +46,7 @@ CAUSES = {  # a part of an error, and what it means
 
 
 def ask(access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
-    """Return what `work` does with a client. Raises ClusterError with the cause."""
+    """Run `work` with a client of the etcd, and return its result. Raises ClusterError with the cause."""
 
     async def run() -> T:
         async with access.client(stretched(TIMEOUT_S)) as client:
@@ -107,7 +107,9 @@ async def claim(
 
 
 async def _check_outer(home: Home, spec: ClusterSpec) -> None:
-    """A cluster at /a would take the keys of one at /a/b for its own."""
+    """Raise ClusterError if the etcd prefix lies inside that of another cluster. A cluster at /a would take the
+    keys of one at /a/b for its own.
+    """
     access = replace(StoreAccess.of(home, spec), prefix=ETCD_PREFIX)
     for outer in PurePosixPath(spec.etcd_prefix).parents[:-1]:
         try:

@@ -27,7 +27,7 @@ QUERY = "fieldManager=balsa&force=true&fieldValidation=Strict"
 # An object may need one before it to come to life: a definition, a service account, the pods of a webhook.
 WAIT_S, POLL_S = 30.0, 0.1
 PASSING = (404, 429, 500, 503, 504)
-HOPELESS = 400  # in place of a 404 that no waiting cures
+HOPELESS = 400  # this status replaces a 404 that waiting cannot cure
 BUILT_IN_GROUPS = frozenset(group for group, _ in TABLE)
 OF_AN_EXPORT = ("uid", "resourceVersion", "managedFields")  # they belong to the cluster that it came from
 
@@ -94,12 +94,12 @@ def _objects(document: Any, file: Path) -> Iterator[dict[str, Any]]:
 
 
 def apply(ask: ClusterClient, manifests: Iterable[Manifest], waiting: Callable[[str], None]) -> None:
-    """Apply each in its turn. Raises ClusterError for the first that is refused."""
+    """Apply the manifests in order. Raises ClusterError for the first that is refused."""
     _send_all(ask, "PATCH", manifests, waiting)
 
 
 def delete(ask: ClusterClient, manifests: Sequence[Manifest], waiting: Callable[[str], None]) -> None:
-    """Delete those that are there, the last first, without waiting for their end. Raises ClusterError."""
+    """Delete the manifests' objects in reverse order, without waiting until they are gone. Raises ClusterError."""
     _send_all(ask, "DELETE", reversed(manifests), waiting)
 
 
@@ -122,7 +122,9 @@ def _send_all(
 def _send(
     api: ClusterClient, method: str, content: dict[str, Any], discovery: dict[str, dict[str, Any]]
 ) -> tuple[int, str]:
-    """Return the status and, of a refusal, the message. `discovery` caches resources by version and kind."""
+    """Apply or delete one object, and return the status and, if it is refused, the message. `discovery` caches
+    resources by version and kind.
+    """
     version, kind, metadata = content["apiVersion"], content["kind"], content["metadata"]
     base = f"/{'apis' if '/' in version else 'api'}/{quote(version)}"
     if kind not in discovery.get(version, ()):
@@ -143,7 +145,7 @@ def _send(
     except (*client.FAILURES, orjson.JSONDecodeError) as error:
         return 503, f"no answer ({error})"
     if status == 404 and (refusal.get("details") or {}).get("kind") == "namespaces":
-        status = HOPELESS  # those of the manifests went first
+        status = HOPELESS  # the manifests' own namespaces were applied first
     return status, "" if is_done else str(refusal.get("message") or status)
 
 

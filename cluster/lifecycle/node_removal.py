@@ -88,7 +88,9 @@ def _drain(client: ClusterClient, name: str, progress: Progress) -> bool:
 
 
 def _movable(client: ClusterClient, node: str) -> Iterator[Object]:
-    """Yield the pods that must end before the node: a DaemonSet's would come again."""
+    """Yield the pods to evict from a node. Mirror pods and those of DaemonSets are left out, since they would come
+    back.
+    """
     for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}"):
         owners = {each["kind"] for each in pod["metadata"].get("ownerReferences", [])}
         if "DaemonSet" not in owners and "kubernetes.io/config.mirror" not in pod["metadata"].get(
@@ -126,7 +128,9 @@ def _delete_volumes(client: ClusterClient, node: str) -> None:
 
 
 def _delete_claim(client: ClusterClient, reference: Object, volume: str) -> None:
-    """Delete a volume's claim. A retained volume names one that is gone, whose successor has data elsewhere."""
+    """Delete the claim that is bound to a volume. A retained volume may name a deleted claim, whose namesake has
+    its data elsewhere and is spared.
+    """
     path = f"/api/v1/namespaces/{reference['namespace']}/persistentvolumeclaims"
     for claim in _items(client, path):
         if claim["spec"].get("volumeName") == volume:
@@ -169,7 +173,9 @@ def _keep_data(home: Home, name: str, folders: tuple[str, ...]) -> Path | None:
 
 
 def _has_files(directory: Path) -> bool:
-    """Report whether a tree has a file that is not empty, or may have: pods close their folders."""
+    """Report whether a tree has a file that is not empty. A folder that a pod has made unreadable counts as having
+    one.
+    """
     closed: list[OSError] = []
     for folder, _, names in os.walk(directory, onerror=closed.append) if directory.is_dir() else ():
         if any(Path(folder, each).lstat().st_size for each in names):

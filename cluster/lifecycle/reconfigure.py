@@ -64,7 +64,7 @@ def settle(
     no_more_hollow = is_named or before.counts["hollow_nodes"] > spec.counts["hollow_nodes"]
     if not names and not no_more_hollow:
         return
-    from cluster.lifecycle import node_removal  # with the nodes' runtime, which a start does without
+    from cluster.lifecycle import node_removal  # this imports the nodes' runtime, which a start does not need
 
     if no_more_hollow:
         node_removal.remove_hollow(home, spec)
@@ -72,8 +72,9 @@ def settle(
 
 
 def prepare_nodes(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progress) -> None:
-    """Before the number of nodes changes, resume the paused ones that are to go: only a node's agent ends its pods.
-    Raises ClusterError for any other node that the change would wait for in vain."""
+    """Resume the paused nodes that are to be removed, since only a node's agent ends its pods. Raises ClusterError
+    for any other node that a change of the number of nodes would wait for in vain.
+    """
     leaving = _leaving(home, spec, request)
     if not leaving and changes.apply(spec, request).counts["nodes"] == spec.counts["nodes"]:
         return
@@ -88,7 +89,7 @@ def prepare_nodes(home: Home, spec: ClusterSpec, request: ChangeRequest, progres
 
 
 def _absent_nodes(home: Home) -> dict[str, str]:
-    """Say of each node that does not come back by itself why it cannot answer."""
+    """Map each node that will not come back by itself to the reason why it cannot answer."""
     try:
         rows = [each for each in health.processes(home) if each["component"] == "node"]
     except NotRunning:  # the cluster is starting
@@ -97,7 +98,7 @@ def _absent_nodes(home: Home) -> dict[str, str]:
 
 
 def _leaving(home: Home, spec: ClusterSpec, request: ChangeRequest) -> list[str]:
-    """List the nodes that go, the last first; also those whose removal was interrupted."""
+    """List the nodes to remove, highest number first, including those whose removal was interrupted."""
     if "nodes" not in (*request.chosen, *request.reset):
         return []
     count = changes.apply(spec, request).counts["nodes"]

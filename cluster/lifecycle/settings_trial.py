@@ -30,7 +30,7 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`why`: what has failed, or what the machine waits for."""
+    """A machine's verdict on the settings on trial. `why` says what has failed, or what the machine waits for."""
 
     state: State = State.UNASKED
     why: str = ""
@@ -82,7 +82,7 @@ def next_step(participants: Sequence[Participant], *, is_overdue: bool = False) 
 
 
 def verdict(restarted: Iterable[Verdict]) -> Verdict:
-    """Sum up a machine's verdict from those on each process that the settings restart."""
+    """Combine the verdicts on each restarted process into the machine's verdict, which is the worst of them."""
     ranks = (State.FAILED, State.TRYING, State.PASSED)
     return min(restarted, key=lambda each: ranks.index(each.state), default=Verdict(State.PASSED))
 

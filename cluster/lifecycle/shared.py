@@ -102,13 +102,14 @@ def on_trial(home: Home, stored: ClusterSpec, request: ChangeRequest) -> Iterato
     try:
         yield
     finally:
-        with suppress(ClusterError, OSError):  # the end of this process says the same
+        with suppress(ClusterError, OSError):  # if this fails, the end of this process releases the trial
             _release(home, typed, leaves_shared)
 
 
 def _present_trial(home: Home) -> Trial | None:
-    """Return the trial that this machine has. A stopped one goes back first: the settings may keep it from
-    starting."""
+    """Return this machine's trial of settings, if any. A stopped machine undoes it first, since the settings may
+    keep it from starting.
+    """
     if (found := Trial.read(home)) is None:
         return None
     is_superseded = found.generation != roster.load(home).generation
@@ -223,7 +224,9 @@ def _commit(home: Home, spec: ClusterSpec, offer: trial.Request, settings: Share
 
 
 def _withdraw(client: ClusterClient, servers: list[Server], offer: trial.Request, progress: Progress) -> str:
-    """Have the machines go back, and name those of which it is not known that they have."""
+    """Ask the machines to return to the previous settings, and return the names of those that have not confirmed
+    it.
+    """
     withdrawal, deadline = msgspec.structs.replace(offer, after=None), Deadline(FOLLOW_TIMEOUT_S)
     heard_at = dict.fromkeys(servers, time.monotonic())
     while heard_at and not deadline.has_passed():

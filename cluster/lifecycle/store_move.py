@@ -39,7 +39,7 @@ TIMEOUT_S = 60.0  # of a request; members may still be reading their logs
 MAX_RAISE = 50_000  # revisions
 _PARALLEL_RAISES = 32
 END = prefix_end(keys.ROOT)
-API_SERVERS = b"/registry/masterleases/"  # of those that have just stopped
+API_SERVERS = b"/registry/masterleases/"  # these keys belong to API servers that have just stopped
 
 
 def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progress) -> None:
@@ -76,7 +76,7 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
 
 
 def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
-    """Raise ClusterError while the cluster still runs."""
+    """Check that the move is possible, and raise ClusterError before the cluster is stopped if it is not."""
     if why := store_members.loss(home, before):
         raise ClusterError(why)
     if before.etcd_servers:
@@ -89,7 +89,9 @@ def _check(home: Home, before: ClusterSpec, after: ClusterSpec) -> None:
 
 
 def _place(home: Home, spec: ClusterSpec) -> tuple[int, str] | None:
-    """Other URLs may lead to the same etcd, whose keys the copy would then delete first."""
+    """Identify an external etcd by its cluster ID and the prefix; return None without one. URLs do not suffice:
+    others may lead to the same etcd, whose keys the copy would then delete first.
+    """
     if not spec.etcd_servers:
         return None
     return etcd.ask(StoreAccess.of(home, spec), lambda client: client.status()).cluster_id, spec.etcd_prefix
@@ -118,7 +120,7 @@ async def _renew_mark(client: StoreClient) -> None:
 
 
 def _set_aside(home: Home, spec: ClusterSpec, progress: Progress) -> None:
-    """Keep what the members had when the cluster left them, until the next move."""
+    """Move the old data of the store's members aside, and keep them until the next move."""
     if kept := list(filter(None, (store_members.clear(home.stores / name) for name in spec.store_names()))):
         progress.say(f"the store's earlier data are kept until the next move: {' '.join(map(str, kept))}")
 
@@ -192,7 +194,9 @@ async def _raise_revision(client: StoreClient, wanted: int) -> int:
 
 
 async def _write(old: StoreClient, new: StoreClient, kvs: list[KeyValue], leases: dict[int, int]) -> int:
-    """Events and the like get leases with the time that they have left."""
+    """Copy keys to the new store and return how many were written. Keys with leases, such as Events, get new leases
+    for the time that they have left.
+    """
     for lease in {each.lease for each in kvs} - leases.keys():
         if (left_s := (await old.lease_time_to_live(lease)).ttl_s) > 0:
             leases[lease] = (await new.lease_grant(left_s + int(TIMEOUT_S))).id

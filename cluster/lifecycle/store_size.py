@@ -46,7 +46,7 @@ def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Pr
 
 
 def _resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
-    for name in spec.joining:  # this was interrupted
+    for name in spec.joining:  # the join of these members was interrupted
         spec = _join(home, spec, name, began, progress)
     while spec.counts["stores"] < count:
         spec = _add(home, spec, began, progress)
@@ -65,7 +65,7 @@ def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> Clu
     )
     for listener in ("client", "peer"):
         ports.check_free(larger.ports[f"{name}/{listener}"], name)
-    _delete(home, name, progress)  # of a previous member of this name
+    _delete(home, name, progress)  # remove the files of a previous member of this name
     pki.ensure(home, larger)  # first: a member that the specification names may be started at any time
     spec_file.write(home, larger)
     try:
@@ -131,8 +131,9 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
 def _require_majority(
     client: ClusterClient, name: str, others: list[dict[str, Any]], progress: Progress
 ) -> None:
-    """Raise ClusterError unless most of the other voters answer. The store goes by their connections, which one
-    that is paused keeps."""
+    """Raise ClusterError unless a majority of the other voters answers. The store itself checks only their
+    connections, which a paused member keeps.
+    """
 
     def answers(member: dict[str, Any]) -> bool:
         statuses = (other_servers.member_status(client, url) for url in member.get("clientURLs", ()))
@@ -154,8 +155,9 @@ def _require_majority(
 
 
 def _delete(home: Home, name: str, progress: Progress) -> None:
-    """Remove the files of a member that the store does not have. Data that no removal has left may be what a
-    recovery has kept."""
+    """Remove the files of a member that is not in the store. Data that no removal has left behind are kept aside,
+    since a recovery may have preserved them.
+    """
     try:
         if kept := store_members.clear(home.stores / name):
             progress.warn(
@@ -175,7 +177,8 @@ def _members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
 def _ask(api: ClusterClient, besides: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
     """Send a request to any member but the one that joins or leaves. Raises ClusterError."""
     why = "no other member runs"
-    absent = {row["name"] for row in crash_loop.rows(api.home) if health.absence(row)}  # they would time out
+    # Requests to these would time out.
+    absent = {row["name"] for row in crash_loop.rows(api.home) if health.absence(row)}
     for name, endpoint in api.spec.store_members().items():
         if name == besides or name in absent:
             continue

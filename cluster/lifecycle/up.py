@@ -63,14 +63,14 @@ from cluster.store_access import StoreAccess
 from cluster.supervisor import network
 from node.runtime import inherited
 
-START_TIMEOUT_S = 180.0  # a busy machine takes its time; what is hopeless is found at once
+START_TIMEOUT_S = 180.0  # a busy machine starts slowly; a hopeless start is detected at once
 START_TIMEOUT_PER_HOLLOW_NODE_S = 0.02
 LOOK_EVERY_S = 1.0
 TIDY_TIMEOUT_S = 5.0  # what the supervisor was about to start may end a moment after it
 MIN_FREE_BYTES = 1024 * 1024
-STOPPED = "INFO supervisor stopped"  # the last words of one that was told to end, if it got so far
+STOPPED = "INFO supervisor stopped"  # a supervisor that was told to end logs this last, if it gets so far
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
-NO_SPACE = os.strerror(errno.ENOSPC)  # in the last words of who wanted more than there is
+NO_SPACE = os.strerror(errno.ENOSPC)  # a process that ran out of disk space has this in its last log lines
 
 
 def up(
@@ -213,7 +213,9 @@ def _remove_filling(home: Home) -> None:
 
 
 def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) -> dict[str, float]:
-    """Change and wait for a cluster that is running already, or that another command is starting."""
+    """Apply the request to a cluster that is running already, or that another command is starting, and
+    wait for it.
+    """
     spec = spec_file.load(home)
     if spec is None:
         raise AlreadyRunning(f"another command is starting a cluster in {home.root}; try again in a moment")
@@ -225,7 +227,7 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
     if grown != spec:
         reconfigure.change_running(home, spec, grown, began, progress)
     else:
-        with contextlib.suppress(ClusterError):  # what a change left undone that was interrupted
+        with contextlib.suppress(ClusterError):  # finish an interrupted change
             rollout.roll(home, spec, began, progress)
     health.require_unless_starting(home)
     _require_majority(home, grown, home.is_running, progress)
@@ -235,15 +237,16 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
 
 
 def _renew_running(home: Home, progress: Progress) -> None:
-    """Have a supervisor look at the certificates now: the machine may just have woken up. Stop a cluster that is
-    left with invalid ones, so that it restarts: it has another clock."""
+    """Ask a running supervisor to check the certificates now, as the machine may just have woken up. If they stay
+    invalid, the supervisor has another clock, and the cluster is stopped so that it restarts.
+    """
     if not home.is_running() or (spec := spec_file.load(home)) is None:
         return
     failure = None
     try:
         if restarted := control.call(home, {"op": "renew"})["restarted"]:
             progress.say(f"the certificates were renewed; restarting {', '.join(restarted)}")
-    except NotRunning:  # it is starting, with certificates that were just looked at
+    except NotRunning:  # it is starting, and its certificates were just checked
         return
     except ClusterError as error:
         failure = error
@@ -289,7 +292,7 @@ def _start(
         if request.fill is not None:
             request.fill(spec, progress)
             intents.Fill.clear(home)
-        # until there is somebody who stops the supervisor
+        # Block these signals until there is a handler that stops the supervisor.
         signal.pthread_sigmask(signal.SIG_BLOCK, launch.ENDINGS)
         supervisor = launch.Launched(home, launch.fork_supervisor(home, spec, lock, exec_))
     finally:
@@ -347,7 +350,9 @@ def _finish(
     began: float,
     progress: Progress,
 ) -> None:
-    """Do what can be done only in a cluster that is ready."""
+    """Finish `balsa up` with the steps that need a ready cluster: warnings, the remaining changes, and sharing the
+    settings with other machines.
+    """
     spec_file.keep_copy(home, spec)
     _warn_of_crashes(home, progress)
     if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):

@@ -32,8 +32,9 @@ sys.exit(resume(int(sys.argv[2])))
 
 
 def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], object] = lambda: None) -> None:
-    """Do nothing unless the cluster runs, and runs other code. `check` may refuse the command before anything is
-    restarted for it. Raises ClusterError."""
+    """Upgrade a running cluster to this command's code, if it runs other code. `check` may refuse the command
+    before anything is restarted. Raises ClusterError.
+    """
     try:
         status = control.call(home, {"op": "status"})
     except NotRunning:
@@ -67,7 +68,7 @@ def upgrade(home: Home, began: float, progress: Progress, check: Callable[[], ob
 
 
 def resume(descriptor: int) -> int:
-    """Go on as the supervisor whose record this is, and return the exit status."""
+    """Take over as the supervisor from the record in `descriptor`, and return the exit status."""
     logs.setup(2, "text")
     titles.show(control.SUPERVISOR)
     try:
@@ -83,7 +84,9 @@ def resume(descriptor: int) -> int:
 
 
 def _replace_supervisor(home: Home) -> None:
-    """The next request waits in the socket until the new code answers it, or the old standby."""
+    """Make the supervisor execute this command's code, and check that it has. The next request waits in the socket
+    until the new code or the old standby answers it.
+    """
     try:
         control.call(home, {"op": "upgrade", "argv": [sys.executable, "-c", _BOOT, str(source.ROOT)]})
     except ClusterError as error:

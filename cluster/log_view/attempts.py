@@ -19,7 +19,7 @@ Obj = Mapping[str, Any]
 
 
 def last_lines(home: Home, pod: Obj, container: Obj) -> list[str]:
-    """Return the last words of a container that has ended, for people to read."""
+    """Return the last log lines of a container that has ended, for people to read."""
     lines = ended(
         home, pod, container, previous="terminated" not in container.get("state", {}), tail=LAST_LINES
     )

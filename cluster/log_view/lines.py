@@ -28,7 +28,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """What one line of a file says; `goes_on`: the rest of the text is in the next one."""
+    """One parsed line of a log file. `goes_on` says that its text continues in the next line."""
 
     time: str
     text: bytes
@@ -39,13 +39,15 @@ Parse = Callable[[bytes], Part]
 
 
 def of_process(line: bytes) -> Part:
-    """It has its time in its text."""
+    """Parse a line of a process's log, which has its timestamp in its text."""
     found = _OWN_TIME.match(line)
     return Part(found[1].decode() if found else "", line)
 
 
 def of_container(line: bytes) -> Part:
-    """In CRI's format; containerd writes times of the machine's own zone."""
+    """Parse a line of a container's log in the CRI format. Times are converted to UTC, since containerd writes
+    local time.
+    """
     record = cri_log.parse(line)
     if record is None:
         return Part("", line)
@@ -71,10 +73,12 @@ class Log:
         self._file: BinaryIO | None = None
         self._time = ""
         self._rest = b""  # a line whose end is not written yet
-        self._text = b""  # of a text that goes on
+        self._text = b""  # the beginning of a text that continues in the next line
 
     def recent(self, tail: int | None, since: str) -> list[Line]:
-        """The last lines, if `tail` is a number, and of those what is not older than `since`. Raises OSError."""
+        """Return the lines that are not older than `since`, and only the last `tail` of them if that is a number.
+        Raises OSError.
+        """
         blocks: list[bytes] = []
         self.close()
         self._file = self.path.open("rb")
@@ -90,12 +94,14 @@ class Log:
         return lines if tail is None else lines[max(0, len(lines) - tail) :]
 
     def more(self) -> list[Line]:
-        """What was written since the last look, also if the file was begun again. Raises OSError."""
+        """Return the lines written since the previous read, even if the file was rotated or truncated. Raises
+        OSError.
+        """
         if self._file is None:  # it was gone before `recent` came
             return []
         try:
             status = self.path.stat()
-        except FileNotFoundError:  # its last words
+        except FileNotFoundError:  # the file was removed, so read what remains
             return list(self._lines(self._file.read()))
         if status.st_ino != os.fstat(self._file.fileno()).st_ino:
             data = self._file.read()
@@ -113,7 +119,7 @@ class Log:
             self._file.close()
 
     def _read_backwards(self, file: BinaryIO, end: int, blocks: list[bytes], enough: _Enough) -> bool:
-        """True when no more is needed."""
+        """Append the file's blocks to `blocks`, from `end` backwards. Return True once enough has been read."""
         while end > 0:
             start = max(0, end - BLOCK_BYTES)
             file.seek(start)

@@ -25,13 +25,15 @@ from cluster.log_view.sources import Wanted
 
 TAIL = 100
 FOLLOW_INTERVAL_S = 0.2
-LOOK_FOR_LOGS_S = 1.0  # while following, of pods that have just started
+LOOK_FOR_LOGS_S = 1.0  # while following, new pods' logs are searched for this often
 COLOURS = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
 
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """Which lines: between two times, "" for no bound; the last `of_each` source; of those the last `of_all`."""
+    """The lines to show: those between two times ("" for no bound), then the last `of_each` of each source, and of
+    those the last `of_all`.
+    """
 
     since: str = ""
     until: str = ""
@@ -104,7 +106,9 @@ def _last(lines: list[Line], count: int | None) -> list[Line]:
 
 
 def _renewed(selection: Selection, wanted: Wanted, find: Find) -> Iterator[Wanted]:
-    """Yield what is wanted now, again and again: new pods have labels too. Following outlasts an outage."""
+    """Yield the freshly resolved selection without end, so that new pods with matching labels are included. An
+    outage of the API keeps the previous one.
+    """
     while True:
         with suppress(ClusterError):
             wanted = selection.wanted(find)
@@ -154,7 +158,7 @@ def _more(log: Log) -> list[Line]:
 
 
 class _Printer:
-    """Each line with its source before it, in a colour of its own on a terminal."""
+    """Prints each line after the name of its source, which has its own colour on a terminal."""
 
     def __init__(self, args: Namespace) -> None:
         self._pattern = re.compile(args.grep.encode()) if args.grep else None

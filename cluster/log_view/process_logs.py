@@ -49,7 +49,7 @@ def path_of(home: Home, process: str) -> Path:
 
 
 class Log:
-    """A file that grows, and is begun again when it has grown too long: its previous part is then beside it."""
+    """A log file that is truncated when it grows too long. Its previous part is then kept beside it."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -39,7 +39,7 @@ def client_of(home: Home) -> ClusterClient | None:
 
 
 def ended(ask: ClusterClient, pod: Obj, container: Obj, previous: bool) -> list[Line]:
-    """Return the lines of a run that has ended, unless the pod has gone on since."""
+    """Fetch through the API the lines of a container's run that has ended, unless the pod has changed since."""
     now, _ = ask.api(gvr.PODS.path(meta.namespace_of(pod), meta.name_of(pod)))
     runs = {(each["name"], each.get("restartCount")) for each in _containers(now or {})}
     if (
@@ -64,7 +64,7 @@ class Mirror:
         self._cluster, self._directory, self._follows, self._warn = ask, directory, follows, warn
 
     def fill(self, takes: Callable[[Pod], bool]) -> None:
-        """Fetch the runs that are not here yet."""
+        """Fetch the logs of the container runs that are not mirrored yet."""
         spec = self._cluster.spec
         selector = "balsa.dev/hollow!=true" if spec.role is Role.JOINED_SERVER else machines.JOINED
         nodes, _ = self._cluster.api(f"/api/v1/nodes?labelSelector={selector}")

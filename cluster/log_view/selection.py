@@ -38,7 +38,7 @@ Find = Callable[[str], Obj | None]  # what the API has at a path; raises Cluster
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """`namespace` is "" for all. `all_pods`: every pod of it is meant."""
+    """The logs that the user has asked for. `namespace` is "" for all, and `all_pods` selects every pod in it."""
 
     names: tuple[str, ...]
     namespace: str

@@ -28,7 +28,7 @@ EXPORTED_PROCESSES, EXPORTED_PODS = "components", "pods"
 
 @dataclass(frozen=True, slots=True)
 class Pod:
-    """One that has a log. `labels` are those with which it started, or ended."""
+    """A pod that has a log. `labels` are those with which it started, or ended."""
 
     namespace: str
     name: str
@@ -39,7 +39,9 @@ class Pod:
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """`names`: of components, processes and pods; `takes`: whether a pod is asked for otherwise."""
+    """A resolved selection of logs. `names` are those of components, processes and pods, and `takes` tells whether
+    a pod is selected otherwise.
+    """
 
     names: frozenset[str]
     processes: bool
@@ -64,7 +66,7 @@ def component_of(process: str) -> str:
 
 
 def processes(home: Home) -> dict[str, Path]:
-    """Map each process that has a log to it. Raises NotRunning if none has."""
+    """Map each process that has a log to the log's path. Raises NotRunning if none has one."""
     directory = home.root / EXPORTED_PROCESSES if _is_export(home) else home.logs
     if found := {each.stem: each for each in sorted(directory.glob("*.log"))}:
         return found
@@ -107,5 +109,5 @@ def of_container(source: str, path: Path) -> Log:
 
 
 def is_live(path: Path) -> bool:
-    """Whether lines may be added. What was put away has been shown where it was."""
+    """Tell whether lines may still be added to a log. An archived log was already shown under its earlier path."""
     return not (path.match(f"{ENDED}/*/*/*") or path.parent.name == ended_logs.EARLIER)

@@ -18,7 +18,7 @@ from cluster.home import Home
 from control_plane.journal.notes import COPY, Note, NoteReader, NoteWriter
 
 INTERVAL_S = 0.1
-SILENCE_S = 10.0  # and a machine is taken for lost
+SILENCE_S = 10.0  # after this much silence, a machine is taken for lost
 _SIGN_OF_LIFE_S = SILENCE_S / 4
 _RETRY_S = 0.5
 

@@ -50,7 +50,7 @@ def _answers(client: ClusterClient, servers: Sequence[Server]) -> _Answers:
 
     def look(asked: tuple[Server, bool]) -> Any:
         server, for_store = asked
-        with suppress(CertsError):  # without its certificates, this machine hears nobody
+        with suppress(CertsError):  # without its certificates, this machine can reach no other
             return _member(client, server) if for_store else _agent(client, server)
         return Standing.SILENT if for_store else (Standing.SILENT, None)
 

@@ -62,7 +62,7 @@ class ImageCopies:
         self._in_transit = ""  # the name that is being copied
         self._seen: dict[str, _Seen] = {}
         self._failed: dict[str, Version] = {}  # by name; it is tried again when `balsa image load` asks
-        with suppress(OSError, msgspec.MsgspecError):  # without it, more is copied
+        with suppress(OSError, msgspec.MsgspecError):  # without this file, images are only copied again
             self._seen = msgspec.json.decode((home.root / FILE).read_bytes(), type=dict[str, _Seen])
 
     async def run(self) -> None:
@@ -103,7 +103,9 @@ class ImageCopies:
         return web.json_response(problems)
 
     async def _copy_from(self, server: Server) -> list[str]:
-        """Return what could not be copied, in words. Raises `_FAILURES`."""
+        """Copy the newer images of another machine, and describe those that could not be copied. Raises
+        `_FAILURES`.
+        """
         root, problems = f"{self._spec().url_of(server, MACHINE_AGENT)}/images", []
         async with self._session.get(root) as answer:
             theirs = msgspec.json.decode(await answer.read(), type=dict[str, Version])
@@ -116,7 +118,7 @@ class ImageCopies:
                         self._store.create()
                         async with locked(
                             self._store.lock_file, fcntl.LOCK_SH
-                        ):  # or the archive is tidied away
+                        ):  # the lock keeps the archive from being removed
                             await self._copy(f"{root}/{quote(name, safe='')}", name, version)
                     except ImagesError as error:
                         log.warning("cannot copy an image", image=name, machine=server.name, reason=error)
@@ -158,7 +160,9 @@ class ImageCopies:
         return {each.name: self._seen[each.name].version for each in offered}
 
     def _after(self, name: Name) -> float:
-        """A load replaces what was seen before it, also if that came from a machine whose clock is ahead."""
+        """Return a time for a loaded image that is later than that of the version seen before, so that the load
+        replaces it even if it came from a machine whose clock is ahead.
+        """
         before = self._seen.get(name.name)
         return max(name.at_s, before.version.at_s + 0.001) if before else name.at_s
 

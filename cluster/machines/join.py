@@ -44,7 +44,7 @@ from store.component.overload import stretched
 
 ADMISSION_TIMEOUT_S = 40.0  # it outlasts a lost machine's Lease
 SMALL_TIMEOUT_S, LARGE_TIMEOUT_S = 4.0, 1.0
-SIZE_TIMEOUT_S = 0.15  # of each size that is tried for the message
+SIZE_TIMEOUT_S = 0.15  # this applies to each packet size that is tried for the error message
 KNOWN_RETRY_S = 0.02
 
 _Start = Callable[[Home, Progress], str]
@@ -67,8 +67,9 @@ def join(
     last_step: Callable[[], object] = lambda: None,
     start: _Start | None = None,
 ) -> None:
-    """Return when the node is Ready. Until `last_step` is done, the join counts as unfinished. Raises
-    ClusterError."""
+    """Join this machine as a node, and wait until it is Ready. Until `last_step` is done, the join counts as
+    unfinished. Raises ClusterError.
+    """
     unfinished.finish_deletion(home, progress)
     if home.role().has_joined and intents.Join.read(home) is not None:
         rejoin(home, wanted, progress, last_step, start)  # its node may have run since, and have volumes
@@ -234,7 +235,7 @@ def _admission(
         ):
             pair, node = await membership.certificate(guest, wanted.name, annotations), None
             while node is None:
-                with suppress(StatusError):  # of an API server that has not heard of the admission yet
+                with suppress(StatusError):  # an API server may not know of the admission yet
                     node = await known.get(NODES, wanted.name)
                 await asyncio.sleep(KNOWN_RETRY_S)
             if not whereabouts.items() <= meta.annotations(node).items():
@@ -296,7 +297,7 @@ def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> No
 
 
 def _give_up(home: Home, config: KubeConfig, name: str) -> None:
-    """Free the name, and leave nothing here."""
+    """Undo a failed join: stop the node, free its name in the cluster, and delete its state here."""
     with suppress(ClusterError):
         stop.stop(home)
     member.resign(config, name)

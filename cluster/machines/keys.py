@@ -51,7 +51,9 @@ class _Numbered(msgspec.Struct):
 
 
 def offer(cluster: ClusterClient, token: str) -> str:
-    """Leave the keys for a token's holder, and return the key that opens them. Raises ClusterError."""
+    """Store the cluster's keys in an encrypted Secret for a token's holder, and return the key that decrypts it.
+    Raises ClusterError.
+    """
     token_id, key = token.partition(".")[0], secrets.token_bytes(KEY_BYTES)
     files = {name: (cluster.home.pki / name).read_bytes() for name in pki.SHARED_FILES}
     handover = Handover(FORMAT, files, shared_settings.of(cluster.spec), roster.load(cluster.home))

@@ -46,7 +46,7 @@ class StandIn:
         self._home, self._spec = home, spec
 
     async def run(self) -> None:
-        """Stand in whenever that is needed, until cancelled."""
+        """Stand in for the cloud controller manager whenever that is needed, until cancelled."""
         while True:
             try:
                 if addresses := await self._range_to_serve():
@@ -65,7 +65,9 @@ class StandIn:
         return "" if await in_thread(lambda: any(map(is_alive, first))) else spec.load_balancer_range
 
     async def _stand_in(self, addresses: str) -> None:
-        """Be a candidate for as long as this range is to be served."""
+        """Take part in the leader election for the load balancer controller, for as long as this range is to be
+        served.
+        """
         path = f"{self._home.pki / _CLOUD}.kubeconfig"
         async with Client(KubeConfig.load(path), user_agent=_CLOUD) as client, asyncio.TaskGroup() as group:
             identity = self._spec().qualified(f"{machine_agent.NAME}-1")

@@ -46,7 +46,7 @@ def start(home: Home, progress: Progress) -> str:
         _credential(home)
         with suppress(AlreadyRunning):
             _launch(home)
-    config = config_of(home)  # with threads, and so after the fork
+    config = config_of(home)  # this uses threads, so it must come after the fork
     deadline = Deadline(READY_TIMEOUT_S)
     while True:
         progress.waiting(f"{name} Ready")
@@ -92,7 +92,7 @@ def is_known(config: KubeConfig, name: str) -> bool:
 
 
 def resign(config: KubeConfig, name: str) -> bool:
-    """Have the cluster remove this machine, and say whether it has."""
+    """Ask the cluster to remove this machine, and return whether it has."""
     deadline = Deadline(LEAVING_TIMEOUT_S)
     try:
         _node(config, name, {"metadata": {"annotations": {machines.LEAVING: "true"}}})
@@ -156,7 +156,9 @@ def _launch(home: Home) -> None:
 
 
 def _has_started(home: Home, config: KubeConfig) -> bool:
-    """After a restart the Node is still Ready from before, so its agent is asked too."""
+    """Tell whether the node's agent has finished starting. The Node does not show that, since it is still Ready
+    after a restart.
+    """
     context = replace(
         config, insecure=True
     ).ssl_context()  # on loopback, and its certificate may have expired

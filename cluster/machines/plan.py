@@ -29,7 +29,7 @@ class Standing(IntEnum):
 
     SILENT = auto()
     OTHER_CLOCK = auto()  # it answers with a certificate that is not valid at this machine's time
-    AGENT = auto()  # but not its member of the store
+    AGENT = auto()  # its agent answers, but its member of the store does not
     LEADERLESS = auto()
     SERVING = auto()  # its member knows a leader; on an existing etcd, its agent answers
     LEADING = auto()
@@ -44,18 +44,18 @@ class Facts:
     standings: Mapping[str, Standing] = field(default_factory=dict)  # by UID
     rosters: Sequence[Roster] = ()  # the copies of the machines that answer
     is_on_etcd: bool = False
-    has_data: bool = False  # of a member, on this machine's disk
+    has_data: bool = False  # this machine's disk has a member's data
     is_resetting: bool = False  # a reset has written its roster, and not yet put its store in place
 
     @property
     def roster(self) -> Roster:
-        """The latest list of this cluster's machines."""
+        """Return the latest list of this cluster's machines."""
         known = [self.copy, *self.rosters, *filter(None, [self.record])]
         return max((each for each in known if not each.has_split_from(self.copy)), key=Roster.rank)
 
     @property
     def is_out(self) -> bool:
-        """Whether the cluster goes on without this machine."""
+        """Tell whether this machine is missing from the cluster's latest roster."""
         return not self.roster.has(self.own)
 
     @property
@@ -64,7 +64,7 @@ class Facts:
 
     @property
     def can_ask(self) -> bool:
-        """Whether a majority of this cluster's own store has answered."""
+        """Tell whether a majority of this cluster's own store has answered."""
         record = self.record
         return (
             record is not None and record.epoch == self.roster.epoch and not record.has_split_from(self.copy)
@@ -72,7 +72,7 @@ class Facts:
 
     @property
     def is_alone(self) -> bool:
-        """Whether nobody confirms that the data and the keys are elsewhere too."""
+        """Tell whether no other machine confirms that it has the data and the keys too."""
         return not self.can_ask or (self.is_on_etcd and not self.hears_others)
 
     @property
@@ -89,7 +89,7 @@ class Invitation:
 
     roster: Roster
     address: str
-    is_of_own_cluster: bool  # or of what a reset has made of it
+    is_of_own_cluster: bool  # this is also true of a cluster that a reset has made from it
 
 
 class Act(Enum):
@@ -103,13 +103,13 @@ class Act(Enum):
     START = auto()
     RESIGN = auto()  # ask the cluster to delete the Node that this machine's own credential is for
     WRITE_ROSTER = auto()
-    SET_ASIDE = auto()  # the store's data, and a copy of the keys
+    SET_ASIDE = auto()  # move the store's data aside, with a copy of the keys
     DELETE_STATE = auto()
-    NOTE_JOIN = auto()  # so that `leave` finds what follows
+    NOTE_JOIN = auto()  # record the join, so that `leave` can undo what follows
     TAKE_KEYS = auto()
     IDENTIFY = auto()  # get a node, and write a new UID
     ADOPT = auto()  # write what the record says of this machine
-    BUILD_STORE = auto()  # with one member, beside the present one, for the step's `roster`
+    BUILD_STORE = auto()  # build a store of one member for the step's `roster`, beside the present one
     INSTALL_STORE = auto()
 
 
@@ -146,7 +146,7 @@ def leave(facts: Facts, *, is_forced: bool = False) -> Plan:
 
 
 def delete(facts: Facts, *, is_forced: bool = False) -> Plan:
-    """Plan `balsa down --delete`, which names the loss of this machine's data and of no other's."""
+    """Plan `balsa down --delete`, by which the user accepts the loss of this machine's data but of no other's."""
     if facts.is_out:
         return [Step(Act.STOP), Step(Act.RESIGN), Step(Act.DELETE_STATE)]
     if not facts.others or (is_forced and facts.is_alone):
@@ -183,7 +183,9 @@ def heirs(facts: Facts, leaving: Server) -> list[Server]:
 
 
 def _take_out(facts: Facts, leaving: Server, keeps_nodes: bool = False) -> Plan:
-    """The list is changed last: while a machine is on it, the names of its member and its nodes are its own."""
+    """Plan the removal of a machine. The roster is changed last, because it reserves the names of the machine's
+    member and nodes.
+    """
     serving = {each.name for each in facts.roster.servers if facts.standing(each) >= Standing.SERVING}
     if not facts.is_on_etcd and (
         why := voters.refusal(leaving, facts.roster.servers, facts.members, serving)
@@ -200,7 +202,9 @@ def _take_out(facts: Facts, leaving: Server, keeps_nodes: bool = False) -> Plan:
 
 
 def _retire(roster: Roster, may_be_last_copy: bool) -> list[Step]:
-    """The roster lacks this machine, which therefore never starts without the data that are set aside."""
+    """Plan the retirement of this machine. The roster that is written lacks it, so it never starts without the data
+    that are set aside.
+    """
     steps = [Step(Act.STOP), Step(Act.WRITE_ROSTER, roster=roster)]
     return [*steps, Step(Act.SET_ASIDE)] if may_be_last_copy else steps
 
@@ -220,8 +224,10 @@ def _then(plan: Plan, *steps: Step) -> Plan:
 
 
 def prepare_join(facts: Facts | None, invitation: Invitation, *, is_again: bool) -> Plan:
-    """Plan `balsa join --control-plane` up to the keys, without which the new cluster cannot be asked. `facts` are
-    those of the cluster that this is a control-plane machine of, if any. A plan that ends with START is whole."""
+    """Plan `balsa join --control-plane` up to fetching the keys, without which the new cluster cannot be asked.
+    `facts` describe the cluster whose control plane this machine is in now, if any. A plan that ends with START is
+    complete.
+    """
     if facts is None:
         return [Step(Act.NOTE_JOIN), Step(Act.STOP), Step(Act.TAKE_KEYS)]
     is_at_home = invitation.is_of_own_cluster and not invitation.roster.has_split_from(facts.copy)
@@ -343,7 +349,7 @@ def is_node_of(name: str, server: Server) -> bool:
 
 
 class Suspicion(Enum):
-    """What the looks of an agent have shown of another machine."""
+    """What an agent's polls have shown of another machine."""
 
     NONE = auto()  # it has not been seen with a Node, or it has answered without one
     REGISTERED = auto()
@@ -352,8 +358,9 @@ class Suspicion(Enum):
 
 
 def suspicion(before: Suspicion, *, has_node: bool, answers: bool) -> Suspicion:
-    """Follow a machine from look to look. It is removed only if it was silent when its Node was deleted, and has
-    been since: one that ran then may be restarting now."""
+    """Update the suspicion of a machine after a poll. It is removed only if it was silent when its Node was
+    deleted, and has been since: one that ran then may be restarting now.
+    """
     if has_node:
         return Suspicion.REGISTERED
     if answers or before is Suspicion.NONE:

@@ -28,7 +28,8 @@ from store.api import etcd_restore, recovery, snapshot_command
 from store.raft.errors import StorageError
 from store.raft.membership import Membership
 
-REVISION_BUMP = 1_000_000_000  # more than the lost machines can have written that this one has not seen
+# This exceeds the revisions that the lost machines can have written unseen by this one.
+REVISION_BUMP = 1_000_000_000
 _PREVIOUS = ".before-reset"
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 _OF_CONTROL_PLANE = (
@@ -40,7 +41,7 @@ _OF_CONTROL_PLANE = (
 
 
 def reset(home: Home, progress: Progress) -> None:
-    """Leave the machine stopped, as the only one of the control plane. Raises ClusterError."""
+    """Reset the control plane to this machine alone, and leave it stopped. Raises ClusterError."""
     spec = _checked(home)
     actions = {Act.BUILD_STORE: _build, Act.INSTALL_STORE: _install}
     own = {act: partial(_with_lock, action, home, spec) for act, action in actions.items()}
@@ -78,7 +79,9 @@ def _checked(home: Home) -> ClusterSpec:
 def _with_lock(
     action: Callable[[Home, ClusterSpec, Step], None], home: Home, spec: ClusterSpec, step: Step
 ) -> None:
-    """Keep a start away while the store's files change."""
+    """Run a step while holding the state directory's lock, so that nothing starts while the store's files
+    change.
+    """
     lock = home.take_lock()
     try:
         action(home, spec, step)
@@ -101,7 +104,9 @@ def _build(home: Home, spec: ClusterSpec, step: Step) -> None:
 
 
 def _install(home: Home, spec: ClusterSpec, _: Step) -> None:
-    """What an earlier reset has kept is replaced: the present store was made from it."""
+    """Replace the members' data with the reset store, and keep the old data beside it. Data kept by an earlier
+    reset are deleted, since the present store was made from them.
+    """
     for directory in (home.stores / name for name in spec.store_names()):
         if directory.exists():
             shutil.rmtree(directory.with_suffix(_PREVIOUS), ignore_errors=True)

@@ -51,10 +51,11 @@ class Registration:
         self._answered_at: dict[
             str, int
         ] = {}  # by UID: the revision at which it last answered without a Node
-        self._checked: Mapping[str, int] | None = None  # the revisions of this machine's Nodes at that time
+        # The revisions of this machine's Nodes when they were last checked.
+        self._checked: Mapping[str, int] | None = None
 
     async def run(self, store: StoreClient) -> None:
-        """Look from time to time, and as soon as a Node is deleted, until cancelled."""
+        """Reconcile the Nodes periodically, and as soon as one is deleted, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch(store))
             problem = ""
@@ -72,7 +73,9 @@ class Registration:
                         await self._deleted.wait()
 
     async def look(self, store: StoreClient) -> None:
-        """Take the steps that are due. Raises `_FAILURES`."""
+        """Reconcile once: follow the other machines' Nodes, and register this machine's if needed. Raises
+        `_FAILURES`.
+        """
         client = ClusterClient(self._home, self._spec())
         self._count_deletions()
         found = await store.range(_PREFIX, _END, keys_only=True)
@@ -138,7 +141,7 @@ def _register(client: ClusterClient) -> None:
 
 
 def _create_node(api: ApiClient, client: ClusterClient) -> Object:
-    """Raise ClusterError if the machine's range of pods was given away while it had no Node."""
+    """Recreate this machine's Node. Raises ClusterError if its pod CIDR was given away while it had no Node."""
     own = joined.load(client.home)
     for each in api.send("GET", _NODES)["items"]:
         if (taken := each["spec"].get("podCIDR")) and ip_network(taken).overlaps(ip_network(own.pod_cidr)):

@@ -22,7 +22,7 @@ from control_plane.api.machines import Server
 from store.component import logs
 from store.component.blocking import in_thread
 
-_MEMORY_S = 20.0  # of a second cluster that has fallen silent
+_MEMORY_S = 20.0  # a second cluster that has fallen silent is remembered this long
 
 log = logs.get("machines")
 
@@ -33,8 +33,9 @@ class Rivals:
         self._heard_at: dict[Server, float] = {}
 
     async def exchange(self, client: ClusterClient) -> None:
-        """Hear the other machines, and show this roster to those that a reset has left out. Raises ClusterError,
-        OSError."""
+        """Fetch the rosters of the other machines, and send this one to those that a reset has left out. Raises
+        ClusterError, OSError.
+        """
         mine = roster.load(self._home)
 
         def roster_of(server: Server) -> Roster | None:
@@ -51,7 +52,9 @@ class Rivals:
                 self.hear(theirs)
 
     def hear(self, theirs: Roster) -> None:
-        """Note another machine's roster. Raises ClusterError, OSError."""
+        """Handle another machine's roster: adopt it if it excludes this machine, or note a split. Raises
+        ClusterError, OSError.
+        """
         mine = roster.load(self._home)
         if theirs.supersedes(mine, self._own):
             roster.write(self._home, theirs)

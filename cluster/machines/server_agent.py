@@ -41,7 +41,7 @@ from store.component import logs
 from store.component.blocking import in_thread
 from store.component.process import FatalError
 
-INTERVAL_S = 5.0  # between looks while all is as it should be
+INTERVAL_S = 5.0  # the time between polls while all is as it should be
 BUSY_INTERVAL_S = 0.3
 _FAILURES = (StoreError, ClusterError, CertsError, OSError)
 
@@ -50,7 +50,7 @@ log = logs.get("machines")
 
 class ServerAgent:
     def __init__(self, directory: Path) -> None:
-        """Raises FatalError if the state cannot be read."""
+        """Load the machine's state from `directory`. Raises FatalError if it cannot be read."""
         self._home = Home(directory)
         try:
             self._spec = self._load()
@@ -107,11 +107,11 @@ class ServerAgent:
     async def _step(self, store: StoreClient) -> bool:
         """Take what steps are due, and report whether none is left. Raises `_FAILURES`."""
         self._spec = self._load()
-        if self._spec.is_removed:  # whatever a store of an earlier epoch still says
+        if self._spec.is_removed:  # this holds whatever a store of an earlier epoch still says
             await self._stop()
             return True
         store.set_endpoints(self._spec.store_endpoints())
-        self._own = self._own or await in_thread(self._own_entry)  # another address restarts this process
+        self._own = self._own or await in_thread(self._own_entry)  # a change of address restarts this process
         record = await self._with_own_entry(store, self._own)
         self._adopt(record)
         if self._spec.is_removed:
@@ -154,7 +154,9 @@ class ServerAgent:
         return trial.previous(found) if found and is_on_trial else shared_settings.of(self._spec)
 
     def _adopt(self, record: Record) -> None:
-        """The roster is written last, so that an interrupted adoption is repeated."""
+        """Adopt the roster and the shared settings of the store's record. The roster is written last, so that an
+        interrupted adoption is repeated.
+        """
         if (before := roster.load(self._home)) == record.roster or before.epoch > record.roster.epoch:
             self.servers.set(before.servers)
             return
@@ -186,7 +188,9 @@ class ServerAgent:
                 await store.member_update(each.id, urls)
 
     async def _keep_asking_others(self) -> None:
-        """This needs no majority, which the machines that a recovery has left out may have among themselves."""
+        """Exchange rosters with the other machines periodically, and stop if this one was removed. This does not
+        rely on a majority, which the machines that a recovery has left out may have among themselves.
+        """
         while True:
             with suppress(*_FAILURES):
                 await self._rivals.exchange(ClusterClient(self._home, self._spec))

@@ -100,7 +100,8 @@ async def _explained(
 
 async def _status(home: Home, uid: str, rivals: Rivals, _: web.Request) -> web.Response:
     def report() -> dict[str, Any]:
-        generation = roster.load(home).generation  # first: what is pending then follows from it
+        # Read this first, so that what is pending follows from this generation.
+        generation = roster.load(home).generation
         is_changing = bool(control.call(home, {"op": "pending"})["processes"]) or rolling.is_under_way(home)
         status = control.call(home, {"op": "status"})
         return {**status, "uid": uid, "generation": generation, "is_changing": is_changing}

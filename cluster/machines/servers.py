@@ -51,8 +51,9 @@ _COUNTS = {  # the other machines stand in for a second process
 
 
 def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
-    """Let other machines share the control plane of a first one, and return its specification. Raises
-    ClusterError."""
+    """Prepare the first machine so that others can join its control plane, and return its new specification. Raises
+    ClusterError.
+    """
     if spec.role is Role.STANDALONE:
         name = socket.gethostname().lower().partition(".")[0] or "first"
         spec = dataclasses.replace(spec, machine=Identity(name, 0, secrets.token_hex(8)))
@@ -88,7 +89,9 @@ def join_as_server(
     last_step: Callable[[], object],
     is_again: bool,
 ) -> None:
-    """Return when this machine serves. With `is_again`, it keeps its volumes. Raises ClusterError."""
+    """Join this machine to the control plane, and wait until it serves. With `is_again`, it keeps its volumes.
+    Raises ClusterError.
+    """
     unfinished.finish_deletion(home, progress)
     before, is_unfinished = own_spec(home), intents.Join.read(home) is not None
     role = before.role if before else home.role()
@@ -163,7 +166,9 @@ class _Joining:
         self.spec = _prepare(self.home, self.spec, self.wanted, self.handover)
 
     def _identify(self, command: steps.Command, _: Step) -> None:
-        """The UID is on the disk before it is in the record, so that the next command finds that line."""
+        """Write this machine's identity, and join it as a node unless it is the first server. The UID is on the
+        disk before it is in the record, so that the next command finds its entry there.
+        """
         spec = self._client().spec
         write = partial(_write, self.home, spec, command.facts.roster)
         if spec.role is Role.FIRST_SERVER:
@@ -175,7 +180,9 @@ class _Joining:
             join.join(self.home, self.wanted, self.progress, write, start=lambda *_: "")
 
     def _adopt(self, _: Step) -> None:
-        """The roster is written last: until it has this machine, that does not start."""
+        """Adopt the shared settings, the keys and the roster from the store's record. The roster is written last,
+        since this machine does not start until the roster lists it.
+        """
         home, spec = self.home, self._client().spec
         own, record = spec.own_server(), store_record.run(home, spec, store_record.read)
         if record is None or not record.roster.has(own):
@@ -225,7 +232,9 @@ def _prepare(home: Home, before: ClusterSpec | None, wanted: join.Request, hando
 
 
 def _delete_abandoned_node(api: ApiClient, name: str) -> None:
-    """A reset leaves the Nodes of the lost machines behind."""
+    """Delete a joined machine's Node of this name if it is not Ready. A reset leaves the Nodes of lost machines
+    behind.
+    """
     node = api.find(f"/api/v1/nodes/{name}")
     if node and machines.JOINED in meta.labels(node) and not meta.condition_is_true(node, "Ready"):
         api.send("DELETE", f"/api/v1/nodes/{name}")
@@ -243,8 +252,9 @@ def _write(home: Home, spec: ClusterSpec, servers: Roster) -> ClusterSpec:
 
 
 def _await_notice(client: ClusterClient, progress: Progress) -> None:
-    """Wait until a machine that was alone has this one on its disk: it would let itself be deleted unasked.
-    Raises ClusterError."""
+    """Wait until a machine that was alone has this one in its roster on disk. Until then it could be deleted
+    without a warning. Raises ClusterError.
+    """
     own, deadline = client.spec.own_server(), Deadline(VOTE_TIMEOUT_S)
     if len(others := roster.load(client.home).without(own).servers) != 1:
         return
@@ -308,7 +318,7 @@ def _give_up(home: Home, progress: Progress) -> None:
 
 
 def _delete_keys(home: Home) -> None:
-    """A node that has not become a server keeps only its own credentials."""
+    """Delete all keys but the node's own credentials, on a machine that has not become a server."""
     files = joined.Files(home)
     for each in {home.kubeconfig, *home.pki.iterdir()} - {
         files.kubeconfig,
@@ -376,7 +386,7 @@ def remove_lost(client: ClusterClient, lost: Server, api: ApiClient | None) -> N
 
 def _command(home: Home, spec: ClusterSpec, progress: Progress | None) -> steps.Command:
     with suppress(OSError, CertsError):
-        pki.ensure(home, spec)  # it may have been off for long
+        pki.ensure(home, spec)  # the machine may have been off until its certificates expired
     return steps.Command(ClusterClient(home, spec), progress or _unseen())
 
 

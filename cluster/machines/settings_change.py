@@ -51,7 +51,7 @@ class Trials:
         return web.json_response(body=msgspec.json.encode(await self.answer(asked)))
 
     async def answer(self, request: trial.Request) -> Verdict:
-        """Carry out an offer or its withdrawal, and say how the machine stands."""
+        """Apply or withdraw an offer of settings, and return this machine's verdict."""
         async with self._one_request:
             try:
                 return await (self._try(request, request.after) if request.after else self._withdraw(request))
@@ -139,7 +139,9 @@ class Trials:
 
 
 def _to_restart(home: Home) -> list[str]:
-    """List the processes by which the settings are evaluated. One that crashed before them says nothing of them."""
+    """List the restarted processes by which the settings are evaluated. One that crashed before the change is left
+    out.
+    """
     failing = crash_loop.failing(home)
     return [name for name in control.call(home, {"op": "pending"})["processes"] if name not in failing]
 
@@ -171,7 +173,9 @@ def _evaluate(home: Home, restarted: list[str]) -> Verdict:
 
 
 def _follow(home: Home) -> bool:
-    """Have the supervisor restart what differs from the specification, and report whether it is still at it."""
+    """Ask the supervisor to restart the processes that differ from the specification, and return whether restarts
+    are still under way.
+    """
     if control.call(home, {"op": "pending"})["processes"]:
         control.call(home, {"op": "follow"})
         return True

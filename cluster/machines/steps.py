@@ -35,11 +35,13 @@ class Command:
         self._client, self._home, self._progress, self._api = client, client.home, progress, api
 
     def run(self, planner: Callable[[Facts], Plan], own: Actions, copy: Roster | None = None) -> list[Step]:
-        """Plan from the facts, take the steps, and return them. `own` has the actions that are the command's own.
-        Raises ClusterError."""
+        """Plan from the facts, take the steps, and return them. `own` has the actions that are specific to this
+        command. Raises ClusterError.
+        """
         steps = self._planned(planner, copy)
         with ExitStack() as turn:
-            if _removals(steps):  # two that the store can afford one at a time may be too many together
+            # Two removals that the store can afford one at a time may be too many together.
+            if _removals(steps):
                 self._take_turn(turn)
                 steps = self._planned(planner, copy)
             for done, step in enumerate(steps):
@@ -124,7 +126,7 @@ def _removals(steps: list[Step]) -> list[Step]:
 
 
 def _delete_nodes(api: ApiClient, server: Server) -> None:
-    """The controller manager then deletes their pods."""
+    """Delete the Nodes of a machine. The controller manager then deletes their pods."""
     for node in api.send("GET", "/api/v1/nodes")["items"]:
         if not plan.is_node_of(name := meta.name_of(node), server):
             continue

@@ -23,7 +23,9 @@ _POLL_S = 0.1
 
 
 def belongs(member: MemberInfo, server: Server) -> bool:
-    """Report whether a member is a machine's. One that has not started has only its URL to show."""
+    """Report whether a member is a machine's. One that has not started has no name yet, and is matched by its peer
+    URL.
+    """
     if member.name:
         return is_member_of(member.name, server)
     own = (server.address,) if server.number else (server.address, "127.0.0.1")
@@ -36,7 +38,9 @@ def voting(servers: Sequence[Server], members: Sequence[MemberInfo]) -> list[Ser
 
 
 def to_promote(servers: Sequence[Server], members: Sequence[MemberInfo]) -> list[MemberInfo]:
-    """List the learners that should vote now."""
+    """List the learners to promote now. The last is held back if the number of voting machines would become even,
+    since an even number tolerates no more failures than one fewer.
+    """
     voters = voting(servers, members)
     others = [each for each in servers if each not in voters]
     learners = [each for each in members if each.name and any(belongs(each, server) for server in others)]
@@ -66,9 +70,9 @@ def next_change(
 
 
 async def promote(client: StoreClient, servers: Sequence[Server]) -> bool:
-    """Promote what is due, and report whether that is done. Raises StoreError."""
+    """Promote the learners that should vote, and report whether all were promoted. Raises StoreError."""
     due = to_promote(servers, await client.members())
-    if due and not await _all_answer(client, due):  # one alone would make the number even
+    if due and not await _all_answer(client, due):  # promoting only one would make the number of voters even
         return False
     for each in due:
         try:

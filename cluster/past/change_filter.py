@@ -8,13 +8,15 @@ from dataclasses import dataclass
 
 from control_plane.journal import Change, Kind, Reference
 
-NOISE = {("", "events"), ("coordination.k8s.io", "leases")}  # shown only to who names them
+NOISE = {("", "events"), ("coordination.k8s.io", "leases")}  # these are shown only when they are named
 _STATUS = re.compile(r"status($|[.\[])")
 
 
 @dataclass(frozen=True, slots=True)
 class ChangeFilter:
-    """`target` is an object, a kind (without a name), or None for all kinds. `namespace` is "" for all."""
+    """Selects changes in the journal. `target` is an object, a kind (without a name), or None for all kinds.
+    `namespace` is "" for all.
+    """
 
     target: Reference | None
     namespace: str

@@ -16,7 +16,9 @@ SIGNALLED = 128
 
 
 def words_of(given: Sequence[str], example: str) -> list[str]:
-    """What is to be run: a shell, where nothing is given and a person sits there. Raises ClusterError."""
+    """Return the command to run: the given one, or a shell if none is given and this is a terminal. Raises
+    ClusterError.
+    """
     words = list(given[1:] if given[:1] == ["--"] else given)
     if words:
         return words
@@ -26,12 +28,14 @@ def words_of(given: Sequence[str], example: str) -> list[str]:
 
 
 def environment(kubeconfig: str, cache: str) -> dict[str, str]:
-    """`cache`: where kubectl 1.33 and newer remember what the server has; it is of no use later."""
+    """Return the environment of a command that reads a past state. `cache` is where kubectl 1.33 and newer cache
+    discovery, which is of no use later.
+    """
     return {**os.environ, "KUBECONFIG": kubeconfig, "KUBECACHEDIR": cache, moment.VARIABLE: moment.SNAPSHOT}
 
 
 def run(words: Sequence[str], env: dict[str, str]) -> int:
-    """Its exit status. Ctrl-C is for the command."""
+    """Run a command and return its exit status. Ctrl-C interrupts only the command, not this process."""
     before = {number: signal.signal(number, lambda *_: None) for number in (signal.SIGINT, signal.SIGQUIT)}
     try:
         status = subprocess.run(words, env=env, check=False).returncode

@@ -30,14 +30,14 @@ def is_made_by_others(reference: Reference, obj: Obj) -> bool:
 
 
 def has_finished(obj: Obj) -> bool:
-    """Such a Job or pod would run again."""
+    """Tell whether the object is a finished Job or pod, which would run again if it were recreated."""
     if (obj["apiVersion"], obj["kind"]) == ("batch/v1", "Job"):
         return any(meta.condition_is_true(obj, each) for each in ("Complete", "Failed"))
     return obj["kind"] == "Pod" and meta.nested(obj, "status", "phase") in ("Succeeded", "Failed")
 
 
 def rank(reference: Reference, obj: Obj) -> tuple[bool, int, str]:
-    """Owners come before what they own, and what pods need before what makes pods."""
+    """Return a sort key that puts owners before what they own, and what pods need before what creates pods."""
     order = (*_FIRST, "", *_LAST)
     name = reference.resource if not reference.group and reference.resource in order else ""
     return bool(obj["metadata"].get("ownerReferences")), order.index(name), str(reference)

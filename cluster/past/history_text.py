@@ -23,7 +23,8 @@ MAX_DIFFERENCES = 12
 MAX_VALUE_CHARS = 60
 INDENT = " " * 10
 SERVICE_ACCOUNT = "system:serviceaccount:"
-_STAMPS = ("].lastTransitionTime", "].lastUpdateTime")  # of conditions: they repeat the time of the change
+# These fields of conditions only repeat the time of the change.
+_STAMPS = ("].lastTransitionTime", "].lastUpdateTime")
 _PAST = {Kind.ADDED: "created", Kind.MODIFIED: "changed", Kind.DELETED: "deleted"}
 
 
@@ -77,7 +78,7 @@ def printable(line: str) -> str:
 
 
 def who(change: Change) -> str:
-    """The loop where it is one, else the user and the program."""
+    """Name the author of a change: the controller if it was one, and else the user and the program."""
     program, _, loop = change.agent.partition("/")
     if loop and program.endswith("controller-manager"):
         return f"{loop} controller"

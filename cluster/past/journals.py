@@ -21,19 +21,21 @@ ENCRYPTION_FLAG = "--encryption-provider-config="
 MAX_COPY_BYTES = 64 * 1024 * 1024
 
 
-@cache  # a file is read several times, and each thing is said once
+@cache  # a file is read several times, and each warning is printed once
 def warn(text: str) -> None:
     print(f"warning: {text}", file=sys.stderr)
 
 
 def of_cluster(home: Home) -> Journal:
-    """Open it so that those who read changes skip damage, with a warning. Raises ClusterError."""
+    """Open the cluster's journal so that readers skip damaged parts with a warning. Raises ClusterError."""
     config = encryption_config(home)
     return Journal(home.journal, home.pki / "journal.key", _decrypting(config) if config else None, warn)
 
 
 def up_to_date(home: Home) -> Journal:
-    """Open it with the changes of the last second, or warn that those may be missing. Raises ClusterError."""
+    """Open the journal including the changes of the last second, or warn that those may be missing. Raises
+    ClusterError.
+    """
     if not home.journal.is_dir():
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
     journal = of_cluster(home)
@@ -59,7 +61,7 @@ def _problem(home: Home) -> str:
 
 
 def encryption_config(home: Home) -> Path | None:
-    """That of the API servers, if the user has given them one."""
+    """Return the path of the API servers' encryption configuration, if the user has given them one."""
     spec = spec_file.load(home)
     flags = spec.flags.get("apiserver", []) if spec is not None else []
     given = [each.removeprefix(ENCRYPTION_FLAG) for each in flags if each.startswith(ENCRYPTION_FLAG)]
@@ -67,7 +69,9 @@ def encryption_config(home: Home) -> Path | None:
 
 
 def copy(home: Home, directory: Path) -> None:
-    """Copy the newest files, in place of an earlier copy. Nobody can read the Secrets in them. Raises OSError."""
+    """Copy the journal's newest files to a directory, in place of an earlier copy. The Secrets in them stay
+    unreadable. Raises OSError.
+    """
     _catch_up(home)
     directory.mkdir(exist_ok=True)
     if home.journal.exists() and directory.samefile(home.journal):

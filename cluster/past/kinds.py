@@ -20,7 +20,7 @@ class Kind(NamedTuple):
     group: str  # under which the objects are kept
     resource: str
     namespaced: bool
-    served_group: str = ""  # where it is another one
+    served_group: str = ""  # this is set where the API serves them under another group
 
 
 def reference(words: Sequence[str], namespace: str, journal: Journal) -> Reference:
@@ -48,7 +48,7 @@ def _builtin() -> Iterator[Kind]:
 
 
 def _custom(journal: Journal) -> Iterator[Kind]:
-    """The newest first, and also those whose definition was deleted."""
+    """Yield the journal's custom kinds, newest first, including those whose definition was deleted."""
     for definition in journal.all_named(DEFINITIONS):
         with suppress(NoKey):
             spec = (definition.after() or {})["spec"]

@@ -46,7 +46,7 @@ _UNIX = re.compile(r"@?(?:(\d{9,10}(?:\.\d+)?)|(\d{12,13}))")
 
 
 def parse(text: str, now: datetime, *, begins: bool = False) -> dict[str, int]:
-    """Return `revision` or `time_ms`. `now` has a time zone. Raises ClusterError.
+    """Parse a moment into `revision` or `time_ms`. `now` has a time zone. Raises ClusterError.
 
     A time in whole seconds includes all of that second: it means its end, or with `begins` the moment before it."""
     if text.startswith(REVISION):
@@ -75,7 +75,7 @@ def typed(text: str, *, begins: bool = False) -> dict[str, int]:
 
 
 def allow_minus(parser: ArgumentParser) -> None:
-    """Let a value such as -10m follow a flag; argparse allows that only for what looks like a negative number."""
+    """Allow a value such as -10m after a flag; argparse allows that only for what looks like a negative number."""
     parser._negative_number_matcher = re.compile(r"-\.?\d")
 
 

@@ -49,7 +49,7 @@ def replacement(past: Obj, present: Obj | None) -> Obj:
 
 
 def _assigned(past: Obj, present: Obj | None) -> Iterator[Field]:
-    """Yield the fields that get their present value, or none."""
+    """Yield the server-assigned fields, which keep their present value or are removed instead of being reverted."""
     match past["apiVersion"].rpartition("/")[0], past["kind"]:
         case "apps", "Deployment":
             yield (*_ANNOTATIONS, "deployment.kubernetes.io/revision")

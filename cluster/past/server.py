@@ -26,12 +26,13 @@ Message = dict[str, Any]
 
 
 class NoServer(ClusterError):
-    """Nobody answers in this directory."""
+    """No server of past states answers in this directory."""
 
 
 def ask(directory: Path, wanted: Message) -> Message:
-    """Where a state can be read: `kubeconfig`, and what else is said of it. Takes as long as reading the state
-    does. Raises NoServer, ClusterError in the server's words."""
+    """Ask the server in `directory` to serve a state, and return its answer, which has a `kubeconfig` and other
+    details. This takes as long as reading the state. Raises NoServer, or ClusterError with the server's message.
+    """
     with socket.socket(socket.AF_UNIX) as connection:
         try:
             _connect(connection, directory)
@@ -49,7 +50,9 @@ def ask(directory: Path, wanted: Message) -> Message:
 
 
 def _connect(connection: socket.socket, directory: Path) -> None:
-    """By way of a descriptor, since the directory's path may be too long for the address of a socket."""
+    """Connect to the server's socket through a descriptor of its directory, whose path may be too long for a socket
+    address.
+    """
     descriptor = os.open(directory, os.O_PATH)
     try:
         connection.connect(f"/proc/self/fd/{descriptor}/{CONTROL}")
@@ -58,13 +61,15 @@ def _connect(connection: socket.socket, directory: Path) -> None:
 
 
 def own_kubeconfig() -> str:
-    """The files that kubectl would read here, for a process with another working directory."""
+    """Return the absolute paths of the kubeconfigs that kubectl would read here, for a process with another working
+    directory.
+    """
     paths = os.environ.get("KUBECONFIG") or f"{os.environ.get('HOME', '')}/.kube/config"
     return os.pathsep.join(str(Path(each).absolute()) for each in paths.split(os.pathsep))
 
 
 def ask_new(directory: Path, pid: int, log: Path, wanted: Message) -> Message:
-    """As `ask`, of a process that has only just been started. Raises ClusterError."""
+    """Call `ask` on a server that has just been started, retrying until it listens. Raises ClusterError."""
     deadline = Deadline(START_TIMEOUT_S)
     while True:
         try:
@@ -76,13 +81,13 @@ def ask_new(directory: Path, pid: int, log: Path, wanted: Message) -> Message:
 
 
 def end(directory: Path) -> None:
-    """One that a command has started while no cluster ran; those of a cluster end with it."""
+    """Stop a server that a command started while no cluster ran. The servers of a cluster end with that cluster."""
     with contextlib.suppress(ClusterError):
         ask(directory, {"end": True})
 
 
 def _is_alive(pid: int) -> bool:
-    """It may be a child of the supervisor."""
+    """Tell whether a process is running. It may be a child of this process or of the supervisor."""
     with contextlib.suppress(ChildProcessError):
         return os.waitpid(pid, os.WNOHANG) == (0, 0)
     return os.path.exists(f"/proc/{pid}")  # noqa: PTH110

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """`time_ms` is None for the present."""
+    """The cluster state that a command reads. `time_ms` is None for the present."""
 
     home: Home
     config: KubeConfig
@@ -37,7 +37,7 @@ def find() -> Source:
         return Source(home, KubeConfig.load(os.environ.get("KUBECONFIG", "")), then["time_ms"])
     if home.journal.is_dir() and not (
         home.spec.exists() or home.pki.exists()
-    ):  # what `balsa export` has written
+    ):  # `balsa export` has written this directory
         last = states.serve(home, {})
         return Source(home, KubeConfig.load(last["kubeconfig"]), last["time_ms"])
     spec_file.existing()

@@ -1,4 +1,4 @@
-"""Have a past state of a cluster served.
+"""Request a past state of a cluster from the server of past states, which is started if needed.
 
 The process that serves the past is started when it is first asked for, by the supervisor where there is one, since
 that has its code in memory; it stays for some minutes, so that the next command waits for nothing. Therefore
@@ -21,8 +21,9 @@ IDLE_TIMEOUT = "10m"
 
 
 def serve(home: Home, wanted: Mapping[str, int]) -> server.Message:
-    """Return the `kubeconfig`, `revision` and `time_ms` of a moment's state, which is served for as long as this
-    process runs. Print what speaks against it. Raises ClusterError."""
+    """Serve a moment's state for as long as this process runs, print any warning about it, and return its
+    `kubeconfig`, `revision` and `time_ms`. Raises ClusterError.
+    """
     answer = _ask(home, {**wanted, "pid": os.getpid(), "kubeconfig": server.own_kubeconfig()})
     if answer.get("warning"):
         print(f"warning: {answer['warning']}", file=sys.stderr)
@@ -40,13 +41,13 @@ def _ask(home: Home, wanted: server.Message) -> server.Message:
     except server.NoServer:
         pass
     if not home.journal.is_dir():
-        from cluster.state import spec_file  # it takes a while
+        from cluster.state import spec_file  # this is slow to import
 
         spec_file.require_api("the journal")
         raise NotRunning(f"there is no journal in {home.root}; `balsa up` starts a cluster that has one")
     home.past.mkdir(mode=0o700, exist_ok=True)
     lock = os.open(home.past / "lock", os.O_RDWR | os.O_CREAT, 0o600)
-    fcntl.flock(lock, fcntl.LOCK_EX)  # of several commands one starts it
+    fcntl.flock(lock, fcntl.LOCK_EX)  # only one of several commands starts the server
     try:
         return server.ask(home.past, wanted)
     except server.NoServer:
@@ -72,9 +73,9 @@ def _start(home: Home) -> int:
     if home.control.exists():
         with suppress(NotRunning):
             return control.call(home, {"op": "start", "program": server.PROGRAM, "argv": argv})["pid"]
-    from cluster.supervisor import fork  # with all of its code to come
+    from cluster.supervisor import fork  # this is slow to import
 
-    home.logs.mkdir(exist_ok=True)  # what `balsa export` has written has none
+    home.logs.mkdir(exist_ok=True)  # an export has no directory of logs
     return fork.start(
         server.PROGRAM, argv, home.log_of(server.PROGRAM), (), title=server.PROGRAM, outlives=True
     )

@@ -42,7 +42,9 @@ def number_tick(value: float) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """`points`: from when, until when, and the value; a line breaks where it is None. `colour` is a CSS class."""
+    """A line over time. Each point has a start, an end and a value, and the line breaks where the value is None.
+    `colour` is a CSS class.
+    """
 
     name: str
     colour: str
@@ -52,7 +54,7 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class Curve:
-    """`points`: how far right, how high, and a label. They are joined in their order. `colour` is a CSS class."""
+    """A line through points, each with x, y and a label, joined in their order. `colour` is a CSS class."""
 
     name: str
     colour: str

@@ -10,7 +10,9 @@ class Markup(str):
 
 
 def tag(element: str, *children: object, **attributes: object) -> Markup:
-    """`class_` is class, and `aria_label` is aria-label."""
+    """Build an HTML element, escaping its text and attributes. `class_` becomes class, and `aria_label` becomes
+    aria-label.
+    """
     named = "".join(
         f' {key.rstrip("_").replace("_", "-")}="{escape(str(value))}"' for key, value in attributes.items()
     )

@@ -30,7 +30,7 @@ class Verdict:
 
 
 def document(command: str, began: float, facts: Sequence[str], verdict: Verdict, *cards: Markup) -> str:
-    """Write the whole file. `began` is in seconds since the epoch."""
+    """Render a report as a whole HTML page. `began` is in seconds since the epoch."""
     when = f"{datetime.fromtimestamp(began).astimezone():%Y-%m-%d %H:%M:%S %Z}"
     header = tag("header", tag("b", "Balsa ", tag("span", command)), tag("p", " · ".join([*facts, when])))
     style = Markup("\n".join(each.read_text(encoding="utf-8") for each in STYLES))

@@ -62,8 +62,9 @@ class ImageName(Struct):
 
 
 class Image(Struct):
-    """`id` is the one that it had. An image that was pulled gets another from `config`, since its layers are packed
-    again."""
+    """An image in a saved cluster, with its original `id`. One that was pulled gets a new ID from `config`, since
+    its layers are packed again.
+    """
 
     id: Digest
     names: list[ImageName]
@@ -72,7 +73,9 @@ class Image(Struct):
 
 
 class Index(Struct):
-    """`settings` are as they are typed after `balsa up`. `home` and `ranges` are those of the saved cluster."""
+    """The table of contents of a saved cluster. `settings` are as they are typed after `balsa up`. `home` and
+    `ranges` are those of the saved cluster.
+    """
 
     home: str
     revision: Size
@@ -148,7 +151,9 @@ class SavedCluster:
         return zstandard.ZstdDecompressor().stream_reader(piece)
 
     def _check_size(self, source: Source) -> None:
-        """Count without keeping anything: a few kilobytes can unpack to more than the machine's memory."""
+        """Check the unpacked size without keeping the data, since a few kilobytes can unpack to more than the
+        machine's memory.
+        """
         size_bytes = 0
         while chunk := source.read(CHUNK_BYTES):
             if (size_bytes := size_bytes + len(chunk)) > MAX_OBJECTS_BYTES:
@@ -194,7 +199,7 @@ def _check_format(path: Path, line: bytes) -> None:
 
 
 def _check_sum(path: Path, file: BinaryIO) -> int:
-    """Return the size of what the checksum covers."""
+    """Verify the file's checksum, and return the size of what it covers."""
     size_bytes, found = max(os.fstat(file.fileno()).st_size - CHECKSUM_BYTES, 0), hashlib.sha256()
     piece = Piece(file, 0, size_bytes)
     while chunk := piece.read(CHUNK_BYTES):

@@ -20,7 +20,8 @@ from store.component.overload import Deadline
 GO_ON = ("store", "apiserver", "scheduler", "controller-manager")  # they touch no volume, and hold leases
 TIMEOUT_S, POLL_S = 10.0, 0.005
 STILL = "TtZX"  # states of a thread that runs no more
-# It reads PIDs until its input ends, however that comes about: no pod stays frozen when we are killed.
+# This script reads PIDs until its input ends and then resumes them, so that no pod stays frozen if this
+# process is killed.
 THAW = 'pids=; while read -r pid; do pids="$pids $pid"; done; kill -CONT $pids'
 
 
@@ -53,7 +54,9 @@ def frozen(home: Home) -> Iterator[None]:
 
 
 def _processes(home: Home) -> list[int]:
-    """List all but the supervisor and its standby. One that has taken over is not the ancestor of the others."""
+    """List the PIDs of all the cluster's processes but the supervisor and its standby. A supervisor that has taken
+    over is not the ancestor of the others.
+    """
     status = control.call(home, {"op": "status"})
     roots = [row["pid"] for row in status["processes"] if row["pid"]]
     roots += [pid for node in home.nodes.glob("*/") for pid in leftovers.keepers(node)]

@@ -127,7 +127,7 @@ async def _unpack(saved: SavedCluster, home: Home, spec: ClusterSpec, store: Sto
 
 
 async def _keep(saved: SavedCluster, image: Image, store: Store) -> str:
-    """Return the id that the image has here. The machine that saved it has it still."""
+    """Load a saved image unless the store has it already, and return its ID here."""
     return image.id if store.is_whole(image.id) else await archive.keep(store, _found(saved, image))
 
 

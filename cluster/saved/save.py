@@ -47,8 +47,9 @@ RECORDS = ("cloud/disks/*/disk.json", "images/*/config.json")
 
 @dataclass(slots=True)
 class Summary:
-    """`left_out`: what the cluster has and the file has not, in words. `previous`: where the file that had its
-    name is kept."""
+    """What a save has written. `left_out` describes what the cluster has and the file lacks. `previous` is where
+    the file that had its name is kept.
+    """
 
     objects: int
     secrets: int
@@ -59,13 +60,14 @@ class Summary:
 
 
 def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summary:
-    """Write the file, which appears only when it is whole. Raises ClusterError, OSError."""
+    """Save the cluster to a file, which appears only when it is complete. Raises ClusterError, OSError."""
     health.require(home, api=False)
     with _draft(path) as out:
         out.write(file.HEAD)
         out.flush()
         with freeze.frozen(home) if _found(home, DIRECTORIES, file.DIRECTORY) else contextlib.nullcontext():
-            # In a child, like all that follows: this process has to keep one thread, in order to fork.
+            # This and all that follows runs in a child, since this process must keep one thread in order to
+            # fork.
             state = pod_rights.call(
                 lambda: health.guarded(home, lambda: with_states(home, spec, States.lasting), api=False)
             )
@@ -132,7 +134,9 @@ def _draft(path: Path) -> Iterator[BinaryIO]:
 
 
 def _open_draft(draft: Path) -> int:
-    """Open it without a name where the file system can: a killed command then leaves no Secrets behind."""
+    """Open the draft as an unnamed file where the file system allows it, so that a killed command leaves no Secrets
+    behind.
+    """
     try:
         return os.open(draft.parent, os.O_RDWR | os.O_TMPFILE | os.O_APPEND, 0o600)
     except OSError:
@@ -162,7 +166,9 @@ def saved_settings() -> dict[str, Setting]:
 
 
 def _of_one_machine(spec: ClusterSpec, state: State) -> ClusterSpec:
-    """A copy runs on one machine, so it gets the usual processes, and the first machine's nodes."""
+    """Adapt the specification of a cluster of several machines for a copy, which runs on one. The copy gets the
+    default processes and the first machine's nodes.
+    """
     if not (spec.role is Role.JOINED_SERVER or spec.other_servers()):
         return spec
     usual = {each.count.setting: each.count.default for each in COMPONENTS.values()}

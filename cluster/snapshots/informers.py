@@ -34,7 +34,7 @@ Selected = tuple[str, str]  # a resource and the field selector of an informer
 
 @dataclass(slots=True)
 class News:
-    """The last change of each selection."""
+    """The revision of the last change for each resource and field selector."""
 
     revisions: dict[Selected, int] = field(default_factory=dict)
 

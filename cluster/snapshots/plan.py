@@ -19,7 +19,7 @@ ROOT = b"/registry/"
 PODS = b"/registry/pods/"
 QUICK_STOP = "balsa.dev/quick-stop"  # nodes do not wait for a program that has no handler for its stop signal
 _OF_NODES = (b"leases/", b"events/", b"minions/", b"csinodes/", b"resourceslices/", b"masterleases/")
-# What lets machines in. A restore of these would lock machines out, or make a revoked token work again.
+# These objects admit machines. Restoring them would lock machines out, or make a revoked token work again.
 _OF_MACHINES = (
     b"secrets/kube-system/balsa-machine-",
     b"secrets/kube-system/bootstrap-token-",
@@ -34,7 +34,7 @@ _OF_MACHINES = (
 KEPT = tuple(ROOT + each for each in (*_OF_NODES, *_OF_MACHINES))
 SYSTEM_ACCOUNTS = b"/registry/serviceaccounts/kube-system/"
 CONTROLLER_ROLES = b"/registry/clusterroles/system:controller:"
-MIRROR = "kubernetes.io/config.mirror"  # of a static pod: its node's matter
+MIRROR = "kubernetes.io/config.mirror"  # this marks a static pod, which only its node manages
 ENDED = ("Succeeded", "Failed")
 
 Values = Mapping[bytes, bytes]
@@ -43,7 +43,7 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """To be written in this order; `again` are keys of `delete`, too."""
+    """The writes of a restore, in the order of the fields. The keys of `again` are also in `delete`."""
 
     mark: dict[bytes, bytes] = field(
         default_factory=dict
@@ -62,8 +62,9 @@ def is_kept(key: bytes) -> bool:
 
 
 def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan:
-    """Plan the writes of a restore. `before`: all there was; `present`: all keys there are; `changed`: values that
-    were written since. `now` is the time as the API writes it."""
+    """Plan the writes of a restore. `before` is the snapshot, `present` has all current keys, and `changed` the
+    values written since. `now` is the time as the API writes it.
+    """
     plan = Plan()
     for key in present - before.keys():
         if not _is_of_controller(key, before):
@@ -101,7 +102,9 @@ def node_of(value: bytes, key: bytes) -> str:
 
 
 def _is_restored(key: bytes) -> bool:
-    """A snapshot's file may have any key: of an earlier release, or, on a shared etcd, of somebody else."""
+    """Tell whether a restore writes this key. A snapshot's file may hold any key: one of an earlier release or, on
+    a shared etcd, one of another program.
+    """
     return key.startswith(ROOT) and not is_kept(key)
 
 
@@ -169,7 +172,7 @@ def has_ended(value: bytes) -> bool:
 
 
 def _goes_on(was: Object, pod: Object) -> bool:
-    """Report whether this is the same pod, and as alive as it was."""
+    """Report whether this is the same pod on the same node, and it has neither ended nor been deleted since."""
     same = was["metadata"]["uid"] == pod["metadata"]["uid"]
     place = was["spec"].get("nodeName") == pod["spec"].get("nodeName")
     leaving = bool(pod["metadata"].get("deletionTimestamp")) and not was["metadata"].get("deletionTimestamp")

@@ -34,7 +34,7 @@ PAGE = 1000
 MAX_OPERATIONS = 100  # in a transaction; etcd takes 128
 MAX_TRANSACTION_BYTES = 1024 * 1024  # a single object may be larger
 POLL_S = 0.05
-ROUNDS = 3  # to find what was under way
+ROUNDS = 3  # this many rounds repair the writes that were under way
 END = ROOT[:-1] + b"0"
 _EVENTS = ROOT + b"events/"  # the name of each begins with its object's and a dot
 
@@ -151,7 +151,7 @@ class States:
         return present, {**base.values, **changed}
 
     async def _look(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
-        """Return all keys, what was written after the revision `since`, and the present revision."""
+        """Return all keys, the values written after the revision `since`, and the present revision."""
         kvs, revision = await self._all(0, min_mod_revision=since + 1)
         keys, _ = await self._all(revision, keys_only=True) if since else (kvs, revision)
         present = {each.key for each in keys if not planning.is_kept(each.key)}
@@ -208,7 +208,7 @@ def _writers_suspended(home: Home) -> Iterator[None]:
 
 @contextmanager
 def _others_suspended(home: Home) -> Iterator[None]:
-    """Do the same on the other control-plane machines."""
+    """Apply `_suspended` to the processes of the other control-plane machines while the block runs."""
     client = ClusterClient(home, (home.role().is_server and spec_file.load(home)) or ClusterSpec())
     with ExitStack() as stack:
         for server, report in other_servers.reports(client, client.spec.other_servers()).items():

@@ -18,7 +18,9 @@ LINKS = ".links"
 
 
 def remember(home: Home) -> None:
-    """Make a cluster known. One that cannot be listed works all the same."""
+    """Register a cluster so that `balsa ls` lists it. Errors are ignored, since an unlisted cluster works all the
+    same.
+    """
     with contextlib.suppress(OSError):
         clusters_directory().mkdir(mode=0o700, parents=True, exist_ok=True)
         prune()

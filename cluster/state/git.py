@@ -11,7 +11,9 @@ _TEXT = b"# The state of a Balsa cluster, with its private keys.\n*\n"
 
 
 def hide(home: Home) -> None:
-    """Write the file, unless there is one. A cluster works without it, so no error counts."""
+    """Write the file that makes git ignore the state directory, unless it exists. Errors are ignored, since a
+    cluster works without it.
+    """
     with suppress(OSError), (home.root / FILE).open("xb") as file:
         file.write(_TEXT)
 

@@ -83,7 +83,8 @@ class Trial(_Intent):
     previous: dict[str, Any]
     # The PID of a command on this machine that has offered nothing yet; 0: it has ended.
     holder: int | None = None
-    restarted: list[str] | None = None  # by the settings, once these are written
+    # The processes that the settings restart, known once these are written.
+    restarted: list[str] | None = None
 
 
 class Join(_Intent):

@@ -61,8 +61,9 @@ def _servers(spec: ClusterSpec) -> dict[str, str]:
 
 
 def _renew_copy(path: Path, name: str, admin: KubeConfig, servers: Mapping[str, str]) -> None:
-    """Renew the certificate in the user's kubeconfig. What `merge` has put into the user's file would end with its
-    certificate. This happens unasked, and so only where it takes nothing away; `merge` does it in any case."""
+    """Renew the certificate that `merge` has put into the user's kubeconfig, before it expires. This happens
+    automatically, and so only where nothing in the file is lost; `merge` does it in any case.
+    """
     with contextlib.suppress(Unreadable, OSError, ClusterError):
         real = path.resolve()
         if not _has(text := _read(real), name) or kubeconfig_merge.has_comments(text):
@@ -119,8 +120,9 @@ def _has(text: str, name: str) -> bool:
 
 
 def target(home: Home, environment: Mapping[str, str]) -> Path:
-    """Return the file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. A
-    cluster's own file is none, whichever cluster's it is: it must go on leading to that cluster."""
+    """Return the file that kubectl would change: the first of `$KUBECONFIG` that exists, else `~/.kube/config`. The
+    own file of any cluster is skipped, since it must keep pointing to that cluster.
+    """
     named = [Path(each) for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each]
     others = [each for each in named if each.absolute() != home.kubeconfig and not _is_a_clusters(each)]
     existing = [each for each in others if each.exists()]

@@ -56,7 +56,7 @@ MADE: dict[str, tuple[str, ...]] = {
     "past": ("*",),
     "network": ("*",),
     "logs": ("*.log", "*.log.1"),
-    "pki.old": _CERTIFICATES,  # the advice for damaged ones is to put them there
+    "pki.old": _CERTIFICATES,  # the advice for damaged certificates is to move them here
     "pki": _CERTIFICATES,
     intents.Fill.FILE: (),
     intents.Join.FILE: (),
@@ -140,7 +140,7 @@ def remove(home: Home) -> list[str]:
 def undo_first_start(home: Home, also: tuple[str, ...] = ()) -> None:
     """Remove what a failed first start wrote, so that the next can have other settings. The logs and the commands
     set for images stay, unless `also` names their folders."""
-    with contextlib.suppress(VolumeError, OSError):  # what stays is in nobody's way
+    with contextlib.suppress(VolumeError, OSError):  # what remains does no harm
         for name in ("cluster.json", "components.json", "kubeconfig", "store", "nodes", "pki", *also):
             _remove_made(home.root / name, MADE[name])
 
@@ -156,8 +156,9 @@ def is_removable(home: Home) -> bool:
 
 
 def _is_remains(home: Home) -> bool:
-    """Recognise any part of a cluster's files, if nothing else is there. Names as common as `logs` or `images`
-    count only in a directory that is called as Balsa calls its own."""
+    """Report whether the directory holds some of a cluster's files and nothing else. Names as common as `logs` or
+    `images` count only in a directory that is named as Balsa names its own.
+    """
     entries = list(home.root.iterdir())
     is_named = home.root.name == DEFAULT_NAME or bool(home.name)
     return bool(entries) and (is_named or _has_data(home)) and all(map(_is_made, entries))

@@ -42,7 +42,9 @@ def leaves(spec: ClusterSpec) -> list[Leaf]:
 
 
 def ensure(home: Home, spec: ClusterSpec) -> None:
-    """Make or renew what needs it. Raises certs.errors.CertsError, OSError."""
+    """Create the missing keys and certificates, and renew those that are due. Raises certs.errors.CertsError,
+    OSError.
+    """
     with _locked(home.pki):
         if spec.other_servers():
             _require_keys(home)
@@ -93,7 +95,9 @@ def _locked(directory: Path) -> Iterator[None]:
 
 
 def _require_keys(home: Home) -> None:
-    """No other machine would trust what a new key signs."""
+    """Raise Unreadable if a shared key or certificate is missing. No other machine would trust what a new key
+    signs.
+    """
     if missing := [name for name in SHARED_FILES if not (home.pki / name).exists()]:
         raise Unreadable(
             f"{home.pki / missing[0]} is missing, and the other control-plane machines have a copy"
@@ -128,7 +132,8 @@ def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server
     config = home.pki / f"{leaf.file}.kubeconfig"
     if not (key.exists() and _is_fresh(cert, authority, leaf.sans)):
         if not key.exists():
-            cert.unlink(missing_ok=True)  # or a kill would leave it, fresh, beside a new key
+            # Otherwise a kill could leave the old certificate, still fresh, beside a new key.
+            cert.unlink(missing_ok=True)
         _issue(authority, leaf).write(cert, key)
     if leaf.kubeconfig:
         wanted = KubeConfig(server, authority.cert_pem, cert.read_bytes(), key.read_bytes())
@@ -154,7 +159,8 @@ def _is_fresh(cert: Path, authority: CertificateAuthority, sans: Sequence[str]) 
     try:
         certificate = x509.load_pem_x509_certificate(cert.read_bytes())
         certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authority.cert_pem))
-    except (OSError, ValueError, TypeError, InvalidSignature):  # the last: by one that was lost since
+    # InvalidSignature means that its CA was lost since.
+    except (OSError, ValueError, TypeError, InvalidSignature):
         return False
     dates = Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
     return not is_due(dates, _now()) and set(sans) <= _names_of(certificate)

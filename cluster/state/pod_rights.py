@@ -17,14 +17,16 @@ T = TypeVar("T")
 
 
 def enter() -> None:
-    """Take the rights of this user's nodes. The process must have one thread."""
+    """Enter a user namespace with the rights of this user's nodes, if needed. The process must have one thread."""
     if not linux.is_capable(linux.CAP_SYS_ADMIN, linux.CAP_NET_ADMIN):
         with contextlib.suppress(OSError):  # where there are no user namespaces, all files have one owner
             subordinate_ids.enter_user_namespace()
 
 
 def call(work: Callable[[], T]) -> T:
-    """Return or raise what `work` does in a child with those rights. The process must have one thread."""
+    """Run `work` in a child with the rights of this user's nodes, and return its result or raise its error. The
+    process must have one thread.
+    """
     forks.flush()
     reader, writer = os.pipe()
     pid = forks.start(lambda: _child(work, writer))

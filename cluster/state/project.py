@@ -55,7 +55,7 @@ def record(home: Home, file: Path, risks: list[str]) -> None:
 
 
 def _read(home: Home) -> _Record | None:
-    """A record without a cluster, as a repository could bring one, counts for nothing; nor does a damaged one."""
+    """Read the project's record. Return None if it is damaged or has no cluster, as one from a repository could."""
     with suppress(OSError, msgspec.MsgspecError):
         found = msgspec.json.decode(home.project.read_bytes(), type=_Record)
         if found.format == _FORMAT and home.spec.exists():

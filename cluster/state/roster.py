@@ -15,7 +15,7 @@ from cluster.home import Home
 from control_plane.api.machines import Server
 
 FORMAT = 1
-MOST_RESETS = 8  # that a roster remembers
+MOST_RESETS = 8  # a roster remembers this many resets
 
 
 class Reset(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,8 +28,10 @@ class Reset(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Roster(msgspec.Struct, frozen=True, kw_only=True):
-    """`version` counts the changes of the machines, and `generation` those of the shared settings. `epoch` counts
-    the recoveries from a lost majority: the roster with the higher one holds, whatever a store says."""
+    """The list of a cluster's control-plane machines. `version` counts the changes of the machines, and
+    `generation` those of the shared settings. `epoch` counts the recoveries from a lost majority: the roster with
+    the higher one is valid, whatever a store says.
+    """
 
     format: int = FORMAT
     epoch: int = 1
@@ -46,7 +48,9 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
         return self.epoch, self.version, self.generation
 
     def has_split_from(self, other: Roster) -> bool:
-        """Report whether the two are of clusters that go on side by side, so that neither holds for the other."""
+        """Report whether the two rosters belong to clusters that have split and run side by side, so that neither
+        overrides the other.
+        """
         earlier, later = sorted((self, other), key=Roster.rank)
         resets = {each.epoch: each for each in later.resets}
         if any(resets.get(each.epoch, each) != each for each in earlier.resets):
@@ -60,7 +64,7 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def supersedes(self, other: Roster, server: Server) -> bool:
-        """Report whether this roster tells a machine with the other one that the cluster goes on without it."""
+        """Report whether this roster is a later version of `other` that no longer lists `server`."""
         return self.rank()[:2] > other.rank()[:2] and not self.has(server) and not self.has_split_from(other)
 
     def after_reset(self, survivor: Server) -> Roster:

@@ -32,7 +32,7 @@ def keep(home: Home, name: str) -> Path:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Make the copy appear whole or not at all."""
+    """Copy a file or a folder so that the copy appears whole or not at all."""
     if not source.is_dir():
         write_atomic(target, source.read_bytes())
         return

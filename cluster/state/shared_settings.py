@@ -36,7 +36,7 @@ _REFERENCE, _SUFFIX = "sha256:", ".shared"
 class Shared(msgspec.Struct, frozen=True):
     fields: dict[str, Any]
     flags: dict[str, list[str]]
-    files: dict[str, bytes]  # by what stands for their paths in the two others
+    files: dict[str, bytes]  # keyed by the reference that replaces their paths in `fields` and `flags`
     ingress_controllers: int
     load_balancer_range: str
 

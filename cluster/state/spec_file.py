@@ -39,7 +39,7 @@ from cluster.state import intents, ports, roster
 T = TypeVar("T")
 
 FORMAT = 3
-READABLE = (1, 2, 3)  # a start writes the newest
+READABLE = (1, 2, 3)  # these formats can be read; a start writes the newest
 COMPONENTS_FORMAT = 3
 # What cluster.json is about.
 COUNTS = ("stores", "apiservers", "schedulers", "controller_managers", "nodes", "hollow_nodes")
@@ -246,7 +246,7 @@ def _reason(error: Exception) -> str:
 
 
 def _way_back(home: Home) -> str:
-    """Say how to get the specification back; the data are whole."""
+    """Say how to restore a lost specification; the cluster's data are intact."""
     if home.good_spec.exists():
         good, spec = shlex.quote(str(home.good_spec)), shlex.quote(str(home.spec))
         return f"to restore it from the copy of the last start: cp {good} {spec}"

@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 KEY = f"{ETCD_PREFIX}.balsa_servers".encode()
 TIMEOUT_S = 5.0
-_ATTEMPTS = 10  # of a change, while others change it too
+_ATTEMPTS = 10  # a change is tried this often while others change the record too
 
 
 class Record(msgspec.Struct, frozen=True):
@@ -41,7 +41,7 @@ class Record(msgspec.Struct, frozen=True):
         return cls(servers, _seal(home).close(msgspec.json.encode(shared), KEY.decode()))
 
     def shared(self, home: Home) -> Shared:
-        """Open the settings. Raises ClusterError."""
+        """Decrypt and return the shared settings. Raises ClusterError."""
         try:
             return msgspec.json.decode(_seal(home).open(self.sealed, KEY.decode()), type=Shared)
         except (NoKey, msgspec.MsgspecError) as error:
@@ -49,7 +49,7 @@ class Record(msgspec.Struct, frozen=True):
 
 
 def run(home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
-    """Return what `work` does with a client of the store. Raises ClusterError."""
+    """Run `work` with a client of the store, and return its result. Raises ClusterError."""
 
     async def with_client() -> T:
         async with StoreAccess.of(home, spec).client(stretched(TIMEOUT_S)) as client:
@@ -79,7 +79,7 @@ async def change(client: StoreClient, changed: Callable[[Record | None], Record]
 
 
 async def change_roster(client: StoreClient, changed: Callable[[Roster], Roster]) -> Record:
-    """As `change`, for the machines alone."""
+    """Change only the roster in the store's record, by way of `change`."""
 
     def with_roster(record: Record | None) -> Record:
         if record is None:

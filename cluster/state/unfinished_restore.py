@@ -29,7 +29,7 @@ def snapshot(home: Home) -> str | None:
 
 
 def mark(home: Home, name: str) -> None:
-    """Put the mark on the disk, before the store has the first write. Raises OSError."""
+    """Record on disk that a restore has begun, before its first write to the store. Raises OSError."""
     if name or snapshot(home) is None:
         write_atomic(path(home), name.encode())
     if name:  # a test suite restores too often for a second sync, and does not outlive the machine
@@ -37,7 +37,9 @@ def mark(home: Home, name: str) -> None:
 
 
 def clear(home: Home, name: str) -> None:
-    """Remove the mark. What a test suite has noted may be the mixture itself, so its restore fixes only its own."""
+    """Remove the mark of an unfinished restore. A test suite's snapshot may itself hold a half-restored state, so
+    its restore removes only its own mark.
+    """
     if name or not snapshot(home):
         path(home).unlink(missing_ok=True)
 

@@ -28,7 +28,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
             control.serve_one(self.listener, self._answer)
 
     def _answer(self, request: control.Message) -> Mapping[str, Any]:
-        """Handle a request. A successor knows what it has changed before the client hears of it."""
+        """Handle a request. Its changes are passed on to a successor before the client gets the answer."""
         try:
             return self._handle(request)
         except ClusterError:
@@ -127,7 +127,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
     # For a supervisor that can be replaced; see succession.py
 
     def _checkpoint(self) -> None:
-        """Let a successor know all that has changed."""
+        """Pass the current state on to a process that may succeed this supervisor."""
 
     def _upgrade(self, argv: list[str]) -> dict[str, Any]:
         raise ClusterError("this supervisor cannot be upgraded")

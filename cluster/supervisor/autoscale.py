@@ -27,7 +27,7 @@ from cluster.supervisor import process_table
 SAMPLE_INTERVAL_S = 1.0
 ADD_AFTER_S = 5.0
 DRAIN_AFTER_S = 60.0
-SETTLE_S = 10.0  # the start of a process is work of its own
+SETTLE_S = 10.0  # a process's start-up must not count as load
 BUSY = 0.6
 IDLE = 0.4
 
@@ -63,7 +63,7 @@ class _Followed:
 
 
 class Numbers:
-    """The numbers at this moment, by component. A cluster starts with the lower bounds."""
+    """The present number of processes of each component. A cluster starts with the lower bounds."""
 
     def __init__(self, cpu_s: Callable[[int], float] = process_table.cpu_s) -> None:
         self._cpu_s = cpu_s

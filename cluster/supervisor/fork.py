@@ -51,7 +51,7 @@ def import_all(names: Iterable[str] | None = None) -> None:
     """Import a cluster's components before the first fork: a page that the supervisor writes to afterwards is
     copied. A restart then also runs the code that the cluster started with."""
     wanted = list(names or (name for name, each in components.COMPONENTS.items() if not each.at_first_use))
-    if wanted != ["store"]:  # which starts first, and does without it
+    if wanted != ["store"]:  # the store starts first, and does not need aiohttp
         import_aiohttp()
     tls.preload()
     share(*wanted)
@@ -62,7 +62,7 @@ def share(*names: str) -> None:
     so copy) the shared pages."""
     if _shared.issuperset(names):
         return
-    gc.disable()  # hardly anything of it is garbage
+    gc.disable()  # imports create hardly any garbage
     for name in names:
         components.preload(name)
     gc.freeze()
@@ -118,7 +118,7 @@ def start_function(
     outlives: bool = False,
     lifeline: int | None = None,
 ) -> int:
-    """As `start`, for a function that returns the exit status.
+    """Start a child as `start` does, for a function that returns the exit status.
 
     A signal that comes before the child has handlers of its own waits: ours, which the child inherits, would take
     it and do nothing there.
@@ -132,8 +132,9 @@ def start_function(
 
 
 def _attach(parent: int, outlives: bool, lifeline: int | None) -> None:
-    """Decide what this process ends with. One with a lifeline stays in its parent's process group: in one of its
-    own, it would get SIGHUP if the parent died while it was paused."""
+    """Tie this process's life to a lifeline or its parent, or detach it. One with a lifeline stays in its parent's
+    process group: in one of its own, it would get SIGHUP if the parent died while it was paused.
+    """
     if lifeline is not None:
         linux.tie_to(lifeline)
     elif outlives:
@@ -205,12 +206,16 @@ def _redirect(log: Path) -> None:
 
 
 def call_in_child(work: Callable[[], Any]) -> Any:
-    """Return, as JSON carries it, the result of something that changes the process. Raises ClusterError."""
+    """Run `work`, which may change its process, in a child, and return its result by way of JSON. Raises
+    ClusterError.
+    """
     return begin_in_child(work)()
 
 
 def begin_in_child(work: Callable[[], Any]) -> Callable[[], Any]:
-    """As `call_in_child`, but return at once, with a function that waits for the result."""
+    """Run `work` in a child as `call_in_child` does, but return at once with a function that waits for
+    the result.
+    """
     reader, writer = os.pipe()
 
     def child() -> None:

@@ -50,7 +50,7 @@ def main(home: Home, lock: int) -> int:
 
 
 def resume(previous: Record) -> int:
-    """As `main.resume`."""
+    """Take over a joined machine's processes from the previous supervisor's record, and return the exit status."""
     home = Home(Path(previous.home))
     kubelet_port = next(each.port for each in previous.children if each.name == joined.NODE)
     supervisor = _Following(home, previous.lock, dict(previous.facts), kubelet_port)
@@ -62,7 +62,9 @@ def resume(previous: Record) -> int:
 
 
 class _Following(ReplaceableSupervisor):
-    """It restarts its processes when the machine gets another address, or the cluster other settings."""
+    """The supervisor of a joined machine. It restarts its processes when the machine gets another address, or the
+    cluster other settings.
+    """
 
     def __init__(self, home: Home, lock: int, facts: dict[str, Any], kubelet_port: int = 0) -> None:
         super().__init__(

@@ -71,7 +71,9 @@ class Listeners:
         return {"descriptors": [each.fileno() for each in self.handovers[name]]}
 
     def tidy(self, children: Mapping[str, Child], now: float) -> None:
-        """Close what is held for processes that have left the cluster, or whose successors do not want it."""
+        """Close the listeners of processes that have left the cluster, or whose successors have not
+        claimed them.
+        """
         for held in self.held.values():
             held.claims = {
                 name: pid

@@ -36,7 +36,7 @@ from store.component.ticks import until_tick
 
 HOUSEKEEPING_S = 30.0
 LOG_SIZE_LIMIT_BYTES = 16 * 1024 * 1024
-_ERROR_DELAY_S = 0.5  # after a turn of the loop that has failed
+_ERROR_DELAY_S = 0.5  # the loop pauses this long after a failed turn
 _SPARE_PROCESSES = 32  # beside those of the plan: standbys and helpers
 _STARTED_FIRST = ("store", "apiserver", "node")
 
@@ -61,18 +61,18 @@ class Supervisor(AnsweringSupervisor):
         while not self.stopping:
             try:
                 self._turn()
-            except Exception:  # the cluster is worth more than whatever has failed
+            except Exception:  # no failure of one turn may end the cluster
                 log.exception("unexpected error")
                 self._show_life()
                 time.sleep(_ERROR_DELAY_S)
-                allow_open_files()  # below the number of its descriptors, poll(2) fails
+                allow_open_files()  # poll(2) fails if the limit is below the number of its descriptors
 
     def _begin(self) -> None:
         """Start the processes, or adopt those of the code that ran before an upgrade."""
         identified = fork.begin_in_child(source.identify)  # on a core that is idle now
         fork.become_subreaper()
         allow_open_files()
-        for stale in self.home.faults.glob("*"):  # of a cluster that has crashed
+        for stale in self.home.faults.glob("*"):  # a cluster that has crashed left these
             stale.unlink()
         self.wakeup = self._listen_for_signals()
         is_upgrade = self.listener is not None
@@ -159,7 +159,7 @@ class Supervisor(AnsweringSupervisor):
         return child.state is State.RUNNING and not (child.kill_at or has_fault or self._freezers)
 
     def _show_life(self) -> None:
-        """Show a successor that we do not hang; see succession.py."""
+        """Send a heartbeat to the standby; see succession.py."""
 
     # Signals, and the owner
 
@@ -167,7 +167,8 @@ class Supervisor(AnsweringSupervisor):
         """Stop when the owner has exited, unless somebody has taken the cluster over."""
         if self.owner is not None and self.owner.has_ended():
             self.selector.unregister(self.owner)
-            if not self.stopping and self.owner.is_owner():  # nothing of the cluster is kept
+            # The cluster will be deleted, so it need not stop gracefully.
+            if not self.stopping and self.owner.is_owner():
                 self.stopping, self.is_graceful = True, False
             self.owner = None
 
@@ -196,7 +197,9 @@ class Supervisor(AnsweringSupervisor):
     # Ending
 
     def _stop_all(self) -> None:
-        """A successor finishes this if we are killed."""
+        """Stop all processes, phase by phase. If this supervisor is killed meanwhile, its successor finishes the
+        job.
+        """
         self.stopping = True
         self._checkpoint()
         assert self.listener is not None
@@ -242,7 +245,9 @@ class Supervisor(AnsweringSupervisor):
 
 
 def _wave(child: Child) -> int:
-    """The store elects a leader, the API servers fill it and the nodes set up, each while the next are imported."""
+    """Return the wave in which a child starts. The store elects a leader, the API servers fill it and the nodes set
+    up, each while the code of the next wave is imported.
+    """
     component = child.process.component
     return _STARTED_FIRST.index(component) if component in _STARTED_FIRST else len(_STARTED_FIRST)
 

@@ -114,7 +114,7 @@ def _supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) -> Ren
 
 
 class _Made:
-    """What the cluster is made of, and the sockets that its apiservers share."""
+    """The cluster's planned processes, and the sockets that its API servers share."""
 
     def __init__(
         self,
@@ -123,7 +123,7 @@ class _Made:
         network: ClusterNetwork,
         sockets: dict[str, socket.socket] | None = None,
     ) -> None:
-        """`sockets`: those that are open already, after an upgrade."""
+        """Open the listening sockets. `sockets` holds those that are already open, after an upgrade."""
         self.spec = spec
         self.numbers = Numbers()
         self.home = home
@@ -160,7 +160,7 @@ class _Made:
         self.numbers.use(ingress_controller.NAME)  # the controller manager that would ask may run elsewhere
         self.facts["store_members"] = spec.store_members() if spec.other_servers() else {}
         urls = "".join(f"{each}\n" for each in spec.store_endpoints()).encode()
-        with suppress(OSError):  # such as a full disk; the next look tries again
+        with suppress(OSError):  # the disk may be full; the next poll tries again
             if not self.home.store_members.exists() or self.home.store_members.read_bytes() != urls:
                 write_atomic(self.home.store_members, urls)
 
@@ -204,7 +204,7 @@ class _Made:
 
 
 def detach(home: Home, lock: int) -> None:
-    """Let go of the terminal and of everything but the lock."""
+    """Redirect the standard streams away from the terminal, and close all other descriptors but the lock."""
     out = os.open(home.log_of("supervisor"), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     null = os.open(os.devnull, os.O_RDONLY)
     forks.flush()

@@ -43,7 +43,7 @@ HOW = {
 
 @dataclass(slots=True)
 class ClusterNetwork:
-    """`api_socket`: the listener that the API servers share on the inside."""
+    """The network of a running cluster. `api_socket` is the listener that the API servers share inside it."""
 
     mode: NetworkMode
     reason: str
@@ -100,7 +100,9 @@ class ClusterNetwork:
         return "pods share the loopback interface of this machine" if self.fabric is None else ipv6.missing()
 
     def possible(self, spec: ClusterSpec) -> ClusterSpec:
-        """Drop IPv6 from a specification where this machine has none, and the way to other machines' nodes."""
+        """Return the specification without what this machine cannot provide: IPv6, and the network to other
+        machines' nodes.
+        """
         if self.fabric is None:
             spec = spec.with_counts({machine_agent.COUNT: 0})
         if spec.ip_family == IpFamily.IPV4 or not self.without_ipv6():
@@ -158,7 +160,9 @@ def _shared_listener(gateway: str) -> socket.socket:
 
 
 def _take_api_addresses(gateway: str) -> None:
-    """In the fabric. Earlier releases took those of other control-plane machines too."""
+    """Make the first API servers' addresses local in the fabric, on the first machine. Earlier releases took those
+    of other control-plane machines too, so these are released.
+    """
     for each in addresses.FIRST_API_SERVERS if gateway == addresses.of_api_server(1) else ():
         links.make_local(str(each), gateway)
     links.release_local(str(addresses.API_SERVERS[-1]))
@@ -190,7 +194,7 @@ def _end_pods(home: Home) -> None:
 
 
 def run_inside(home: Home, spec: ClusterSpec, command: list[str], mode: str) -> NoReturn:
-    """Become `command`, in the network of one of the nodes. Raises ClusterError."""
+    """Replace this process with `command`, in the network of one of the nodes. Raises ClusterError."""
     if mode == NetworkMode.NETNS:
         try:
             fabric.enter_namespace(home.network)

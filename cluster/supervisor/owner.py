@@ -41,7 +41,9 @@ def choose(home: Home, pid: int | None) -> None:
 
 
 class Owner:
-    """As the supervisor sees it. Readable, for its selector, when the process has ended."""
+    """The process whose end deletes the cluster, as the supervisor sees it. It becomes readable for a selector when
+    the process has ended.
+    """
 
     def __init__(self, file: Path, pid: int) -> None:
         self._file = file
@@ -49,7 +51,7 @@ class Owner:
         try:
             self._descriptor = linux.pidfd_open(pid)
             self._tells = True
-        except OSError:  # it has ended, or the kernel does not let us: then it is looked for now and then
+        except OSError:  # it has ended, or the kernel refuses a pidfd, so the process is polled
             self._descriptor = os.eventfd(0)
             self._tells = False
 
@@ -79,7 +81,7 @@ def delete_if_orphaned(home: Home, owner: Owner | None, lock: int) -> None:
     """Delete a stopped cluster whose owner has exited. This closes `lock`."""
     if owner is not None and owner.is_owner() and owner.has_ended():
         os.close(lock)
-        with contextlib.suppress(ClusterError):  # what stays is in nobody's way
+        with contextlib.suppress(ClusterError):  # what remains does no harm
             layout.remove(home)
 
 

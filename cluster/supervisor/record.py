@@ -42,7 +42,9 @@ class Running(msgspec.Struct):
 
 
 class Record(msgspec.Struct):
-    """`standby`: its PID, pidfd and pipe. `listeners`: each with its descriptor and claims."""
+    """The state that a supervisor hands to its new code in an upgrade. `standby` has that process's PID, pidfd and
+    pipe, and `listeners` has each listener with its descriptor and claims.
+    """
 
     format: int
     home: str
@@ -63,7 +65,9 @@ class Record(msgspec.Struct):
         yield from (each for pair in self.handovers.values() for each in pair)
 
     def adopted(self, planned: Sequence[Process]) -> dict[str, Child]:
-        """Return the children, all of them outdated. Whatever starts one again takes today's plan."""
+        """Return the recorded children, all marked as outdated. Each follows the current plan when it is
+        restarted.
+        """
         by_name = {each.name: each for each in planned}
         return {
             each.name: Child(
@@ -104,7 +108,9 @@ def opened(descriptor: int) -> socket.socket:
 
 
 def execute(argv: Sequence[str], record: Record) -> None:
-    """Become the new program. Return only by raising OSError or ValueError, and then nothing has changed."""
+    """Execute the new program in this process, and pass it the record. It returns only by raising OSError or
+    ValueError, and then nothing has changed.
+    """
     with os.fdopen(linux.memfd_create("record"), "w+b") as file:
         file.write(msgspec.json.encode(record))
         file.seek(0)

@@ -38,7 +38,9 @@ log = logs.get("supervisor")
 
 
 class Renewal:
-    """`spec` returns what the cluster is made of at this moment."""
+    """Renews certificates, and tracks the processes that hold old ones. `spec` returns the cluster's present
+    specification.
+    """
 
     def __init__(self, home: Home, spec: Callable[[], ClusterSpec]) -> None:
         self._home = home
@@ -76,12 +78,14 @@ class Renewal:
 
 
 class RenewingSupervisor(ReplaceableSupervisor):
-    """Also answers {"op": "renew"} with the names of the processes that it restarts."""
+    """A supervisor that renews certificates. It also answers {"op": "renew"} with the names of the processes that
+    it restarts.
+    """
 
     def __init__(self, renewal: Renewal, **fields: Any) -> None:
         super().__init__(**fields, housekeeping=self._renew_or_log)
         self._renewal = renewal
-        self._follows = False  # all that is pending is to be rolled out, and not only what is outdated
+        self._follows = False  # if true, all pending processes are replaced, not only the outdated ones
 
     def renew(self) -> list[str]:
         """Renew what is due, and return the names of the processes that restart. Raises ClusterError."""
@@ -101,7 +105,7 @@ class RenewingSupervisor(ReplaceableSupervisor):
         return [each.process.name for each in previous]
 
     def _roll(self) -> None:
-        """Have a child restart the outdated processes, since waiting for each would block us."""
+        """Start a child that restarts the outdated processes, since waiting for each would block the supervisor."""
 
         def start(lifeline: int) -> int:
             run = partial(rolling.replace_outdated, self.home, self._follows)

@@ -1,4 +1,4 @@
-"""How the supervisor makes its processes those of the plan.
+"""How the supervisor starts, replaces and ends processes until they match the plan.
 
 A cluster that changes is changed process by process: whoever changes it writes down what it is to be, asks which
 processes differ from that (`pending`) and names them one after another (`change`). Numbers of processes that follow
@@ -18,7 +18,7 @@ from cluster.supervisor import autoscale
 from cluster.supervisor.restarts import STOP_GRACE_S, RestartingSupervisor, kill
 from store.component import logs
 
-_ALONE_PARTING = 0.25  # of the usual time, for a process whose clients have nobody else to go to
+_ALONE_PARTING = 0.25  # a process without replicas gets this share of the usual time to part with its clients
 
 log = logs.get("supervisor")
 
@@ -48,7 +48,7 @@ class ReplacingSupervisor(RestartingSupervisor):
         if child is None and successor is not None:
             self._add(successor)
             return {}
-        assert child is not None  # what is there neither now nor later is not pending
+        assert child is not None  # a process that exists neither now nor later is not pending
         replicas = sum(each.process.component == child.process.component for each in self.children.values())
         parting_s = child.process.parting_s * (1.0 if replicas > 1 else _ALONE_PARTING)
         now = time.monotonic()

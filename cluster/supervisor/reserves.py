@@ -17,7 +17,7 @@ from cluster import shortages
 from node import linux
 
 _SPARE_DESCRIPTORS = 8
-_OOM_SCORE_STEP = 200  # of 1,000, which stand for all memory
+_OOM_SCORE_STEP = 200  # the scale ends at 1,000, which stands for all memory
 _OOM_SCORE = Path("/proc/self/oom_score_adj")
 _OOM_COUNTERS = ("memory.events.local", "memory.oom_control")  # of cgroup v2 and v1
 _VMSTAT = Path("/proc/vmstat")  # it counts the kills in the cgroups of pods and of other programs too
@@ -30,7 +30,7 @@ class SpareDescriptors:
         self._held: list[int] = []
 
     def hold(self) -> None:
-        """Take as many of the missing ones as can be had."""
+        """Open as many of the missing spare descriptors as possible."""
         with suppress(OSError):
             while len(self._held) < _SPARE_DESCRIPTORS:
                 self._held.append(os.open(os.devnull, os.O_RDONLY))
@@ -63,7 +63,9 @@ class OomKills:
         self._counts = (count := self._count(), count)
 
     def sample(self) -> None:
-        """Call it at regular intervals. A kill is counted before its victim has ended, so two samples are kept."""
+        """Read the kernel's count of OOM kills; call this at regular intervals. A kill is counted before its victim
+        has ended, so two samples are kept.
+        """
         self._counts = (self._counts[1], self._count() or self._counts[1])
 
     def are_recent(self) -> bool:
@@ -99,7 +101,7 @@ _slots: tuple[int, Callable[[], int]] | None = None  # the file, and how many of
 
 @contextmanager
 def limiting_processes(most: Callable[[], int]) -> Iterator[None]:
-    """While the block runs, this process and its forks can have no more than `most()` forks together."""
+    """Limit this process and its forks to `most()` forks in total while the block runs."""
     global _slots
     _slots = (descriptor := linux.memfd_create("process-slots"), most)
     try:

@@ -37,7 +37,8 @@ RESTART_DELAY_S = 0.1
 RESTART_DELAY_LIMIT_S = 10.0
 STABLE_S = 30.0
 STOP_GRACE_S = 10.0
-_DISK_TRIES, _DISK_RETRY_S = 3, 60.0  # after 3 restarts on a disk that is still short, one in each interval
+# After 3 restarts on a disk that is still short of space, one is tried in each interval.
+_DISK_TRIES, _DISK_RETRY_S = 3, 60.0
 
 log = logs.get("supervisor")
 
@@ -65,7 +66,8 @@ class RestartingSupervisor:
     selector: selectors.BaseSelector = field(default_factory=selectors.PollSelector)
     listener: socket.socket | None = None  # the control socket
     listeners: Listeners = field(default_factory=Listeners)
-    repair_network: Callable[[], bool] = lambda: False  # makes it again if it is lost, and says so
+    # This recreates a lost network, and returns whether it did.
+    repair_network: Callable[[], bool] = lambda: False
     helpers: list[Child] = field(default_factory=list)  # they are not restarted
     _watchdog: Watchdog = field(init=False, default_factory=Watchdog)
     _freezers: list[int] = field(init=False, default_factory=list)  # pidfds of commands that stop processes
@@ -91,8 +93,10 @@ class RestartingSupervisor:
         child.state, child.started_at, child.is_outdated = State.RUNNING, time.monotonic(), False
 
     def _needs_exec(self, child: Child) -> bool:
-        """After a `git pull`, a fork would mix our code with the modules that it imports later. So the process runs
-        what is on the disk; but if that has just crashed, ours gets a try."""
+        """Tell whether a child must be started by exec instead of a plain fork. After a `git pull`, a fork would
+        mix the loaded code with modules that it imports later. So the child runs the code on the disk, unless that
+        has just crashed.
+        """
         if self.exec_ or "code" not in self.facts:
             return self.exec_
         return not (child.is_executed and child.has_crashed) and not source.is_same(self.facts["code"])
@@ -128,7 +132,7 @@ class RestartingSupervisor:
             log.error("not started again", process=child.process.name, reason=why)
             return
         child.restarts += 1
-        child.due = now + RESTART_DELAY_LIMIT_S  # if the start fails in a way that nobody has foreseen
+        child.due = now + RESTART_DELAY_LIMIT_S  # this retry applies if the start fails unexpectedly
         self._start(child)
 
     def _waits_for_disk(self, child: Child, now: float) -> bool:
@@ -149,7 +153,9 @@ class RestartingSupervisor:
         return min([*due, self._check_at])
 
     def _reap(self) -> None:
-        """Find the processes that have ended. Those that we have adopted are not our children."""
+        """Reap and handle the processes that have ended, including adopted ones, which are not children of this
+        process.
+        """
         statuses: dict[int, int] = {}
         with contextlib.suppress(ChildProcessError):
             while (reaped := os.waitpid(-1, os.WNOHANG))[0]:
@@ -168,7 +174,9 @@ class RestartingSupervisor:
         child.pid, child.handles = 0, None
 
     def _died(self, child: Child, status: int | None) -> None:
-        """`status`: the wait status, if it is known."""
+        """Record that a child has ended, and decide whether and when it restarts. `status` is the wait status, if
+        it is known.
+        """
         was_killed = 0 < child.killed_pid == child.pid
         status = signal.SIGKILL if was_killed and status is None else status
         child.shortage = None if was_killed else self._shortage_of(status)

@@ -26,7 +26,7 @@ POLL_INTERVAL_S = 0.05
 TIMEOUT_S = 60.0
 _REPLICATED = ("store", "apiserver")  # clients notice when too few of them run
 
-Waiting = Callable[[str], object]  # is told again and again what is waited for
+Waiting = Callable[[str], object]  # this is called repeatedly with what is being waited for
 
 
 class Crashed(StartFailed):
@@ -38,7 +38,9 @@ class Crashed(StartFailed):
 
 
 def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool = False) -> Iterator[str]:
-    """Yield "NAME started" or "NAME ended" for each process. Raises ClusterError, and the rest stays pending."""
+    """Replace the pending processes one at a time, and yield "NAME started" or "NAME ended" for each. Raises
+    ClusterError, and the rest stays pending.
+    """
     with turn(client.home, waiting):
         names = control.call(client.home, {"op": "pending"})["processes"]
         rows = {row["name"]: row for row in health.processes(client.home)}
@@ -70,8 +72,9 @@ def replace_outdated(home: Home, all_pending: bool = False) -> int:
 
 @contextmanager
 def turn(home: Home, waiting: Waiting) -> Iterator[None]:
-    """Wait until nobody else replaces processes. The lock is on the directory of the logs, which is always
-    there."""
+    """Hold the lock for replacing processes while the block runs. The lock is on the directory of the logs, which
+    always exists.
+    """
     lock = os.open(home.logs, os.O_RDONLY | os.O_DIRECTORY)
     try:
         while not _try_lock(lock):
@@ -138,13 +141,17 @@ def _needed_first(rows: Sequence[Row], name: str) -> list[Row]:
 
 
 def _may_renew(own: Row, rows: Iterable[Row]) -> bool:
-    """Unasked, nothing is restarted beside a process of the same component that is paused or fails."""
+    """Tell whether an outdated process may be restarted automatically. It may not while a process of the same
+    component is paused or failing.
+    """
     alike = (row for row in rows if row["component"] == own["component"] and row["state"] != "stopped")
     return bool(own["outdated"]) and not any(map(health.absence, alike))
 
 
 def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
-    """A replica may be under a fault, or be left half-way by a command that was killed."""
+    """Wait until the replicas of a process are healthy, or raise ClusterError. One may be under a fault, or have
+    been left half-way by a command that was killed.
+    """
     deadline = Deadline(TIMEOUT_S)
     while why := next(filter(None, _unwell(client, _needed_first(health.processes(client.home), name))), ""):
         if deadline.has_passed() or _lasting_shortage(client.home):

@@ -28,7 +28,7 @@ _PIPE_BYTES = 65536
 
 @dataclass(slots=True)
 class Standby:
-    """As the supervisor sees it. All numbers are 0 while there is none."""
+    """The standby process, as the supervisor sees it. All numbers are 0 while there is none."""
 
     pid: int = 0
     pidfd: int = 0
@@ -65,15 +65,15 @@ class Standby:
 
     def beat(self) -> None:
         if self.pid:
-            with suppress(OSError):  # `is_well` finds out
+            with suppress(OSError):  # `is_well` detects a dead standby
                 os.write(self.pipe, b".")
 
     def is_well(self) -> bool:
-        """Report whether it could take over: it lives, and no signal has stopped it."""
+        """Report whether the standby could take over: it lives, and no signal has stopped it."""
         return bool(self.pid) and not linux.has_ended(self.pidfd) and process_table.state(self.pid) != "T"
 
     def dismiss(self) -> None:
-        """Kill it, and only then close its pipe."""
+        """Kill the standby, and only then close its pipe, which would make it take over."""
         if self.pid:
             if not linux.has_ended(self.pidfd):
                 with suppress(ProcessLookupError):
@@ -84,7 +84,7 @@ class Standby:
 
 
 def _stand_by(supervisor: int, pipe: int) -> None:
-    """Return when the supervisor is dead. One that hangs is killed."""
+    """Wait as the standby until the supervisor is dead. A supervisor that hangs is killed."""
     titles.show("standby")
     waiting, silence = select.poll(), Silence()
     waiting.register(pipe, select.POLLIN)

@@ -20,7 +20,7 @@ _SPARE = "spare"  # a file in a member's directory
 
 def loss(home: Home, spec: ClusterSpec) -> str:
     """Return the message for a store whose majority has lost its data, or ""."""
-    if spec.etcd_servers or not home.good_spec.exists():  # the second: the cluster has never been up
+    if spec.etcd_servers or not home.good_spec.exists():  # without `good_spec`, the cluster has never been up
         return ""
     if spec.other_servers():  # most members are there, and the one here comes back only if they have a leader
         return ""
@@ -53,7 +53,7 @@ def mark_as_spare(directory: Path) -> None:
 
 
 def unmark(directory: Path) -> None:
-    """Take back `mark_as_spare`, for good. Raises OSError."""
+    """Undo `mark_as_spare` durably. Raises OSError."""
     (directory / _SPARE).unlink(missing_ok=True)
     intents.sync_directory(directory)
 
@@ -64,7 +64,7 @@ def clear(directory: Path) -> Path | None:
     if not directory.exists():
         return None
     if (directory / _SPARE).exists() or not _has_data(directory):
-        shutil.rmtree(directory / "member", ignore_errors=True)  # before the mark
+        shutil.rmtree(directory / "member", ignore_errors=True)  # the data must go before the mark does
         shutil.rmtree(directory)
         return None
     shutil.rmtree(kept := directory.with_suffix(".former"), ignore_errors=True)

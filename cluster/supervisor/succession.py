@@ -30,7 +30,9 @@ log = logs.get("supervisor")
 
 
 class ReplaceableSupervisor(Supervisor):
-    """`lock`: the descriptor of the state directory's lock. Without it there is no standby."""
+    """A supervisor with a standby that takes over if it dies. `lock` is the descriptor of the state directory's
+    lock; without it there is no standby.
+    """
 
     def __init__(self, lock: int = -1, **fields: Any) -> None:
         super().__init__(**fields)
@@ -39,7 +41,7 @@ class ReplaceableSupervisor(Supervisor):
         self._known_to_standby: tuple[object, object] = (None, None)
         self._claims_due_at = 0.0
         self._standby_budget = Budget(_LOST_STANDBYS, _LOST_STANDBY_INTERVAL_S)
-        self._afterwards: Callable[[], None] | None = None  # when the answer is sent
+        self._afterwards: Callable[[], None] | None = None  # this is called once the answer is sent
 
     def adopt(self, previous: record.Record) -> None:
         """Take over what the code before an upgrade has left, in place of starting the processes."""
@@ -57,7 +59,8 @@ class ReplaceableSupervisor(Supervisor):
             if not self._standby_budget.has_token(now := time.monotonic()):
                 self._claims_due_at = 0.0
                 return
-            if not self._standby.is_well():  # before the fork, so that a successor inherits the debt
+            # Spend the token before the fork, so that a successor inherits that.
+            if not self._standby.is_well():
                 self._standby_budget.spend(now)
             try:
                 takes_over = self._standby.renew()
@@ -72,7 +75,9 @@ class ReplaceableSupervisor(Supervisor):
             self._take_over()
 
     def _needs_new_standby(self) -> bool:
-        """Listeners are claimed in bursts, and the processes have them too, so these changes wait for more."""
+        """Tell whether the standby is unhealthy or outdated. Changes of claimed listeners count only after a delay,
+        since they come in bursts and the processes hold those listeners too.
+        """
         state, claims = self._known_to_standby
         if self._state() != state or not self._standby.is_well():
             return True
@@ -130,7 +135,9 @@ class ReplaceableSupervisor(Supervisor):
         return {**super()._status(), "standby_pid": self._standby.pid}
 
     def _inject(self, request: control.Inject) -> dict[str, Any]:
-        """The supervisor's own death needs no lease: its standby ends it at once."""
+        """Inject a fault, which may also be the kill of the supervisor. That one needs no lease, since the standby
+        takes over at once.
+        """
         others = [each for each in request["processes"] if each != control.SUPERVISOR]
         if others == request["processes"]:
             return super()._inject(request)

@@ -24,7 +24,7 @@ _COMPUTING_WEIGHT = 0.25
 
 @dataclass(slots=True)
 class Silence:
-    """Since the last heartbeat of one process. Pure."""
+    """The time since the last heartbeat of one process."""
 
     stopped_s: float = 0.0
     silent_s: float = 0.0
@@ -49,7 +49,7 @@ class Watchdog:
         self._silences: dict[int, Silence] = {}  # by PID
 
     def look(self, children: Iterable[Child]) -> list[Child]:
-        """Return those that hang. Call it every LOOK_INTERVAL_S, with the processes that should be running."""
+        """Return the processes that hang. Call this every LOOK_INTERVAL_S, with those that should be running."""
         silent = [each for each in children if not _has_beaten(each)]
         self._silences = {each.pid: self._silences.get(each.pid) or Silence() for each in silent}
         for pid, silence in self._silences.items():

@@ -133,7 +133,9 @@ class Baseline:
             yield from _of_fields(subject, group, there)
 
     def _uncoupled(self, groups: _Groups) -> Iterator[Difference]:
-        """A random value that is in two places in every baseline run, as a password is, has to be one value."""
+        """Yield a difference for each field that no longer equals its counterpart. A random value that is in two
+        places in every baseline run, such as a password, must be the same in both.
+        """
         for coupled in self._coupled():
             present = [
                 (place, path) for place, path in coupled if place in groups and path in groups[place].values
@@ -176,7 +178,9 @@ def _miscounted(subject: str, count: int, usual: int) -> Difference:
 
 
 def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[Difference]:
-    """A field whose value varies by nature only has to be there. Where fields come and go, any may."""
+    """Yield the fields that differ from the baseline runs. A field whose value varies among those runs only has to
+    exist. Where fields come and go among them, any field may.
+    """
     counts = Counter(path for each in runs for path in each.values)
     always = {path for path, count in counts.items() if count == len(runs)}
     above = {path[:end] for path in always for end in range(len(path))} | {()}
@@ -198,7 +202,9 @@ def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[
 
 
 def _passed_conditions(one: _Group, other: _Group) -> set[Path]:
-    """A condition that is false here and absent there tells only whether the operator has seen it be true."""
+    """Return the conditions that are False in one group and absent from the other. They tell only whether the
+    operator has ever seen them true.
+    """
     return {
         path[:-1]
         for here, there in ((one, other), (other, one))

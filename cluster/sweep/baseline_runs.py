@@ -18,7 +18,9 @@ BASELINES = 64
 
 
 class BaselineRuns:
-    """`writes` has those of all runs in their usual order, and then those that only some have made."""
+    """The runs without a fault, which others are compared with. `writes` has those of all runs in their usual
+    order, and then those that only some have made.
+    """
 
     def __init__(self, runs: Sequence[Result], ignored: Sequence[Ignored]) -> None:
         self._runs, self._ignored = runs, tuple(ignored)

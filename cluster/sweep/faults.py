@@ -61,7 +61,9 @@ _RANKS_BY_VERB = {
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """At the operator's write `number`, which is `point`; or for BREAK at the scenario's change `number`."""
+    """A fault at the operator's write `number`, which is `point`; or, for BREAK, at the scenario's change
+    `number`.
+    """
 
     kind: str
     number: int
@@ -72,11 +74,13 @@ class Fault:
 
     @property
     def family(self) -> str:
-        """An operator that gets over one fault of a family only slowly does so with the others."""
+        """Return the fault's family. An operator that is slow to recover from one fault of a family is slow with
+        the others too.
+        """
         return FAIL if self.kind in (LOSE, CONFLICT, THROTTLE) else self.kind
 
     def lasting_name(self) -> str:
-        """Name it by its target, for an operator whose writes come in no fixed order."""
+        """Name the fault by its target, for an operator whose writes come in no fixed order."""
         if self.point is None:
             return str(self)
         target = self.point.target
@@ -103,7 +107,9 @@ def plan(
 
 
 def _kinds(write: Write, watched: frozenset[Resource], changes: int) -> Iterator[str]:
-    """Only what Kubernetes can do: a conflict needs a write that names a resourceVersion."""
+    """Yield the kinds of fault that Kubernetes could cause at this write. A conflict, for example, needs a write
+    that names a resourceVersion.
+    """
     yield from (KILL, LOSE, THROTTLE, FAIL, STALE, OVERLAP)
     if write.change < changes:
         yield DOWN
@@ -150,7 +156,9 @@ def last_kills(faults: Sequence[Fault], writes: Mapping[Point, Write]) -> set[Fa
 
 
 def of_shard(faults: Sequence[Fault], writes: Mapping[Point, Write], shard: int, shards: int) -> list[Fault]:
-    """Divide by what is the same on every machine, which the order of an operator's writes is not."""
+    """Return the faults of one shard. They are divided by properties that are the same on every machine, which the
+    order of an operator's writes is not.
+    """
 
     def key(fault: Fault) -> object:
         if fault.point is None or fault.kind in (STALE, THROTTLE):
@@ -174,7 +182,9 @@ def check(only: Sequence[str]) -> None:
 
 
 def chosen(faults: Sequence[Fault], only: Sequence[str]) -> list[Fault]:
-    """Raises BadPlan for a name that fits none."""
+    """Return the faults that match a name in `only`, or all if it is empty. Raises BadPlan for a name with `@` that
+    matches none.
+    """
 
     def fits(fault: Fault, name: str) -> bool:
         return name in (fault.kind, fault.lasting_name()) or fnmatchcase(str(fault), name)

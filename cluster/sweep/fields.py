@@ -16,7 +16,7 @@ Path = tuple[str, ...]
 
 TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:?\d\d)?")
 _METADATA = ("labels", "annotations", "finalizers", "ownerReferences")
-# What tells how an object came to be, or where the cluster happened to put it.
+# These fields show only how an object came to be, or where the cluster happened to put it.
 _HISTORY = (
     "metadata.annotations.deployment.kubernetes.io/revision",
     "metadata.annotations.kopf.zalando.org/touch-dummy",
@@ -36,7 +36,7 @@ _LIST_KEYS = ("type", "name")
 
 @dataclass(frozen=True, slots=True)
 class Ignored:
-    """`KIND[/NAME][:PATH]`, each with wildcards."""
+    """A pattern `KIND[/NAME][:PATH]` of what is not compared. Each part may have wildcards."""
 
     kind: str
     name: str = "*"
@@ -68,7 +68,7 @@ def dotted(path: Path) -> str:
 
 
 def of(obj: Object, owners_of_uids: Mapping[str, str], with_status: bool) -> dict[Path, Any]:
-    """Return every scalar by its path. Times, UIDs and generations stand as what they mean."""
+    """Return every scalar of an object by its path. Times, UIDs and generations are replaced by what they mean."""
     metadata = obj["metadata"]
     kept = {
         key: value

@@ -18,7 +18,7 @@ _BUSY_RATE = 0.1  # an operator with a thread that never rests is compared too, 
 
 
 class Idleness:
-    """`quiet_s` begins again with each activity; `total_s` goes on."""
+    """Clocks for an operator's idle time. `quiet_s` restarts with each activity, and `total_s` does not."""
 
     def __init__(
         self, is_up: Callable[[], bool], is_busy: Callable[[], bool], active_at_s: Callable[[], float]
@@ -32,7 +32,7 @@ class Idleness:
         return self._quiet_s if self._is_up() and self._seen_s == self._active_at_s() else 0.0
 
     async def count(self) -> None:
-        """Run until cancelled."""
+        """Advance the idle clocks until cancelled."""
         while True:
             began_s = time.monotonic()
             await asyncio.sleep(LOOK_INTERVAL_S)

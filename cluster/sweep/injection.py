@@ -28,7 +28,7 @@ from control_plane.apiserver.routes import RequestInfo, request_info
 from control_plane.client.client import Client
 from control_plane.client.gvr import GVR
 
-MAX_WRITES = 10_000  # that are noted in one run
+MAX_WRITES = 10_000  # at most this many writes are recorded in one run
 NO_ANSWER = 0
 ERRORS = {
     faults.THROTTLE: lambda: errors.too_many_requests(
@@ -56,11 +56,11 @@ class Injection:
         self.watches = Watches()
         self.view: OlderView | None = None
         self.has_struck = False
-        self.struck_revision = 0  # of the store, just before
-        self.active_at_s = time.monotonic()  # of what is no write, and yet shows that the run goes on
+        self.struck_revision = 0  # the store's revision just before the fault
+        self.active_at_s = time.monotonic()  # the time of the last activity that was not a write
         self.is_over = False
         self.under_way = 0  # requests of the operator
-        self.lost: list[Difference] = []  # of the other writer
+        self.lost: list[Difference] = []  # the other writer's changes that were lost
         self.may_wake, self.has_one_instance = asyncio.Event(), asyncio.Event()
         self.has_one_instance.set()
         self._other_writer = other_writer
@@ -77,7 +77,7 @@ class Injection:
 
     @property
     def watching(self) -> frozenset[str]:
-        """The resources that the operator has watched in this life."""
+        """Return the resources that the operator has watched since its latest start."""
         return frozenset(name for *how, name in self._read if how == [self._operator.lives, "watch"])
 
     def note_activity(self) -> None:
@@ -115,7 +115,7 @@ class Injection:
 
     async def _pass_on(self, request: Request, info: RequestInfo, body: bytes) -> Response:
         if writes.is_write(info, request.query):
-            # It is noted, also if the operator dies.
+            # The write is shielded, so that it is recorded even if the operator dies.
             return await asyncio.shield(self._write(request, info, body))
         resource = (info.group, info.resource)
         if resource == writes.LEASES and info.verb in writes.VERBS:
@@ -204,7 +204,9 @@ class Injection:
         return self._effective[point.target] == point.occurrence - 1
 
     async def _before(self, write: Write, revision: int, info: RequestInfo) -> int:
-        """Strike before a write is applied, and return the store's revision then. Raises StatusError."""
+        """Inject a fault that comes before a write is applied, and return the store's revision then. Raises
+        StatusError.
+        """
         assert self.fault is not None
         kind = self.fault.kind
         if kind in ERRORS:
@@ -236,7 +238,9 @@ class Injection:
             self._strike()
 
     async def _overlap(self) -> None:
-        """Keep this write until its instance wakes. Raises ConnectionResetError if the run has ended by then."""
+        """Pause the operator's instance, and hold its write until it wakes. Raises ConnectionResetError if the run
+        has ended by then.
+        """
         self._strike()
         self.has_one_instance.clear()
         self._operator.pause()
@@ -247,7 +251,7 @@ class Injection:
             raise ConnectionResetError("the run has ended")
 
     def _after(self, write: Write, revision: int) -> None:
-        """Strike when a write has been applied. Raises ConnectionResetError."""
+        """Inject a fault that comes after a write was applied. Raises ConnectionResetError."""
         assert self.fault is not None
         kind = self.fault.kind
         if kind not in (faults.STALE, faults.KILL, faults.DOWN, faults.LOSE):

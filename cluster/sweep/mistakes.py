@@ -12,7 +12,9 @@ from cluster.sweep.writes import Point, Write
 
 
 class Mistakes:
-    """`usual`: the writes that all baseline runs had made by then. `ever`: those that any has made."""
+    """Finds the write that explains a difference. `usual` has the writes that all baseline runs had made by then,
+    and `ever` those that any has made.
+    """
 
     def __init__(
         self,
@@ -29,7 +31,9 @@ class Mistakes:
         self._refused = {writes.general(each.target, known) for each in written if each.status >= 300}
 
     def worded(self, differences: Sequence[Difference]) -> list[Difference]:
-        """Put the telling ones first. A finalizer that stays is not the fault where the deletion is."""
+        """Sort the differences so that the most informative come first. A stuck finalizer on an object that was
+        wrongly deleted is reported as that deletion.
+        """
         deleted = {self._subject(each) for each in self._added if each.target.verb == "delete"}
         found = [
             replace(each, text=f"{each.subject} is deleted, though it is still in use")
@@ -42,7 +46,7 @@ class Mistakes:
         )
 
     def behind(self, differences: Sequence[Difference]) -> str:
-        """Name the write that explains one of these best; "" if none does."""
+        """Name the write that best explains one of the differences, or return ""."""
         for subject in dict.fromkeys(each.subject for each in differences):
             for point in (each for each in self._added if self._subject(each) == subject):
                 return (

@@ -18,7 +18,9 @@ class Place(NamedTuple):
 
 
 class Names:
-    """`of` gives all objects whose names are random in the same way one name, such as `web-*`."""
+    """Normalises random names. `of` gives all objects whose names are random in the same way one name, such as
+    `web-*`.
+    """
 
     def __init__(self, runs: Sequence[Iterable[Place]] = ()) -> None:
         self._stable: set[Place] = set()
@@ -51,7 +53,7 @@ class Names:
 
 
 def _patterns(place: Place) -> Iterator[Place]:
-    """Yield ever shorter beginnings of the name."""
+    """Yield patterns for ever shorter prefixes of the name, cut at its dashes."""
     name = place.name
     while name:
         name = name.rpartition("-")[0]

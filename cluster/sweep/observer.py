@@ -19,7 +19,7 @@ from store.client.types import Compare, KeyValue, Op
 
 EVERYTHING = b"\0"
 
-# It gets the place, the object before and after, and all objects.
+# A listener gets the place, the object before and after, and all objects.
 Listener = Callable[[Place, Object | None, Object | None, Iterable[Object]], None]
 
 
@@ -36,7 +36,7 @@ class Observer:
         self._advanced = asyncio.Event()
 
     async def follow(self) -> None:
-        """Until cancelled. Raises StoreError."""
+        """Read all keys of the store and then watch them, until cancelled. Raises StoreError."""
         there = await self._store.range(EVERYTHING, EVERYTHING)
         for each in there.kvs:
             self._take(each, is_deleted=False)
@@ -103,7 +103,9 @@ class Observer:
             self.listener(place, before, self._objects.get(place), self._objects.values())
 
     def _is_garbage(self, obj: Object) -> bool:
-        """Every cache is behind at times. What is made then for an owner that is gone is collected harmlessly."""
+        """Tell whether all owners of the object are gone. Every cache lags at times, and what is then created for a
+        deleted owner is harmlessly collected.
+        """
         owners = {each["uid"] for each in obj["metadata"].get("ownerReferences", ())}
         return bool(owners) and not any(
             each["metadata"].get("uid") in owners for each in self._objects.values()

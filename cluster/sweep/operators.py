@@ -32,17 +32,18 @@ _PORT = "KUBERNETES_SERVICE_PORT"
 class Operator(ABC):
     def __init__(self, log: Path) -> None:
         self.lives = 0
-        self.exits = 0  # by itself, in this run
-        self.status = 0  # of the last of them
-        self.is_up = False  # it has read objects in this life
+        self.exits = 0  # how often it has ended by itself in this run
+        self.status = 0  # the status of its last exit
+        self.is_up = False  # it has read objects since its latest start
         self.may_start = asyncio.Event()
         self._log = log
         self._killed = asyncio.Event()
-        self._paused = asyncio.Event()  # this life is set aside, and the next one is to begin
-        self._pids: tuple[int, float, list[int]] = (0, 0.0, [])  # of which life, and from when
+        self._paused = asyncio.Event()  # this instance is paused, and the next one is to start
+        # The instance's number, the time of the search, and the PIDs found.
+        self._pids: tuple[int, float, list[int]] = (0, 0.0, [])
 
     async def keep_running(self, after_each_life: Callable[[], Awaitable[None]]) -> None:
-        """Run it for one run of the scenario, until cancelled."""
+        """Run the operator, and restart it whenever it ends, for one run of the scenario or until cancelled."""
         self.exits = 0
         self._log.write_bytes(b"")
         self.may_start.set()
@@ -60,12 +61,12 @@ class Operator(ABC):
                 await asyncio.sleep(min(FIRST_RESTART_S * 2 ** min(self.exits, 10), LONGEST_RESTART_S))
 
     def kill(self) -> None:
-        """From now on nothing of this life reaches the API server."""
+        """Mark the operator as killed. From now on no request of this instance reaches the API server."""
         self.is_up, self.exits = False, 0
         self._killed.set()
 
     def pause(self) -> None:
-        """Suspend this life until `wake`, and begin another one beside it."""
+        """Suspend the operator's present instance until `wake`, and start another one beside it."""
         self.is_up, self.exits = False, 0
         self._paused.set()
 
@@ -73,16 +74,16 @@ class Operator(ABC):
         self._say("the paused instance goes on")
 
     async def end_paused(self) -> None:  # noqa: B027 - one that never pauses has nothing to end
-        """End the life that was paused, as the loss of its lease would."""
+        """End the paused instance, as the loss of its lease would."""
 
     def change_command(self, command: str) -> None:  # noqa: B027 - a Deployment has none
-        """Use this one from the next life on; "" stands for the first."""
+        """Use this command from the operator's next start on; "" stands for the original one."""
 
     def admits(self, request: Request) -> bool:
         return not self._killed.is_set()
 
     async def hold_if_paused(self, request: Request) -> None:  # noqa: B027 - a stopped process sends none
-        """Keep a request of the paused life waiting."""
+        """Hold a request if it comes from the paused instance."""
 
     def is_busy(self) -> bool:
         life, found_s, pids = self._pids
@@ -98,7 +99,7 @@ class Operator(ABC):
 
     @abstractmethod
     async def _live(self) -> None:
-        """Start it, and return when it has ended."""
+        """Start the operator once, and return when it has ended."""
 
     def _say(self, text: str) -> None:
         with self._log.open("a") as log:
@@ -157,8 +158,9 @@ class Command(Operator):
 
 
 class Deployment(Operator):
-    """Its pods find the proxy where they look for the API server. Each pod has a token of its own, by which the
-    requests of one that was killed are told from those of its successor."""
+    """An operator that runs as a Deployment, whose pods take the proxy for the API server. Each pod has its own
+    token, which tells the requests of a killed pod from those of its successor.
+    """
 
     def __init__(self, client: Client, deployment: dict[str, Any], log: Path) -> None:
         super().__init__(log)
@@ -210,7 +212,9 @@ class Deployment(Operator):
             await self._awake.wait()
 
     def _find_pids(self) -> list[int]:
-        """Its processes have the proxy's port in their environment. Those of another user cannot be seen."""
+        """Find the operator's processes by the proxy's port in their environment. Those of another user cannot be
+        seen.
+        """
         found = []
         for path in Path("/proc").glob("[0-9]*/environ") if self._mark else ():
             with suppress(OSError):
@@ -245,7 +249,7 @@ class Deployment(Operator):
                 await self._client.delete(PODS, pod, self.namespace, grace_period_s=0)
 
     async def _keep_logs(self) -> list[str]:
-        """Append what its pods have printed to the log, and return their names."""
+        """Append the output of the operator's pods to the log, and return their names."""
         pods = (await self._client.list(PODS, self.namespace, label_selector=self._selector)).items
         for pod in pods:
             for container in pod["spec"]["containers"]:

@@ -33,7 +33,7 @@ class Finding:
 
     @property
     def signatures(self) -> list[str]:
-        """The lines that accept it."""
+        """Return the lines with which a user can accept this finding."""
         kind = self.fault.partition("@")[0] or "baseline"
         lines = (f"{kind} {each.subject}: {each.kind} {each.path}" for each in self.differences)
         return list(dict.fromkeys(" ".join(each.split()) for each in lines))
@@ -138,7 +138,7 @@ class Outcome:
         return found + [f"accepted, but not found: {line}" for line in unused if not self.count(NOT_RUN)]
 
     def notes(self) -> list[str]:
-        """Say what was not planned."""
+        """Describe the faults that the plan has left out."""
         alike = f"{counted(self.alike, 'fault')} of the same sorts as others left out; --exhaustive tries all"
         lease = "the operator holds no lease, so no two instances overlapped; --only overlap tries that"
         return [text for text, is_due in ((alike, self.alike), (lease, self.has_no_lease)) if is_due]
@@ -149,7 +149,9 @@ def _accepts(line: str, signature: str) -> bool:
 
 
 def _has_one_cause(one: Finding, other: Finding) -> bool:
-    """One difference can have several causes, as an object that is left over or made again."""
+    """Tell whether two findings have the same cause. Mistakes are compared where known, since one difference, such
+    as an object that is left over or recreated, can have several causes.
+    """
     if one.mistake and other.mistake:
         return one.mistake == other.mistake
     return one.differences[0] == other.differences[0]

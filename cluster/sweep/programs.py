@@ -37,7 +37,9 @@ class Program:
         return [pid, *process_table.descendants(pid)] if self._process.returncode is None else []
 
     def pause(self, is_paused: bool) -> None:
-        """Stop or continue it. The guard goes on, so that it still ends with this process."""
+        """Stop or continue the program. Its guard process keeps running, so that the program still ends with this
+        process.
+        """
         assert self._process.stdin is not None
         pipe = f"/proc/self/fd/{self._process.stdin.fileno()}"
         for pid in self.pids():
@@ -46,7 +48,7 @@ class Program:
                     os.kill(pid, signal.SIGSTOP if is_paused else signal.SIGCONT)
 
     def kill(self) -> None:
-        """Kill it with all that it has started."""
+        """Kill the program and all processes that it has started."""
         for pid in (-self._process.pid, *self.pids()[1:]):
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(pid, signal.SIGKILL)

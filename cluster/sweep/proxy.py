@@ -1,4 +1,4 @@
-"""The listeners through which the operator and the scenario reach the API server, and the way there.
+"""The listeners through which the operator and the scenario reach the API server, and the forwarding to it.
 
 Who shows the administrator's certificate is passed on as the administrator. All others are passed on without a
 certificate, so that their own token counts.
@@ -161,7 +161,9 @@ def _headers(request: Request) -> list[tuple[str, str]]:
 
 
 def _serving_context(home: Home) -> ssl.SSLContext:
-    """Pods trust the cluster's authority alone, and reach the proxy as their host."""
+    """Build the proxy's TLS context. Pods trust only the cluster's CA, and reach the proxy at their
+    host's address.
+    """
     authority = CertificateAuthority.load(home.pki / "ca.crt", home.pki / "ca.key")
     certificate, key = home.pki / "sweep.crt", home.pki / "sweep.key"
     authority.issue_server("balsa-test-operator", (LOOPBACK, HOST_ADDRESS, HOST_NAME)).write(certificate, key)

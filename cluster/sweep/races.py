@@ -20,7 +20,9 @@ LOST = "lost update"
 
 @dataclass(frozen=True, slots=True)
 class Race:
-    """`is_own`: the operator has created the object."""
+    """Another writer's change to an object, made during the operator's write. `is_own` says that the operator
+    created the object.
+    """
 
     place: Place
     before: Object

@@ -53,7 +53,7 @@ def made_before(path: Path) -> list[str]:
 
 
 def note_made(path: Path, before: Sequence[str], now: Iterable[str]) -> None:
-    """Move these to the end of the list. Raises OSError."""
+    """Write the list of tried faults, with those of `now` moved to its end. Raises OSError."""
     latest = dict.fromkeys(now)
     made = [*(each for each in before if each not in latest), *latest][-_MAX_REMEMBERED:]
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -80,7 +80,9 @@ def _trial(trial: Trial) -> list[object]:
 
 
 def junit(outcome: Outcome) -> str:
-    """Each fault is a test case, and so are the baseline run and the sweep as a whole."""
+    """Render the outcome as JUnit XML. Each fault is a test case, and so are the baseline run and the sweep as a
+    whole.
+    """
     findings = {each.fault: each for each in outcome.findings if not outcome.is_accepted(each)}
     trials = [
         Trial("", "without any fault", verdicts.DIFFERS if "" in findings else verdicts.SAME),

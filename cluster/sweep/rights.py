@@ -55,7 +55,9 @@ def _bound_roles(setup: Sequence[Object], deployment: str) -> Iterator[tuple[str
 
 
 def unused(rights: Iterable[Right], used: Collection[Right]) -> list[str]:
-    """Return one line for each resource. A wildcard stands with what it was needed for."""
+    """Describe the granted rights that were not used, one line for each resource. A wildcard is shown with the
+    verbs that it was needed for.
+    """
     verbs = defaultdict(list)
     for right in sorted(rights):
         uses = sorted({each.verb for each in used if _covers(right, each)})

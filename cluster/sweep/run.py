@@ -25,7 +25,7 @@ from cluster.sweep.writes import Write
 from store.component.overload import Deadline, stretched
 
 RESTLESS, SILENT, FAILED = "never settles", "does not start", "fails"
-# Of the scenario, unless it waits for the operator.
+# The operator misses this many of the scenario's changes, unless the scenario waits for it.
 CHANGES_MISSED = {faults.HOLD: 1, faults.BREAK: 2, faults.DOWN: 1}
 _UPGRADE: Resource = ("", "the operator's version")
 _ABSENCES = (faults.KILL, faults.DOWN, faults.OVERLAP)
@@ -36,14 +36,14 @@ Compare = Callable[[int, State, Sequence[Write]], list[Difference]]  # by the nu
 @dataclass(slots=True)
 class Result:
     fault: Fault | None
-    has_struck: bool = False  # and the operator has felt it
+    has_struck: bool = False  # the fault was injected, and it has affected the operator
     writes: Sequence[Write] = ()
     changes: Sequence[Resource] = ()
     watched: frozenset[Resource] = frozenset()
     states: list[State] = field(default_factory=list)  # after each step
     differences: list[Difference] = field(default_factory=list)
     step: str = ""  # the last one that was begun
-    waited_s: float = 0.0  # the longest, for a state to equal the baseline
+    waited_s: float = 0.0  # the longest wait for a state to equal the baseline
     log: str = ""
     first_watched: frozenset[str] = frozenset()  # before the first step
     is_elected: bool = False  # it has held a lease
@@ -56,8 +56,9 @@ class _Ended(Exception):
 
 @dataclass(slots=True)
 class Run:
-    """Without `compare` it is a baseline run. `first_watched`: an operator that watches these resources has
-    started. With `ends_early`, the run ends when the operator has got over its fault."""
+    """One run of the scenario; without `compare` it is a baseline run. The operator counts as started once it
+    watches `first_watched`. With `ends_early`, the run ends when the operator has recovered from its fault.
+    """
 
     settings: Settings
     steps: Sequence[Step]
@@ -75,7 +76,7 @@ class Run:
     _was_felt: bool = field(init=False, default=True)
 
     async def result(self) -> Result:
-        """Carry it out. Raises BadPlan."""
+        """Run the scenario and return its result. Raises BadPlan."""
         injection, operator, result = self.injection, self.operator, Result(self.injection.fault)
         self._clock = Idleness(
             # An operator that ends again and again may need something of the scenario, such as a definition.
@@ -122,7 +123,7 @@ class Run:
                 self._end_overlap(),
             )
             tasks = [group.create_task(each) for each in works]
-            await asyncio.sleep(0)  # the operator's first life has begun
+            await asyncio.sleep(0)  # this lets the operator's first instance start
             try:
                 await self._go_through(result)
             except _Ended as ended:
@@ -137,7 +138,7 @@ class Run:
         for number, step in enumerate(self.steps):
             result.step, is_last = step.name, number == len(self.steps) - 1
             await self._take(step, number)
-            # What one version has never heard of, the next one may rightly do in another way.
+            # The next version may rightly treat a change differently if this one never saw it.
             if is_last or (self._kind in CHANGES_MISSED and self.steps[number + 1].upgrades):
                 await self._last_faults(number, result)
             is_same = await self._settle(number, result, is_final=is_last)
@@ -178,7 +179,7 @@ class Run:
         self.injection.note_activity()
 
     async def _last_faults(self, number: int, result: Result) -> None:
-        """End a hold that no further change will end, or restart the operator on its older view."""
+        """Finish the fault after the last step: release held events, or restart the operator on its older view."""
         injection = self.injection
         if self._kind in CHANGES_MISSED:
             await self._quiet(self.settings.pause_s)
@@ -195,7 +196,9 @@ class Run:
             self._release()
 
     async def _end_hold(self) -> None:
-        """An operator that hears nothing may never rest, which is no fault of its own; so that has a limit too."""
+        """Release the held watch events once the operator is quiet. An operator that gets no events may never
+        become quiet, through no fault of its own, so the wait has a time limit too.
+        """
         injection, settings, seen, since_s = self.injection, self.settings, -1, 0.0
         while self._kind in CHANGES_MISSED:
             await asyncio.sleep(LOOK_INTERVAL_S)
@@ -213,7 +216,9 @@ class Run:
             self.injection.note_activity()
 
     async def _end_overlap(self) -> None:
-        """Let the second instance do its work, then both, and then end the first. The scenario waits meanwhile."""
+        """Run the overlap fault: the second instance works alone, then both work, and then the first is ended. The
+        scenario waits meanwhile.
+        """
         injection = self.injection
         while self._kind == faults.OVERLAP and not injection.has_struck:  # noqa: ASYNC110
             await asyncio.sleep(LOOK_INTERVAL_S)
@@ -233,8 +238,9 @@ class Run:
         injection.note_activity()
 
     async def _settle(self, number: int, result: Result, *, is_final: bool) -> bool:
-        """Wait until nothing is written, and then for a while for the baseline state. Return whether that was
-        reached; an operator that hears nothing need not. Raises _Ended."""
+        """Wait until the writes stop, and then for a while for the baseline state. Return whether that was reached;
+        an operator whose events are held need not reach it. Raises _Ended.
+        """
         settings = self.settings
         if self.compare is None:
             await self._quiet(settings.settle_s)
@@ -254,11 +260,15 @@ class Run:
         return not differences
 
     def _may_go_on(self, differences: Sequence[Difference]) -> bool:
-        """An operator that hears nothing is to miss the next step too. But a user waits for a deletion to end."""
+        """Tell whether the scenario may continue despite differences. An operator whose events are held is meant to
+        miss the next step too, but a user would wait for a deletion to finish.
+        """
         return self._is_deaf and all(each.kind != STUCK for each in differences)
 
     def _differences(self, number: int) -> list[Difference]:
-        """The other writer's change may have any effect; all that counts then is that it stays."""
+        """Compare the state after a step with the baseline. After a race nothing is compared: the other writer's
+        change may have any effect, and only has to survive.
+        """
         if self.compare is None or (self._kind == faults.RACE and self.injection.has_struck):
             return []
         found = self.compare(number, self.observer.state(), self.injection.writes)
@@ -287,8 +297,9 @@ class Run:
                 return
 
     async def _quiet(self, quiet_s: float, most_s: float = 0.0) -> None:
-        """Wait until the operator runs, and has been idle for so long since the last write. With `most_s`, it need
-        not come to rest. Raises _Ended."""
+        """Wait until the operator runs and has been idle for `quiet_s` since the last write. With `most_s`, stop
+        waiting after that long even if it is still active. Raises _Ended.
+        """
         before, operator = self.observer.changes.copy(), self.operator
         start = Deadline(self.settings.timeout_s)
         end_s = self._clock.total_s + (most_s or self.settings.timeout_s / 2) + max(quiet_s, self._start_s)
@@ -317,11 +328,11 @@ class Run:
 
     @property
     def _start_s(self) -> float:
-        """How long to wait for an operator that does not watch yet what it does in the baseline runs."""
+        """Return how long to wait for an operator that does not yet watch what it watches in the baseline runs."""
         is_starting = self.operator.may_start.is_set() and not self.first_watched <= self.injection.watching
         return self.settings.settle_s if is_starting else 0.0
 
     async def _free_leases(self) -> None:
-        """The next life would wait for the lease of this one to run out."""
+        """Delete the operator's leases, so that its next instance need not wait for them to expire."""
         while self.injection.leases:
             await self.observer.remove(self.injection.leases.pop())

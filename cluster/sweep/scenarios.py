@@ -31,7 +31,9 @@ class Tools:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A command, or else manifests. With `upgrades`, they are the operator's next version."""
+    """A step of the scenario, which is a command or manifests. With `upgrades`, they are the operator's next
+    version.
+    """
 
     name: str
     command: str = ""
@@ -40,7 +42,7 @@ class Step:
     upgrades: bool = False
 
     async def failure(self, tools: Tools) -> str:
-        """Carry it out. Return what went wrong, or ""."""
+        """Run the step, and return what went wrong, or ""."""
         if self.command and self.upgrades:
             return ""
         if self.command:
@@ -98,7 +100,9 @@ def read_manifests(paths: Sequence[Path]) -> list[Manifest]:
 
 
 def _is_manifest(word: str, path: Path) -> bool:
-    """`kubectl apply -f a.yaml` is a command, and `my shop.yaml` is a file if there is one."""
+    """Tell whether a step names manifests rather than a command. `kubectl apply -f a.yaml` is a command, and `my
+    shop.yaml` is a file if it exists.
+    """
     try:
         if word.startswith(DELETE) or path.is_dir():
             return True

@@ -39,10 +39,10 @@ class Settings:
 
     @property
     def deployment(self) -> str:
-        """The name of the operator's Deployment, if it is one."""
+        """Return the name of the operator's Deployment, or "" if the operator is not one."""
         return self.operator.removeprefix(DEPLOYMENT) if self.operator.startswith(DEPLOYMENT) else ""
 
     @property
     def pause_s(self) -> float:
-        """The time without a write after which a state that equals the baseline counts."""
+        """Return how long no write must occur before a state that equals the baseline is accepted."""
         return self.settle_s / 4

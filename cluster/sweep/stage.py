@@ -34,7 +34,7 @@ from control_plane.client.client import Client
 from control_plane.client.gvr import NODES
 from node.network.addresses import HOST_ADDRESS
 
-MOST_PAUSES = 40  # that the setup may take to come to rest
+MOST_PAUSES = 40  # the setup may take this many pauses to settle
 _MAX_RIGHTS = 10_000
 _FIRST_NODE = "node-1"
 

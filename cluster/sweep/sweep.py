@@ -46,13 +46,15 @@ class Sweep:
         self._kinds = ChainMap(*(each.observer.kinds for each in self._stages))
         self._recovers_late: set[str] = set()
         self._waiting: deque[tuple[Fault, Result | None]] = deque()
-        self._missed: set[Fault] = set()  # they took no effect once
+        self._missed: set[Fault] = set()  # these faults have failed to take effect once
         self._changed: set[Fault] = (
             set()
         )  # after a late retry they differed in another way, which has to repeat too
 
     async def run(self, ignored: Sequence[Ignored]) -> None:
-        """Fill in the outcome. Raises Unproven, BadPlan."""
+        """Make the baseline runs and the runs with faults, and record them in the outcome. Raises Unproven,
+        BadPlan.
+        """
         runs = await self._baseline_runs()
         if not runs:
             return
@@ -105,7 +107,9 @@ class Sweep:
             await asyncio.wait(tasks)
 
     async def _baseline_runs(self) -> list[Result]:
-        """Return none if the operator fails twice without a fault, which is a finding. Raises Unproven."""
+        """Make the baseline runs. Return none if the operator fails twice without a fault, which is a finding.
+        Raises Unproven.
+        """
         runs: list[Result] = []
         failed: list[Result] = []
         begun = 0
@@ -218,12 +222,14 @@ class Sweep:
 
 
 def _is_valid(result: Result) -> bool:
-    """An operator that was too slow to start has not been tested either."""
+    """Tell whether a run has tested the operator: the fault was injected, and the operator was not too slow to
+    start.
+    """
     return result.has_struck and all(each.kind != SILENT for each in result.differences)
 
 
 async def _require_work(result: Result, stage: Stage) -> None:
-    """Check that a baseline run can teach anything. Raises Unproven."""
+    """Check that the operator has worked in a baseline run. Raises Unproven."""
     if result.differences and result.differences[0].kind not in (RESTLESS, VIOLATED):
         raise Unproven(f"without any fault, {result.differences[0].text}\nThe operator's log:\n{result.log}")
     if not (result.writes or result.differences):

@@ -14,7 +14,7 @@ _CONTROLS = re.compile(r"\x1b\[[0-9;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def lines(outcome: Outcome) -> Iterator[str]:
-    """Tell each cause once, with the other faults that have shown it."""
+    """Yield the lines of the report, with each cause once and the other faults that have shown it."""
     yield outcome.headline
     for first, *others in outcome.by_cause():
         yield printable(f"✗ {first.headline}")
@@ -51,5 +51,7 @@ def details(finding: Finding, most_writes: int = 0, most_log_lines: int = 0) -> 
 
 
 def printable(text: str) -> str:
-    """An operator's log may hold anything; a terminal would obey it, and XML has no such characters."""
+    """Remove control characters. An operator's log may hold any, a terminal would obey them, and XML
+    forbids them.
+    """
     return _CONTROLS.sub("", text)

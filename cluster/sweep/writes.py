@@ -51,7 +51,7 @@ class Write:
     effective: bool
     conditional: bool = False  # it names a resourceVersion
     remark: str = ""
-    change: int = 0  # how many the scenario had made
+    change: int = 0  # how many changes the scenario had made
     view: int = 0  # how many changes of the watched objects there had been
     fields: tuple[str, ...] = ()  # those that an update or a patch of a baseline run has changed
 

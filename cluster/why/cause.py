@@ -6,13 +6,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-MAX_SHOWN = 5  # of causes of the same kind under one object; the others are counted
+MAX_SHOWN = 5  # this many causes of one kind are shown under an object; the others are counted
 
 
 @dataclass(frozen=True, slots=True)
 class Cause:
     about: str  # pod/web-1
-    says: str  # reads on after it: "is not ready"
+    says: str  # this continues the sentence after `about`: "is not ready"
     facts: tuple[str, ...] = ()
     because: tuple[Cause, ...] = ()
     do: tuple[str, ...] = ()
@@ -40,7 +40,9 @@ class Cause:
 
 
 def grouped(causes: Sequence[Cause]) -> tuple[Cause, ...]:
-    """Objects that fare alike are told once, with how many more there are; the others are bounded."""
+    """Merge alike causes into one that says how many more there are. Groups beyond MAX_SHOWN are only
+    summarised.
+    """
     alike: dict[tuple[object, ...], list[Cause]] = {}
     for cause in causes:
         alike.setdefault((cause.facts, _story(cause)), []).append(cause)
@@ -54,7 +56,7 @@ def grouped(causes: Sequence[Cause]) -> tuple[Cause, ...]:
 
 
 def _story(cause: Cause) -> tuple[object, ...]:
-    """Return what is said all the way down to the root causes."""
+    """Return the texts of a cause and of all causes below it, as a key for grouping."""
     return cause.says, *map(_story, cause.because)
 
 

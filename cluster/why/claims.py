@@ -1,4 +1,4 @@
-"""Why a claim is not bound, or does not go. Pure."""
+"""Why a claim is not bound, or is stuck in deletion. Pure."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def _complaints(world: World, pod: Obj) -> list[str]:
 
 
 def users(world: World, claim: Obj) -> list[Obj]:
-    """The pods that mount it."""
+    """List the pods that mount the claim."""
     return list(world.having("pods", mounted, meta.name_of(claim)))
 
 
@@ -196,7 +196,7 @@ def _is_default(storage_class: Obj) -> bool:
 
 
 def _unfit(world: World, claim: Obj) -> tuple[str, ...]:
-    """Why each volume there is does not do."""
+    """Say for each existing volume, up to MAX_VOLUMES_SHOWN, why it does not fit the claim."""
     volumes = world.all("persistentvolumes")
     if not volumes:
         return ("there are no volumes",)

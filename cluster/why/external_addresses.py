@@ -12,7 +12,7 @@ FAILED = "SyncLoadBalancerFailed"
 
 
 def missing(world: World, service: Obj) -> Cause | None:
-    """None: it has what it needs."""
+    """Explain why a LoadBalancer Service has no external address. Return None if it has one or needs none."""
     if service["spec"].get("type") != "LoadBalancer" or load_balancers.ingress(service):
         return None
     about, text = f"service/{meta.name_of(service)}", "has no external address"
@@ -47,7 +47,7 @@ def _holder_on_a_server(world: World) -> str:
 
 
 def facts(service: Obj) -> tuple[str, ...]:
-    """Only what a user would not expect."""
+    """Describe the load balancer's ports that are served at another number than the user would expect."""
     return tuple(
         f"port {each.port} is served at {each.address}:{each.at}; balsa doctor says why"
         for each in load_balancers.served(service)

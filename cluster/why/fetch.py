@@ -99,7 +99,9 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
 
 
 def by_namespace(whole: World) -> list[World]:
-    """Divide what was fetched of all namespaces, since names are unique only within one."""
+    """Split the objects of all namespaces into one world for each, since names are unique only within a
+    namespace.
+    """
     parts: dict[str, dict[str, list[Obj]]] = {meta.name_of(each): {} for each in whole.all("namespaces")}
     for resource in NAMESPACED.keys() - whole.unseen.keys():
         for each in whole.all(resource):
@@ -122,7 +124,9 @@ async def _all(client: Client, which: GVR, namespace: str, kept: Callable[[Obj],
 
 
 def _outline(pod: Obj) -> Obj:
-    """Keep only what a pod takes of its node: all pods of a large cluster would fill gigabytes."""
+    """Reduce a pod to the fields that say what it uses of its node. Whole pods of a large cluster would fill
+    gigabytes.
+    """
     spec = {key: pod["spec"][key] for key in ("nodeName", "overhead") if key in pod["spec"]}
     for kind in ("containers", "initContainers"):
         spec[kind] = [{"resources": each.get("resources")} for each in pod["spec"].get(kind) or ()]

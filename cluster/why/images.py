@@ -21,7 +21,7 @@ _LOGIN = (
     "on this machine"
 )
 _CERTIFICATE = "put the registry's authority into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
-ADVICE = (  # by what the registry, or whoever asked it, has said; the first that fits
+ADVICE = (  # the advice by the error of the registry or its client; the first match is used
     ("429 Too Many Requests", _LOGIN),
     ("401 Unauthorized", _LOGIN),
     ("authorization failed", _LOGIN),
@@ -57,7 +57,7 @@ def _steps(image: str, reason: str, message: str) -> tuple[str, ...]:
 
 
 def pulling(world: World, pod: Obj) -> Cause | None:
-    """While an image is being fetched."""
+    """Return a cause if the pod is waiting for an image to be pulled, and else None."""
     events = world.events(pod, "Pulling", "Pulled", "Failed", "ImageNotPulled")
     if not events or events[0].get("reason") != "Pulling":
         return None

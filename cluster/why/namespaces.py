@@ -1,4 +1,4 @@
-"""Why a namespace does not go, or what in it is not well. Pure."""
+"""Why a namespace is stuck in deletion, or what in it is unhealthy. Pure."""
 
 from __future__ import annotations
 

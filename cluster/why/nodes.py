@@ -38,7 +38,7 @@ def explain(world: World, node: Obj) -> Cause:
 
 
 def trouble(world: World, node: Obj) -> Cause | None:
-    """None when it is ready and takes pods."""
+    """Explain what is wrong with a node, or return None if it is ready and accepts pods."""
     name = meta.name_of(node)
     about = f"node/{name}"
     if any(each["key"] == SHUTDOWN for each in node["spec"].get("taints") or ()):
@@ -78,7 +78,7 @@ def is_paused(world: World, name: str) -> bool:
 
 
 def silent(world: World) -> list[str]:
-    """Say of which nodes with pods of this namespace the API has no news, although it may not know that yet."""
+    """List the paused nodes with pods of this namespace, whose state in the API may be stale without showing it."""
     used = {pod["spec"].get("nodeName", "") for pod in world.all("pods")} if world.knows("pods") else set()
     return [
         f"what has become of the pods on {name} since it was paused"
@@ -88,7 +88,7 @@ def silent(world: World) -> list[str]:
 
 
 def _agent(world: World, node: Obj) -> tuple[tuple[Cause, ...], str]:
-    """What is wrong with the process that plays the node, and what to do: its log says nothing of a pause."""
+    """Return what is wrong with the process that runs a node, and what to do. Its log would not show a pause."""
     name = HOLLOW_PROCESS if meta.labels(node).get(HOLLOW_LABEL) == "true" else meta.name_of(node)
     if machines.JOINED in meta.labels(node):  # a local process of the same name is not its agent
         address = meta.annotations(node).get(machines.ADDRESS, name)

@@ -34,7 +34,9 @@ _PARTS = {
 
 
 def explain(world: World, obj: Obj, missing_owners: Sequence[Obj] = ()) -> Cause:
-    """`missing_owners` are those of its owner references that lead to nothing."""
+    """Explain an object of a kind without rules of its own. `missing_owners` are its owner references that lead to
+    nothing.
+    """
     resource = _WITH_TABLES.get((obj.get("apiVersion", ""), obj["kind"]), "")
     return unsupported.noted(world, resource, obj, _explain(world, obj, missing_owners))
 
@@ -96,7 +98,7 @@ def _reported(obj: Obj) -> Obj:
 
 
 def _conditions(obj: Obj) -> list[Obj]:
-    """List its own conditions, then those of its parts; `of` names the part."""
+    """List an object's own conditions, then those of its parts; `of` names the part."""
     status = _reported(obj)
     found = _listed(status, "")
     for field, (noun, reference) in _PARTS.items():

@@ -1,4 +1,4 @@
-"""Why a pod does not run, is not ready, has failed or does not go. Pure."""
+"""Why a pod does not run, is not ready, has failed or is stuck in deletion. Pure."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def _explain(world: World, pod: Obj) -> Cause:
 
 
 def is_well(pod: Obj) -> bool:
-    """Nothing needs to be said about it."""
+    """Tell whether a pod has succeeded or is running and ready, and is not being deleted."""
     if meta.is_deleting(pod):
         return False
     return phase(pod) == "Succeeded" or (phase(pod) == "Running" and meta.condition_is_true(pod, "Ready"))
@@ -126,7 +126,9 @@ def _ended_step(pod: Obj, reason: str) -> str:
 
 
 def _log_step(pod: Obj, container: str, ended: Obj, flags: str = "") -> str:
-    """The log says why a program ended; one that could not be started has none."""
+    """Suggest the next step for a container that has ended: reading its log, unless it never started and so has
+    none.
+    """
     if ended.get("reason") == NEVER_RAN:
         of_command = f"correct the command of the container {container}, or its image"
         return _machine_step(pod) if _is_of_machine(ended.get("message") or "") else of_command
@@ -194,7 +196,7 @@ def _states(pod: Obj, init: bool = True) -> Iterator[tuple[Obj, Obj]]:
 
 
 def _of_containers(world: World, pod: Obj) -> Iterator[Cause]:
-    """What keeps a container from running, or from being ready; the first is what matters."""
+    """Yield what keeps the pod's containers from running or being ready, the most important cause first."""
     for container, state in _states(pod):
         reason = (state.get("waiting") or {}).get("reason") or ""
         message = (state.get("waiting") or {}).get("message") or ""
@@ -209,7 +211,9 @@ def _of_containers(world: World, pod: Obj) -> Iterator[Cause]:
 
 
 def _of_this_machine(world: World, container: Obj) -> tuple[str, ...]:
-    """Who asked for another program than the one that runs has to be told."""
+    """Return a note if a container runs this machine's programs instead of those of the image that the user asked
+    for.
+    """
     image, has_files = str(container.get("image") or ""), "sha256:" in str(container.get("imageID"))
     if not image or has_files or not world.runs_host_files(image):
         return ()

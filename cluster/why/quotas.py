@@ -27,7 +27,9 @@ def exhausted(world: World) -> list[Cause]:
 
 
 def named_in(world: World, message: str) -> Cause | None:
-    """The quota that an admission's refusal names."""
+    """Describe the usage of the quota that an admission error names, or return None if it names none that
+    exists.
+    """
     match = re.search(r"exceeded quota: ([^,\s]+)", message) or re.search(r"failed quota: ([^:\s]+)", message)
     quota = world.get("resourcequotas", match[1]) if match else None
     if quota is None:

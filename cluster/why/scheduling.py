@@ -66,7 +66,9 @@ def _provisioning(world: World, pod: Obj) -> tuple[Cause, ...]:
 
 
 def _group(world: World, pod: Obj, about: str) -> Cause | None:
-    """One of a group that is not complete yet: until then its pods are not even tried."""
+    """Return a cause if the pod's group is incomplete. The scheduler does not try a group's pods until enough of
+    them exist.
+    """
     group = group_of(pod)
     if group is None:
         return None
@@ -115,7 +117,9 @@ def _of(message: str) -> str:
 
 
 def reasons(message: str) -> list[str]:
-    """`0/3 nodes are available: 1 Insufficient cpu, 2 node(s) had untolerated taint(s). preemption: …`"""
+    """Split a scheduler's message into its reasons. An example is `0/3 nodes are available: 1 Insufficient cpu, 2
+    node(s) had untolerated taint(s). preemption: …`.
+    """
     body = re.sub(r"^\d+/\d+ nodes are available: ?", "", message)
     body = re.split(r"\.? ?(?:no new claims to deallocate, )?preemption: ", body)[0].strip().rstrip(".")
     return [part for part in re.split(r", (?=\d+ )", body) if part]
@@ -127,7 +131,9 @@ def _bare(reason: str) -> str:
 
 
 def _demands(pod: Obj) -> str:
-    """Return all that `_about` reads of a pod. It reads every node, and the pods of one template get one answer."""
+    """Return a cache key of all that `_about` reads of a pod. `_about` reads every node, so the pods of one
+    template share one answer.
+    """
     spec = pod["spec"]
     sizes = [
         [each.get("resources") for each in spec.get(kind) or ()] for kind in ("containers", "initContainers")
@@ -136,7 +142,7 @@ def _demands(pod: Obj) -> str:
 
 
 def _about(world: World, pod: Obj, reason: str) -> tuple[str, str]:
-    """A fact that explains the scheduler's words, and what to do; either may be empty."""
+    """Return a fact that explains one of the scheduler's reasons, and what to do. Either may be empty."""
     bare = _bare(reason)
     if match := _RESOURCE.match(bare):
         return _shortage(world, pod, match[1])

@@ -20,7 +20,7 @@ MACHINE = "127.0.0.1"  # the address that policies see of every client on this m
 
 
 def closed(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
-    """The first port of the service at which policies let nobody in; None: there is none."""
+    """Explain the first port of the Service at which NetworkPolicies admit no client, or return None."""
     for pod in pods:
         policies = _policies(world, pod)
         for port in resolve_ports(service, pod):
@@ -35,7 +35,7 @@ def closed(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
 
 
 def closed_to_machine(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
-    """The first port at which policies keep out the clients of an Ingress."""
+    """Explain the first port at which NetworkPolicies block the clients of an Ingress, or return None."""
     for pod in pods:
         if (known := Pod.of(pod)) is None:
             continue
@@ -50,7 +50,7 @@ def closed_to_machine(world: World, service: Obj, pods: Sequence[Obj]) -> Cause 
 
 
 def unheard(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
-    """The first port of the service at which no program of a pod listens."""
+    """Explain the first port of the Service at which no program of a pod can be reached, or return None."""
     about = f"service/{meta.name_of(service)}"
     for pod in pods:
         if not _is_seen(world, pod):
@@ -75,12 +75,14 @@ def unheard(world: World, service: Obj, pods: Sequence[Obj]) -> Cause | None:
 
 
 def _is_seen(world: World, pod: Obj) -> bool:
-    """Another runtime may have a network stack of its own, of whose sockets the kernel knows nothing."""
+    """Tell whether the pod's listening sockets are known. Another runtime may have its own network stack, whose
+    sockets the kernel does not see.
+    """
     return pod["status"].get("podIP") in world.listening and not pod["spec"].get("runtimeClassName")
 
 
 def facts(world: World, service: Obj, pods: Sequence[Obj]) -> tuple[str, ...]:
-    """What may keep clients away, although there are endpoints."""
+    """List what may keep clients from a Service that has endpoints."""
     policies = {meta.name_of(each): each for pod in pods for each in _policies(world, pod)}
     limits = [f"only clients that networkpolicy/{name} admits reach its pods" for name in sorted(policies)]
     limits += [
@@ -91,7 +93,9 @@ def facts(world: World, service: Obj, pods: Sequence[Obj]) -> tuple[str, ...]:
 
 
 def _undeclared(service: Obj, pods: Sequence[Obj]) -> list[str]:
-    """Declaring ports is optional, but who declares some has rarely forgotten the one that matters."""
+    """Describe the target ports that the pods do not declare. Declaring ports is optional, but a pod that declares
+    some rarely omits the one that matters.
+    """
     declared = {port["containerPort"] for port in container_ports(pods)}
     wanted = {port.port for pod in pods for port in resolve_ports(service, pod)}
     known = ", ".join(map(str, sorted(declared)))
@@ -103,7 +107,7 @@ def _undeclared(service: Obj, pods: Sequence[Obj]) -> list[str]:
 
 
 def _policies(world: World, pod: Obj) -> list[Obj]:
-    """Those that say who reaches the pod."""
+    """List the NetworkPolicies that govern ingress to the pod."""
     table = world.once(_ingress_policies, lambda: _ingress_policies(world))
     return [policy for _, policy in sorted(table.selecting("", meta.labels(pod)))]
 
@@ -126,7 +130,7 @@ def _types(policy: Obj) -> Sequence[str]:
 
 
 def _opens(policy: Obj, pod: Obj, protocol: str, number: int) -> bool:
-    """To anybody at all."""
+    """Tell whether a policy opens this port of the pod to any client at all."""
     for rule in policy["spec"].get("ingress") or ():
         ports = rule.get("ports")
         if not ports or any(_matches(each, pod, protocol, number) for each in ports):

@@ -14,7 +14,7 @@ HEADLESS = "None"
 
 
 def is_answered_by_nodes(service: Obj) -> bool:
-    """The cluster's DNS needs no pods."""
+    """Tell whether this is the cluster's DNS Service, which the nodes answer without any pods."""
     return (meta.namespace_of(service), meta.name_of(service)) == SERVICE
 
 
@@ -29,7 +29,7 @@ def problems(service: Obj, ready: int) -> tuple[str, ...]:
 
 
 def of_pods(world: World, stateful_set: Obj) -> tuple[str, ...]:
-    """The service that it names gives them theirs."""
+    """Return a note if a StatefulSet's pods have no DNS names because the Service that it names is missing."""
     name = stateful_set["spec"].get("serviceName")
     if not name or not world.knows("services") or world.get("services", name) is not None:
         return ()
@@ -37,7 +37,7 @@ def of_pods(world: World, stateful_set: Obj) -> tuple[str, ...]:
 
 
 def alias(world: World, service: Obj) -> Cause:
-    """An ExternalName."""
+    """Explain a Service of the type ExternalName."""
     about, target = f"service/{meta.name_of(service)}", str(service["spec"].get("externalName"))
     if _is_address(target):
         return Cause(

@@ -1,4 +1,4 @@
-"""Why a service has nobody to send to, or is not found by its name. Pure."""
+"""Why a service has no endpoints, or is not found by its name. Pure."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def explain(world: World, service: Obj) -> Cause:
 
 
 def well_pods(world: World, service: Obj) -> list[Obj]:
-    """The pods that it leads to."""
+    """List the healthy pods that the Service selects."""
     selector = service["spec"].get("selector")
     matching = world.selected("pods", {"matchLabels": selector}) if selector else []
     return [pod for pod in matching if pods.is_well(pod)]
@@ -111,7 +111,7 @@ def _nobody(world: World, about: str, selector: dict[str, str]) -> Cause:
 
 
 def _wrong_port(service: Obj, matching: list[Obj]) -> tuple[str, ...]:
-    """A targetPort by name that no container declares."""
+    """Describe each named targetPort that no container declares."""
     names = {port.get("name") for port in container_ports(matching)}
     wrong = [
         port["targetPort"]

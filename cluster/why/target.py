@@ -1,4 +1,4 @@
-"""What is asked about: `deployment/web`, `deploy web`, `po/x`. And who explains it."""
+"""Parse a target such as `deployment/web`, `deploy web` or `po/x`, and call the module that explains it."""
 
 from __future__ import annotations
 

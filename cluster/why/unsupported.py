@@ -23,7 +23,7 @@ _OF_BALSA = GIT_VERSION[GIT_VERSION.index("+") :]  # the end of a node's kubelet
 
 
 def noted(world: World, resource: str, obj: Obj, cause: Cause) -> Cause:
-    """Add them to the facts of an explanation, unless it has named them."""
+    """Add the object's unsupported features to the facts of an explanation, unless it names them already."""
     facts = [
         each
         for each in dict.fromkeys(_facts(world, resource, obj))
@@ -64,7 +64,9 @@ def _own(world: World, resource: str, obj: Obj) -> list[Finding]:
 
 
 def _in_pod(world: World, pod: Obj) -> list[Finding]:
-    """Ask for the pod's node, or for any node of Balsa while it has none."""
+    """List the pod's features that its node does not support, or that any node of Balsa does not while it is
+    unscheduled.
+    """
     name = meta.nested(pod, "spec", "nodeName")
     for node in [world.get("nodes", name)] if name else world.all("nodes"):
         about = meta.nested(node, "status", "nodeInfo", default={})

@@ -1,4 +1,4 @@
-"""Why a workload has not the pods that it asks for. Pure.
+"""Why a workload does not have the pods that it asks for. Pure.
 
 deployment → its newest replica set → that one's pods; statefulset, daemonset, job → their pods; cronjob → its
 latest jobs. Pods that cannot even be made are told by the owner's conditions and events: quota, admission.
@@ -30,7 +30,7 @@ RESOURCES = (
 
 
 def roots(world: World) -> Iterator[tuple[str, Obj]]:
-    """The workloads that no other one owns."""
+    """Yield the workloads that have no controller, each with its resource."""
     for resource in RESOURCES:
         for each in world.all(resource):
             if meta.controller_of(each) is None:
@@ -58,7 +58,9 @@ def _all_pods(world: World, obj: Obj) -> list[Obj]:
 
 
 def _unseen(world: World, obj: Obj, about: str) -> Cause | None:
-    """Its controller has not seen its latest form."""
+    """Return a cause if no controller manager runs, or if the controller has not seen the object's latest
+    generation.
+    """
     silence_s = world.silence_s(*MANAGER_LEASE)
     observed = (obj.get("status") or {}).get("observedGeneration")
     stale = observed is not None and observed < obj["metadata"].get("generation", 0)
@@ -81,7 +83,7 @@ def _unseen(world: World, obj: Obj, about: str) -> Cause | None:
 
 
 def _refusal(world: World, obj: Obj, about: str, missing: int) -> Cause | None:
-    """Its pods cannot be made."""
+    """Explain why the workload's pods cannot be created, or return None if no refusal is reported."""
     condition = meta.condition(obj, "ReplicaFailure") or {}
     message = str(condition.get("message", "")) if condition.get("status") == "True" else ""
     message = message or world.last_message(obj, *REFUSALS)
@@ -173,7 +175,9 @@ def _revision(replica_set: Obj) -> int:
 
 
 def _stateful_set(world: World, obj: Obj, about: str) -> Cause:
-    """In order: the first that is not ready holds up all that come after it."""
+    """Explain a StatefulSet. If its pods are created in order, the first that is not ready holds up all
+    later ones.
+    """
     wanted, status = obj["spec"].get("replicas", 1), obj.get("status") or {}
     cause = _pods_of(world, obj, about, wanted, status.get("readyReplicas", 0))
     facts = [*cause.facts, *service_names.of_pods(world, obj)]

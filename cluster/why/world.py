@@ -35,7 +35,7 @@ KINDS = {
     "namespaces": "Namespace",
 }
 
-# An explanation can do without these, and says that it has.
+# An explanation can do without these resources, and then says that they are missing.
 OPTIONAL = frozenset(
     {"events", "leases", "allpods", "nodes", "namespaces", "resourcequotas", "networkpolicies"}
 )
@@ -74,8 +74,10 @@ class World:
         processes: Mapping[str, Process] | None = None,
         runs_host_files: Callable[[str], bool] = lambda _: False,
     ) -> None:
-        """`objects` by resource; `complaints`: what could not be read, and why; `runs_host_files`: whether an image
-        is a name only, and its containers run the programs of this machine."""
+        """Index the objects that were read. `objects` is keyed by resource, and `complaints` says what could not be
+        read and why. `runs_host_files` tells whether an image is only a name, whose containers run the programs of
+        this machine.
+        """
         self.namespace = namespace
         self.now_s = now_s
         self.complaints = list(complaints)
@@ -85,7 +87,7 @@ class World:
         self.taken_ports: Sequence[TakenPort] = ()
         self.last_lines: Callable[[Obj, Obj], Sequence[str]] = lambda _pod, _container_status: ()
         self.unseen: Mapping[str, str] = {}  # by resource, why it could not be read
-        self.is_present = True  # of the past, the processes are not known
+        self.is_present = True  # this is false for a past state, whose processes are not known
         self._objects = objects
         self._computed: dict[Hashable, Any] = {}  # bounded by the questions of one command
         self._by_name = _by_name(objects)
@@ -112,11 +114,13 @@ class World:
             raise CannotSee(self.unseen[resource])
 
     def knows(self, resource: str) -> bool:
-        """Whether it could be read: what is not there and what may not be seen are two things."""
+        """Tell whether a resource could be read, which distinguishes missing objects from forbidden ones."""
         return resource in self._objects
 
     def once(self, question: Hashable, compute: Callable[[], _T]) -> _T:
-        """Compute only once what would read all objects again for each of many."""
+        """Compute an answer once and cache it under `question`, so that not all objects are read again for each of
+        many.
+        """
         if question not in self._computed:
             self._computed[question] = compute()
         answer: _T = self._computed[question]
@@ -151,7 +155,7 @@ class World:
         return [each for each in narrowest if selector.matches(meta.labels(each))]
 
     def events(self, obj: Obj, *reasons: str) -> list[Obj]:
-        """About it, the latest first."""
+        """List the events about an object, latest first, and only those with one of `reasons` if any are given."""
         uid, name = meta.uid_of(obj), meta.name_of(obj)
         keys = [("uid", uid), ("no uid", name)] if uid else [("name", name)]
         about = (event for key in keys for event in self.having("events", _involved, key))
@@ -166,7 +170,9 @@ class World:
         return next(iter(self.having("leases", _place, (namespace, name))), None)
 
     def silence_s(self, name: str, namespace: str) -> float | None:
-        """For how long the lease's holder has been silent beyond doubt; None: it is alive, or unknown."""
+        """Return for how long a clearly stale lease has not been renewed, or None if its holder is alive or
+        unknown.
+        """
         spec = (self.lease(name, namespace) or {}).get("spec") or {}
         renewed_s = meta.parse_time(spec.get("renewTime"))
         if renewed_s is None:
@@ -193,7 +199,9 @@ def _place(obj: Obj) -> list[tuple[str, str]]:
 
 
 def _involved(event: Obj) -> list[tuple[str, str | None]]:
-    """The name counts only where the event or the object has no uid."""
+    """Return the index keys of the object that an event is about. The name counts only if the event or the object
+    has no UID.
+    """
     about = event.get("involvedObject") or {}
     name = about.get("name")
     return [("uid", about["uid"]) if about.get("uid") else ("no uid", name), ("name", name)]
@@ -205,7 +213,7 @@ def event_time_s(event: Obj) -> float:
 
 
 def age(world: World, text: str | None) -> str:
-    """How long ago: 4s, 5m, 3h, 2d."""
+    """Format the time since a timestamp, such as 4s, 5m, 3h or 2d."""
     at_s = meta.parse_time(text)
     if at_s is None:
         return "an unknown time"

@@ -29,7 +29,7 @@ from cluster.bench.result import Objective, Result
 # The p99 that Kubernetes promises (SIG Scalability's SLOs): of a write, of a namespace's list, of a pod's start.
 WRITE_OBJECTIVE_S, LIST_OBJECTIVE_S, START_OBJECTIVE_S = 1.0, 30.0, 5.0
 START_RATE, START_CLIENTS = 5.0, 16  # of the single pods that start while the cluster rests
-POD_BYTES = 8 * 1024  # what a pod and its share of all else keep in the store
+POD_BYTES = 8 * 1024  # a pod and its share of other objects take this much in the store
 STALL_S = 300.0
 POLL_S, DELETION_POLL_S = 0.1, 0.5
 
@@ -42,7 +42,9 @@ class _Counter:
 
 
 class ClusterLoad:
-    """`home` holds the probes. `namespaces` hold the load, and are the caller's to remove after a failure."""
+    """Runs the phases of cluster-load. `home` holds the probes. `namespaces` hold the load, and the caller must
+    remove them after a failure.
+    """
 
     def __init__(self, home: Namespace, pods: int, stop: asyncio.Event, pids: Pids = dict) -> None:
         self._home, self._server, self._pods, self._stop, self._pids = home, home.server, pods, stop, pids
@@ -124,7 +126,9 @@ class ClusterLoad:
         return found
 
     async def _delete(self, gone: _Counter) -> None:
-        """Count a namespace's pods as they go, but the last one only with the namespace."""
+        """Delete the load's namespaces, and count their pods as they disappear. The last pod of each counts only
+        once the namespace is gone.
+        """
         left = {each: self._pods_in(number) for number, each in enumerate(self.namespaces)}
         with HttpClient(self._server, timeout_s=TIMEOUT_S) as client:
             for namespace in left:
@@ -139,7 +143,9 @@ class ClusterLoad:
                     await asyncio.sleep(DELETION_POLL_S / max(len(left), 1) ** 0.5)
 
     async def _count_pods(self) -> int:
-        """Controllers may be busy creating the pods of a large load for minutes before they report any as ready."""
+        """Count the pods that exist. Under a large load, controllers may create pods for minutes before they report
+        any as ready.
+        """
         with HttpClient(self._server, timeout_s=TIMEOUT_S) as client:
             return sum([await namespace.count(client, "pod") for namespace in self.namespaces])
 
@@ -154,7 +160,9 @@ class ClusterLoad:
         *works: Work | asyncio.Task[None],
         ends_with: asyncio.Task[None] | None = None,
     ) -> Result:
-        """Do the work beside the probes, until `done` has counted these pods."""
+        """Run and measure `works` alongside the probes, until `done` has counted `pods` pods or `ends_with` has
+        finished.
+        """
         processes, probes, cpu_s = Processes(self._pids), Probes(self._server), process_time()
         config_map = f"{self._home.collection(plan.CONFIG_MAP)}/{objects.name(0)}"
         probing = (probes.write(config_map), probes.list(self.namespaces[0].collection("deployment")))

@@ -15,7 +15,7 @@ from cluster.bench.result import Point, Usage, percentiles_ms
 from cluster.supervisor import process_table
 
 WRITE_INTERVAL_S, LIST_INTERVAL_S = 0.2, 1.0
-TIMEOUT_S = 60.0  # that of an API server; a slow answer misses an objective, and is no failure
+TIMEOUT_S = 60.0  # this is an API server's timeout; a slow answer misses an objective, but is no failure
 MERGE_PATCH = "application/merge-patch+json"
 MAX_POINTS = 240
 
@@ -23,7 +23,7 @@ Pids = Callable[[], Mapping[str, int]]
 
 
 class Probes:
-    """`write` and `list` run until they are cancelled."""
+    """Measures the latency of the API during a phase. `write` and `list` run until they are cancelled."""
 
     def __init__(self, server: Server) -> None:
         self.began_s = monotonic()
@@ -61,7 +61,7 @@ class Probes:
         return True
 
     def mark(self, pods: int, is_last: bool = False) -> None:
-        """Note how many pods are done. When there are too many points, each two of them become one."""
+        """Record how many pods are done. At MAX_POINTS points, neighbouring points are merged in pairs."""
         passed_s = monotonic() - self.began_s
         if is_last or passed_s >= (len(self._marks) + 1) * self._point_s:
             self._marks.append((passed_s, pods, self.errors.total(), self._recent))

@@ -19,7 +19,7 @@ Key = tuple[str, str]  # a namespace and a name
 
 
 class ReadyPods:
-    """`count` is of the Deployments `keys`, at `generation`."""
+    """Keeps `count` at the number of ready pods that the Deployments `keys` have at `generation`."""
 
     def __init__(self, server: Server, run: str, keys: Collection[Key], generation: int) -> None:
         self.count = 0
@@ -28,7 +28,9 @@ class ReadyPods:
         self._collection = f"/apis/apps/v1/deployments?labelSelector={objects.LABEL}%3D{run}"
 
     async def follow(self) -> None:
-        """Until cancelled. The probes count the failures of the API, so here they only begin another list."""
+        """List and watch until cancelled. A failure of the API only starts another list, since the probes count
+        failures.
+        """
         while True:
             with suppress(Failed):
                 await self._watch(await self._list())

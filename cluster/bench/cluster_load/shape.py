@@ -18,7 +18,7 @@ NAMESPACE_PODS = 3000
 LARGE, MEDIUM, SMALL = 250, 30, 5
 # The labels of Balsa's simulated nodes and of kwok's.
 SIMULATED = (("balsa.dev/hollow", "true"), ("type", "kwok"))
-SPARE_SHARE = 0.05  # of the pods, for which the nodes need room besides: a rollout surges
+SPARE_SHARE = 0.05  # the nodes need room for this share of extra pods, since a rollout surges
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +73,7 @@ def _pod_capacity(node: Object) -> int:
 
 
 def on_nodes(spec: Object, selector: dict[str, str]) -> Object:
-    """Keep a pod's spec to the simulated nodes; those of kwok have a taint."""
+    """Restrict a pod's spec to the simulated nodes, and tolerate the taint that those of kwok have."""
     toleration = {"key": "kwok.x-k8s.io/node", "operator": "Exists", "effect": "NoSchedule"}
     return {**spec, "nodeSelector": selector, "tolerations": [toleration]}
 

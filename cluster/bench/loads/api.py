@@ -96,7 +96,7 @@ class List(ApiLoad):
 
 
 class Patch(ApiLoad):
-    """A patch is JSON, also from a client that asks for protobuf."""
+    """A load that patches objects. A patch is JSON, even from a client that asks for protobuf."""
 
     _PATCH = Template(objects.annotation_patch())
 
@@ -106,14 +106,14 @@ class Patch(ApiLoad):
 
 
 class Apply(ApiLoad):
-    """Each request changes an annotation of the pod template, so none is a no-op."""
+    """A load of server-side applies. Each request changes an annotation of the pod template, so none is a no-op."""
 
     def __init__(self, namespace: Namespace, step: Step) -> None:
         super().__init__(namespace, step)
         self._template = Template(self._object)
 
     async def _fill(self) -> None:
-        """Apply them too, so that all their fields have one manager."""
+        """Create the initial objects by apply too, so that all their fields have one manager."""
         with self.client(0) as client:
             for number in range(self._step.objects):
                 await self.request(client, number, 0.0)

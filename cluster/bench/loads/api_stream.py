@@ -81,7 +81,9 @@ async def follow_json(server: Server, path: str, object_bytes: int, watcher: Wat
 
 
 async def follow_protobuf(server: Server, path: str, object_bytes: int, watcher: Watcher) -> None:
-    """Decode each frame as far as the object's metadata: all of a pod would take Python longer than the server."""
+    """Follow a protobuf watch. Each frame is decoded only as far as the object's metadata, since a whole pod would
+    take Python longer than it takes the server.
+    """
     target = f"{path}&resourceVersion={watcher.position}"
     async with opened(server, target, protobuf.MEDIA_TYPE, object_bytes) as stream:
         watcher.is_open()

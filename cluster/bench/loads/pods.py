@@ -22,13 +22,15 @@ from cluster.bench.namespace import FORBIDDEN, NOT_FOUND, Namespace, ask
 from cluster.bench.objects import Object, Template
 
 SCHEDULING_TIMEOUT_S, START_TIMEOUT_S = 15.0, 120.0
-POD_WRITE_BYTES = 16 * 1024  # all its states and events
+POD_WRITE_BYTES = 16 * 1024  # all states and events of one pod take this much
 UNDER_WAY = ("ContainerCreating", "PodInitializing")
 
 
 @dataclass(slots=True)
 class Awaited:
-    """A pod that a client waits for. `outcome`: when it got far enough, or why it will not."""
+    """A pod that a client waits for. `outcome` gives the time at which it reached the awaited state, or why it will
+    not.
+    """
 
     outcome: asyncio.Future[float | Failed]
     gone: asyncio.Event = field(default_factory=asyncio.Event)
@@ -66,7 +68,8 @@ class PodLoad(Load[HttpClient]):
         except Failed as error:
             if error.code != FORBIDDEN or "PodSecurity" not in str(error):
                 raise
-            # Only where it is asked for: a seccomp filter and another user are part of what is measured.
+            # The restricted pod is used only where it is required, since a seccomp filter and another user
+            # affect the measurement.
             self._template = Template(objects.restricted(self._pod))
             await super().prepare()
 
@@ -127,7 +130,7 @@ class PodStart(PodLoad):
     goal, timeout_s, grace_s = "running", START_TIMEOUT_S, 1
 
     def __init__(self, namespace: Namespace, image: str, placed: Callable[[Object], Object] = dict) -> None:
-        """`placed` may add to the pod's spec where it shall run."""
+        """Prepare the pod that the load starts. `placed` may add to the pod's spec where it is to run."""
         pod = objects.pod_to_start(namespace.run, image)
         super().__init__(namespace, {**pod, "spec": placed(pod["spec"])})
 
@@ -136,7 +139,7 @@ class PodStart(PodLoad):
 
 
 def obstacle(pod: Object) -> Failed | None:
-    """Return what keeps a pod from getting on, if waiting is unlikely to help."""
+    """Return what keeps a pod from starting, if waiting is unlikely to help."""
     status = pod["status"]
     for each in status.get("conditions") or ():
         if each["type"] == "PodScheduled" and each["status"] == "False":

@@ -16,9 +16,9 @@ from cluster.bench.loads.watching import Watcher, Watchers
 from cluster.bench.plan import Step
 from store.component.protobuf import fields
 
-REVISION_BYTES = 200  # that a store needs for a revision beside its value
-LEASE_TTL_S = 60  # so those of a run that is killed go by themselves
-MAX_OPEN_LEASES = 10_000  # that are remembered; further ones that a failure leaves have to expire
+REVISION_BYTES = 200  # a store needs this much for a revision beside its value
+LEASE_TTL_S = 60  # the leases of a killed run expire by themselves
+MAX_OPEN_LEASES = 10_000  # this many are remembered; further leases that a failure leaves have to expire
 _CREATED, _CANCELED, _CANCEL_REASON, _EVENTS = 3, 4, 6, 11  # fields of a WatchResponse
 
 C = TypeVar("C", bound=Client[Any])
@@ -69,7 +69,9 @@ class Txn(GrpcLoad):
 
 
 class Lease(GrpcLoad):
-    """The IDs are chosen here, so that a lease whose grant was not answered can still be revoked."""
+    """A load on leases. It chooses the IDs itself, so that a lease whose grant was not answered can still be
+    revoked.
+    """
 
     unit = "leases"
 

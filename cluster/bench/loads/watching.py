@@ -41,7 +41,9 @@ Follow = Callable[[Watcher], Coroutine[Any, Any, None]]
 
 
 class Watchers:
-    """`follow` reads one stream until it raises Failed; then the watch is resumed, as an informer does."""
+    """The watchers of a load. `follow` reads one stream until it raises Failed; then the watch is resumed, as an
+    informer does.
+    """
 
     def __init__(self, load: Load[Any], follow: Follow) -> None:
         self.written = 0  # acknowledged writes, of which every watcher is owed an event
@@ -50,7 +52,7 @@ class Watchers:
         self._tasks: list[asyncio.Task[None]] = []
 
     async def open(self, count: int, position: Any) -> None:
-        """Return when all of them watch. Raises Failed."""
+        """Open `count` watches, and return when all of them are established. Raises Failed."""
         for first in range(0, count, OPEN_AT_ONCE):
             more = [
                 Watcher(self._load, each, position) for each in range(first, min(first + OPEN_AT_ONCE, count))

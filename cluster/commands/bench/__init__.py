@@ -88,7 +88,8 @@ def run(args: Namespace) -> int:
     if args.list:
         print(re.sub(r"(?m)^  ", "", WORKLOADS))
         return 0
-    from cluster.commands.bench import session  # with the generator, which --help and completion do without
+    # This imports the generator, which --help and completion do not need.
+    from cluster.commands.bench import session
 
     try:
         return session.clean(args) if args.clean else session.measure(args)

@@ -46,7 +46,9 @@ NEEDS = {
 
 
 def measure(args: Namespace) -> int:
-    """Raises BadUsage and BadPlan before anything is measured, and ClusterError."""
+    """Run the benchmark that the arguments describe, and return the exit status. Raises BadUsage and BadPlan before
+    anything is measured, and ClusterError.
+    """
     settings = _settings(args)
     baseline = _baseline(args.compare, settings.steps) if args.compare else None
     report_path, save_path = _place(args.report, files.REPORT_MARK), _place(args.save, result.FILE_MARK)
@@ -100,7 +102,9 @@ def clean(args: Namespace) -> int:
 
 
 class _Screen:
-    """The table goes to stdout, unless that is for JSON or YAML; the progress goes to stderr."""
+    """Prints a run's output. The table goes to stdout, unless that is for JSON or YAML; the progress goes to
+    stderr.
+    """
 
     def __init__(self, is_for_programs: bool, table: text.Table, target: str) -> None:
         self._out, self._table = sys.stderr if is_for_programs else sys.stdout, table
@@ -170,7 +174,7 @@ def _sides(args: Namespace) -> list[str]:
     for flag, needed in NEEDS.items():
         if getattr(args, flag) is not None and not getattr(args, needed):
             raise BadUsage(f"--{flag} needs --{needed}")
-    if args.kubeconfig == "":  # a variable that is not set must not choose the own cluster
+    if args.kubeconfig == "":  # an unset shell variable must not select the user's own cluster
         raise BadUsage("--kubeconfig needs a file")
     sides = [side for side, given in ((STORE, args.endpoints), (API, args.kubeconfig)) if given]
     if sides or not spec_file.is_store_only(Home.find()):

@@ -42,7 +42,7 @@ class Trial:
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What decides the remedy."""
+    """The facts about this machine that decide which remedy is suggested."""
 
     is_root: bool
     has_systemd: bool

@@ -66,7 +66,9 @@ def examine(home: Home) -> list[Finding]:
 
 
 def _guarded(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Finding]:
-    """Turn the failure of a check into its finding: the machines that break one need the others most."""
+    """Run a check, and turn an exception into a finding, since a machine that breaks one check needs the others
+    most.
+    """
     try:
         yield from check()
     except Exception as error:
@@ -224,7 +226,7 @@ def _etcd(home: Home) -> Iterator[Finding]:
     """Ask the existing etcd of the nearby cluster, if it has one."""
     try:
         spec = spec_file.load(home)
-    except ClusterError:  # which every other command names
+    except ClusterError:  # every other command reports this error
         return
     if spec is None or not spec.etcd_servers:
         return

@@ -10,7 +10,7 @@ AS_ROOT = 'sudo "$(command -v balsa)" up'  # sudo has a PATH of its own
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`but`: what does not work for it; none: all is well."""
+    """The result of one check. `but` lists what does not work, and is empty if all is well."""
 
     what: str
     how: str
@@ -23,5 +23,5 @@ class Finding:
 
 
 def remedy(command: str) -> str:
-    """Word the line that tells how a "no" becomes a "yes"."""
+    """Format the line that tells the user how to enable what is missing."""
     return f"to change that: {command}"

@@ -1,4 +1,4 @@
-"""How far an image is: one moving line on a terminal, and nothing elsewhere.
+"""Show the progress of an image: one moving line on a terminal, and nothing elsewhere.
 
 docker.io/library/nginx:latest  ━━━━━━━━━━━────────  31.2 of 68.7 MiB
 """

@@ -43,7 +43,7 @@ def open_store(home: Home | None = None) -> Store:
 
 
 def ls(home: Home, args: Namespace, commands: Mapping[str, str] | None = None) -> int:
-    """Print the stored images, and by name what runs in place of others."""
+    """Print the stored images, and the commands that are set to run in place of other images."""
     commands = commands or {}
     store = open_store(home)
     used = uses.in_use(store.root)
@@ -166,14 +166,14 @@ async def load_archive(store: Store, home: Home, file: Path, name: str, *, quiet
 
 
 def _copy_to_other_machines(home: Home) -> None:
-    """Return when the other control-plane machines have what was loaded."""
+    """Ask the other control-plane machines to copy the loaded images, and wait until they have."""
     if not (home.role().is_server and home.is_running()) or (spec := spec_file.load(home)) is None:
         return
     client, body = ClusterClient(home, spec), {"machine": spec.own_server().name}
 
     def copy(server: Server) -> list[str]:
         try:
-            other_servers.ask(client, server, "/roster")  # briefly, since it may be off
+            other_servers.ask(client, server, "/roster")  # this fails quickly if the machine is off
             return [
                 f"{server.name}: {each}"
                 for each in other_servers.ask(client, server, "/images", body, COPY_TIMEOUT_S)

@@ -70,13 +70,17 @@ async def _fetch(home: Home, images: Sequence[str | Path], mode: PullMode) -> No
 
 
 async def _is_here(store: Store, reference: str) -> bool:
-    """Nodes take an image from Docker or Podman by themselves."""
+    """Tell whether the image is in the image store, or in Docker or Podman, from which nodes take images by
+    themselves.
+    """
     finder = engines.Finder(() if is_offline() else engines.of_machine())
     return store.find(reference) is not None or (await finder.find(reference))[1] is not None
 
 
 async def _pull(store: Store, home: Home, reference: str, mode: PullMode) -> None:
-    """Where no registry can be reached, a cluster may do without the image, as it does for a pod."""
+    """Pull an image. In automatic mode an unreachable registry only causes a warning, since the cluster may do
+    without the image, as it does for a pod.
+    """
     try:
         await commands.pull_image(store, home, reference)
     except ClusterError as error:
