@@ -33,7 +33,10 @@ def value(secret: Object, key: str) -> str:
 
 
 def expires_in_s(secret: Object, now: float) -> float | None:
-    """None for a token without end. An end that cannot be read has been reached."""
+    """Return the seconds until a bootstrap token expires, or None if it never does.
+
+    An unreadable expiration counts as past.
+    """
     text = value(secret, "expiration")
     if not text:
         return None
@@ -42,7 +45,7 @@ def expires_in_s(secret: Object, now: float) -> float | None:
 
 
 def signature(content: str, token_id: str, secret: str) -> str:
-    """A JWS without its content (RFC 7515, appendix F), HS256 with the token's secret."""
+    """Return a detached JWS of `content` (RFC 7515, appendix F), signed by HS256 with the token's secret."""
     header = _base64url(json.dumps({"alg": "HS256", "kid": token_id}, separators=(",", ":")).encode())
     signed = f"{header}.{_base64url(content.encode())}".encode()
     return f"{header}..{_base64url(hmac.digest(secret.encode(), signed, hashlib.sha256))}"
@@ -53,7 +56,7 @@ def _base64url(raw: bytes) -> str:
 
 
 def signed(config_map: Object, tokens: Iterable[Object], now: float) -> Object:
-    """cluster-info with the signatures of all tokens that may sign, and no others."""
+    """Return the cluster-info ConfigMap with the signatures of all tokens that may sign, and no others."""
     data = config_map.get("data") or {}
     kept = {key: text for key, text in data.items() if not key.startswith(SIGNATURE_PREFIX)}
     content = data.get(KUBECONFIG, "")

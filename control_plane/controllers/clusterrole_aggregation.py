@@ -14,7 +14,10 @@ from control_plane.controllers.controller import Controller, named
 
 
 def aggregate(role: Object, roles: Iterable[Object]) -> list[Object] | None:
-    """The rules, each once, by selector and then by role name; None for a role that does not aggregate."""
+    """Return the rules that a ClusterRole aggregates, or None if it does not aggregate.
+
+    Each rule occurs once. They are ordered by selector and then by role name.
+    """
     wanted = meta.nested(role, "aggregationRule", "clusterRoleSelectors")
     if not wanted:
         return None

@@ -43,14 +43,17 @@ class Controller(ABC):
 
     @abstractmethod
     async def reconcile(self, key: str) -> float | None:
-        """Bring the object `key` names ("namespace/name") to its plan; seconds until the next look, or None."""
+        """Reconcile the object with this key ("namespace/name").
+
+        Return the seconds until it is requeued, or None.
+        """
 
     async def begin(self) -> None:  # noqa: B027 - few loops have anything
         """Do what a new cluster waits for, before the informers of all loops keep the API busy. It may fail or be
         cancelled: `run` comes to the same work."""
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Wait for the informers to sync, then run the workers until cancelled."""
         for informer in self.informers:
             await informer.wait_synced()
         try:
@@ -66,14 +69,17 @@ class Controller(ABC):
             self.queue.shut_down()
 
     def informer(self, gvr: GVR, optional: bool = False) -> Informer:
-        """The shared informer; `run` waits for it. `optional`: the kind need not be served."""
+        """Return the shared informer of a resource, and have `run` wait for it.
+
+        If `optional`, the resource need not be served.
+        """
         informer = self.context.informers.informer(gvr, optional=optional)
         if informer not in self.informers:
             self.informers.append(informer)
         return informer
 
     def reconcile_each(self, informer: Informer) -> None:
-        """Every change of an object is a reason to look at it."""
+        """Enqueue each of the informer's objects when it is added, changed or deleted."""
         informer.add_handler(
             on_add=self.enqueue,
             on_update=lambda _, new: self.enqueue(new),
@@ -81,7 +87,9 @@ class Controller(ABC):
         )
 
     def reconcile_owner(self, informer: Informer, kind: str) -> None:
-        """Every change of an object is a reason to look at the `kind` that controls it, before and after."""
+        """Enqueue an object's controller of this `kind` whenever the object changes, both the old one and the new
+        one.
+        """
 
         def enqueue(obj: Object) -> None:
             owner = meta.controller_of(obj)
@@ -99,5 +107,5 @@ class Controller(ABC):
 
 
 def named(informer: Informer, key: str) -> Object | None:
-    """The object of a queue's key."""
+    """Return the informer's object with this workqueue key, or None."""
     return informer.get(*meta.split_key(key))

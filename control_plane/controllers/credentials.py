@@ -41,7 +41,9 @@ class AccountToken:
         return self._token
 
     def refused(self, token: str) -> None:
-        """The server does not know it: the account was recreated, or the signing key changed."""
+        """Forget a token that the server rejected, as after the account was recreated or the signing
+        key changed.
+        """
         if token == self._token:
             self._token = ""
 
@@ -110,7 +112,7 @@ class AccountTransport:
             yield stream
 
     async def close(self) -> None:
-        """The connections are shared; their owner closes them."""
+        """Do nothing: the connections are shared, and their owner closes them."""
 
 
 def _with(headers: Mapping[str, str], token: str) -> dict[str, str]:
@@ -118,6 +120,9 @@ def _with(headers: Mapping[str, str], token: str) -> dict[str, str]:
 
 
 def client_for(client: Client, bare: Transport, account: str) -> Client:
-    """`bare`: a transport to the same server that shows no certificate."""
+    """Return a client that acts as a service account.
+
+    `bare` is a transport to the same server that presents no certificate.
+    """
     transport = AccountTransport(bare, AccountToken(client, account))
     return Client(transport=transport, clock=client.clock, rng=client.random, user_agent=client.user_agent)

@@ -57,7 +57,7 @@ class Catalog:
 
 
 async def served_resources(client: Client) -> list[Served]:
-    """Every resource (not subresource), once per group. Raises StatusError, ConnectionFailed."""
+    """List every resource once per group, without subresources. Raises StatusError or ConnectionFailed."""
     return _resources(await _groups(client))
 
 

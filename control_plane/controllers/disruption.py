@@ -52,8 +52,11 @@ class Expected:
 
 
 def expected(budget: Object, matching: Sequence[Object], scale: int | None) -> Expected:
-    """`scale`: what the pods' controllers ask for together; None when some has no known scale. Raises
-    ValueError."""
+    """Return how many pods a budget expects, and how many must be healthy.
+
+    `scale` is the sum of the scales of the pods' controllers, or None if one is unknown. Raises ValueError if the
+    budget needs an unknown scale.
+    """
     spec = budget["spec"]
     maximum, minimum = spec.get("maxUnavailable"), spec.get("minAvailable")
     if maximum is not None:
@@ -245,7 +248,9 @@ class DisruptionController(Controller):
                 self.enqueue(budget)
 
     def _owner_changed(self, old: Object, new: Object) -> None:
-        """A budget reads no more of an owner than its scale and its own owner."""
+        """Handle an owner's update only if its scale or its own owner changed, since a budget reads
+        nothing else.
+        """
         if _scale_facts(old) != _scale_facts(new):
             self._owner_seen(new)
 

@@ -21,7 +21,11 @@ def identity(endpoint: Object) -> tuple[str, str]:
 def pack(
     slices: Sequence[Sequence[Object]], written: Sequence[bool], wanted: Sequence[Object]
 ) -> tuple[list[list[Object]], list[list[Object]]]:
-    """(what each slice holds then, what new ones hold). `written`: those that are written in any case."""
+    """Distribute the wanted endpoints over slices.
+
+    Return the contents of the existing slices and of the new ones. `written` marks the slices that are written in
+    any case.
+    """
     left = {identity(each): each for each in wanted}
     contents = [[left.pop(key) for old in each if (key := identity(old)) in left] for each in slices]
     rest = list(left.values())
@@ -47,7 +51,7 @@ def _fullest_first(contents: Sequence[list[Object]], which: set[int]) -> list[in
 
 
 def _fill(content: list[Object], rest: list[Object]) -> list[Object]:
-    """What did not fit."""
+    """Fill a slice's `content` from `rest`, and return the endpoints that did not fit."""
     room = MAX_ENDPOINTS - len(content)
     content += rest[:room]
     return rest[room:]

@@ -22,7 +22,7 @@ CAPACITY = 1000  # addresses; what does not fit is left out and said, as in Kube
 
 
 def plan(service: Object, backends: Sequence[Backend], current: Object | None) -> Object:
-    """The Endpoints object as it should be."""
+    """Return the Endpoints object that the service should have."""
     shown = [backend for backend in backends if backend.ready or not backend.terminating]
     labels = {**meta.labels(service), MANAGED_BY_LABEL: MANAGER}
     labels.pop(HEADLESS_LABEL, None)
@@ -49,7 +49,10 @@ def plan(service: Object, backends: Sequence[Backend], current: Object | None) -
 
 
 def subsets(backends: Iterable[Backend], bare: bool = False) -> list[Object]:
-    """Ports with the same backends share a subset. `bare`: backends without any port count too."""
+    """Group backends into subsets; ports with the same backends share one.
+
+    If `bare`, backends without ports count too.
+    """
     members = list(backends)
     offered = {backend.ports for backend in members}
     by_offers: dict[frozenset[tuple[Port, ...]], list[Port]] = {}
@@ -147,7 +150,9 @@ class EndpointsController(ServiceFollower):
             self._replaced[key] = meta.resource_version_of(current)
 
     def _endpoints_seen(self, found: Object) -> None:
-        """Look at Endpoints of ours whose service may have gone while this loop did not run."""
+        """Enqueue Endpoints that this controller manages, whose service may have been deleted while it
+        did not run.
+        """
         if not self.endpoints.synced and _is_ours(found) and named(self.services, meta.key_of(found)) is None:
             self.enqueue(found)
 

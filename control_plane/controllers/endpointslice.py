@@ -57,9 +57,13 @@ def plan(
     shares: topology_hints.Shares | None = None,
     is_taken: Callable[[str], bool] = lambda _: False,
 ) -> Plan:
-    """`backends`: by address family. `zones`: of the nodes; `shares`: how large each zone is. Slices are compared,
-    not rewritten: an unchanged one is in none of the three lists.
-    `is_taken` tells of names that other slices have."""
+    """Plan which EndpointSlices of a service to create, update and delete.
+
+    An unchanged slice is in none of the lists.
+
+    `backends` is keyed by address family. `zones` has each node's zone, and `shares` each zone's relative size.
+    `is_taken` tells whether another slice has a name.
+    """
     planned = Plan()
     left = list(current)
     for family in backends:
@@ -96,7 +100,7 @@ def _plan_family(
     slices: list[Object],
     is_taken: Callable[[str], bool],
 ) -> None:
-    """Slices of one address family; each holds endpoints with the same ports."""
+    """Add the slices of one address family to the plan. Each slice holds endpoints with the same ports."""
     new: list[tuple[Ports, list[Object]]] = []
     unused: list[Object] = []
     for ports in sorted({*groups, *map(_ports_of, slices)}):
@@ -128,7 +132,10 @@ def _plan_group(
     slices: Sequence[Object],
     unused: list[Object],
 ) -> list[list[Object]]:
-    """What is left for new slices. Those of which nothing is left are `unused`."""
+    """Plan the slices of one set of ports, and return the contents of new ones.
+
+    Slices that become empty are added to `unused`.
+    """
     held = [list(each.get("endpoints") or ()) for each in slices]
     written = [_slice(service, ports, old, each) != each for old, each in zip(held, slices, strict=True)]
     contents, new = pack(held, written, endpoints)
@@ -147,7 +154,7 @@ def _write(planned: Plan, service: Object, current: Object, ports: Ports, endpoi
 
 
 def _free_names(service: Object, family: str, taken: set[str]) -> Iterator[str]:
-    """Names that follow from what the slice is for: made twice, since the informer lags, the second one fails."""
+    """Yield unused slice names. They are deterministic, so that a second creation caused by informer lag fails."""
     for number in itertools.count():
         digest = template_hash({"uid": meta.uid_of(service), "family": family, "number": number}, 0)
         name = f"{meta.name_of(service)}-{digest[:8]}"
@@ -156,7 +163,7 @@ def _free_names(service: Object, family: str, taken: set[str]) -> Iterator[str]:
 
 
 def _slice(service: Object, ports: Ports, endpoints: list[Object], current: Object) -> Object:
-    """`current`, or its name and address family, with what it should be."""
+    """Build the desired slice, with the metadata and address family of `current`."""
     labels = {key: value for key, value in meta.labels(service).items() if key not in RESERVED_LABELS}
     labels |= {SERVICE_LABEL: meta.name_of(service), MANAGED_BY_LABEL: MANAGER}
     if not service_backends.has_address(service):
@@ -340,7 +347,7 @@ class EndpointSliceController(ServiceFollower):
             self.queue.add(ZONES)
 
     def _weigh_zones(self) -> None:
-        """Zones that grow or shrink move the endpoints of services that follow them."""
+        """Recompute the zones' shares. If they changed, enqueue the services with automatic topology hints."""
         shares = topology_hints.shares_of(self._parts)
         if shares != self.shares:
             self.shares = shares

@@ -47,7 +47,10 @@ def should_mirror(endpoints: Object, service: Object | None) -> bool:
 def plan(
     endpoints: Object | None, current: Iterable[Object], is_taken: Callable[[str], bool] = lambda _: False
 ) -> Plan:
-    """`endpoints` is None if nothing is to be mirrored (any more). `is_taken` tells of names that slices have."""
+    """Plan the slices that mirror `endpoints`, which is None if nothing is to be mirrored.
+
+    `is_taken` tells whether another slice has a name.
+    """
     planned, left = Plan(), {meta.name_of(each): each for each in current}
     for wanted in slices(endpoints) if endpoints is not None else ():
         first = meta.name_of(wanted)

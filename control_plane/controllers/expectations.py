@@ -33,7 +33,10 @@ class Expectations:
         self._by_key: dict[str, _Expected] = {}
 
     def satisfied(self, key: str, owned: Iterable[Object] = ()) -> bool:
-        """`owned`: what the informer shows of the owner's pods, if any were deleted."""
+        """Tell whether the informer has caught up with our writes for an owner.
+
+        If pods were deleted, `owned` must be the owner's pods as the informer shows them.
+        """
         expected = self._by_key.get(key)
         if expected is None:
             return True

@@ -9,7 +9,10 @@ from control_plane.client.gvr import GVR
 
 
 async def write_finalizer(client: Client, gvr: GVR, obj: Object, finalizer: str, present: bool) -> None:
-    """An update, so that a stale look at the object fails instead of dropping what others have added."""
+    """Add or remove a finalizer.
+
+    This uses an update, so that a stale copy causes a conflict instead of dropping finalizers that others added.
+    """
     others = [each for each in meta.finalizers(obj) if each != finalizer]
     finalizers = [*others, finalizer] if present else others
     await client.update(gvr, {**obj, "metadata": {**obj["metadata"], "finalizers": finalizers}})

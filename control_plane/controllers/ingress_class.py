@@ -84,7 +84,7 @@ class IngressClassController(Controller):
 
 
 async def use(supervisor: str, component: str) -> None:
-    """Have the cluster's supervisor start what it starts at its first use. Raises OSError."""
+    """Ask the cluster's supervisor to start a component that runs only from its first use. Raises OSError."""
     async with asyncio.timeout(stretched(ANSWER_TIMEOUT_S)):
         reader, writer = await asyncio.open_unix_connection(supervisor)
         try:

@@ -31,7 +31,10 @@ class Fate(Enum):
 
 
 def is_made_by_kubernetes(secret: Object, account: Object | None) -> bool:
-    """The account names it; one that somebody made is not named there."""
+    """Tell whether a token Secret was generated automatically.
+
+    The account lists those, but not the ones that users made.
+    """
     named = (account or {}).get("secrets") or ()
     return any(each.get("name") == meta.name_of(secret) for each in named)
 
@@ -89,7 +92,7 @@ class LegacyTokenCleaner(Controller):
         return PERIOD_S
 
     async def _try(self, write: Awaitable[object]) -> None:
-        """What has changed or gone meanwhile is checked again the next time."""
+        """Await a write, ignoring NotFound and Conflict. The next pass checks the object again."""
         try:
             await write
         except StatusError as error:
@@ -101,7 +104,10 @@ class LegacyTokenCleaner(Controller):
         return str(meta.nested(found or {}, "data", "since", default=""))
 
     async def _mark(self, secret: Object, now: float) -> None:
-        """A use in the meantime has changed the Secret: then this fails, and it is kept."""
+        """Label a Secret as invalid.
+
+        If it was used meanwhile, it has changed, so the patch fails and it stays valid.
+        """
         patch = {
             "metadata": {
                 "uid": meta.uid_of(secret),

@@ -199,8 +199,11 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
 
 
 def needs_lease(wanted: Sequence[type[Controller]]) -> bool:
-    """Loops of our own run beside a kube-controller-manager, which has the lease, and its role allows no other one.
-    Two of them at once do no harm."""
+    """Tell whether the wanted controllers need leader election.
+
+    Balsa's own controllers do not: they run beside a kube-controller-manager, which holds the lease and whose role
+    allows no other one. Two instances of them at once do no harm.
+    """
     return not all(each.only_ours for each in wanted)
 
 

@@ -40,7 +40,7 @@ async def serve(
     make: Callable[[MayWrite], Manager],
     needs_lease: bool = True,
 ) -> None:
-    """Until the process is stopped. Raises FatalError when the lease is lost."""
+    """Run the controller manager until the process is stopped. Raises FatalError if the lease is lost."""
     apart = client.apart()
     elector = elector_from(args, apart) if args.leader_elect and needs_lease else None
     manager = make(elector.may_write if elector else always)
@@ -61,7 +61,10 @@ async def serve(
 
 
 async def _lead(manager: Manager, elector: LeaderElector | None, lifecycle: Lifecycle) -> None:
-    """Run the loops while we lead. Who has lost the lease ends, and is started again as a fresh candidate."""
+    """Run the controllers while this process leads.
+
+    If it loses the lease, it exits and restarts as a new candidate.
+    """
     running = asyncio.create_task(elector.run(manager.run) if elector else manager.run())
     stopping = asyncio.create_task(lifecycle.stopping.wait())
     try:
@@ -87,8 +90,11 @@ class Manager:
         bare: Transport | None = None,
         may_write: MayWrite = always,
     ) -> None:
-        """`bare`: a transport that shows no certificate; with it each loop acts as a service account of its own.
-        `may_write`: asked before each write."""
+        """Set up the manager.
+
+        With `bare`, a transport that presents no certificate, each controller acts as its own service account.
+        `may_write` is asked before each write.
+        """
         self._client = client.through(FencedTransport(client.transport, may_write))
         self._bare = FencedTransport(bare, may_write) if bare is not None else None
         self._may_write = may_write
@@ -134,7 +140,10 @@ class Manager:
 
 
 async def _keep_running(controller: Controller) -> None:
-    """A loop that fails as a whole is a bug: it is logged and started again, without its neighbours noticing."""
+    """Run a controller, and restart it if it crashes.
+
+    A crash is a bug: it is logged, and does not affect the others.
+    """
     while True:
         try:
             await controller.run()

@@ -154,12 +154,15 @@ class NamespaceController(Controller):
 
 
 def _needs_deleting(obj: Object) -> bool:
-    """Deleting again takes away the garbage collector's finalizers, and does nothing else."""
+    """Tell whether to send a delete request for an object.
+
+    A repeated one only removes the garbage collector's finalizers.
+    """
     return bool(meta.finalizers(obj)) or not meta.is_deleting(obj)
 
 
 def in_order(resources: Iterable[Served]) -> list[Served]:
-    """What can be listed and deleted in a namespace; pods first."""
+    """Return the namespaced resources that can be listed and deleted, pods first."""
     deletable = [
         each
         for each in resources
@@ -183,7 +186,7 @@ def count_left(remaining: Remaining, served: Served, left: Iterable[Object]) -> 
 
 
 def conditions(status: Mapping[str, object], remaining: Remaining, now: str) -> list[Object]:
-    """The five conditions of a namespace that is going, in Kubernetes' words."""
+    """Return the five conditions of a terminating namespace, worded as in Kubernetes."""
     content = ", ".join(
         f"{name} has {count} resource instances" for name, count in sorted(remaining.counts.items())
     )

@@ -21,7 +21,7 @@ _HOST_NETWORK_TOLERATED = ("node.kubernetes.io/network-unavailable", "NoSchedule
 
 
 def should_run(template: Object, node: Object) -> tuple[bool, bool]:
-    """(a pod should be started here, one that runs here may go on)."""
+    """Return whether a daemon pod should be started on the node, and whether one that runs there may stay."""
     spec = template.get("spec") or {}
     if spec.get("nodeName") and spec["nodeName"] != meta.name_of(node):
         return False, False
@@ -48,5 +48,5 @@ def daemon_tolerations(spec: Mapping[str, object]) -> list[Object]:
 
 
 def placement_facts(node: Object) -> tuple[object, ...]:
-    """What of a node decides about daemons."""
+    """Return the fields of a node that decide which daemons run on it."""
     return meta.labels(node), meta.nested(node, "spec", "taints"), meta.nested(node, "spec", "unschedulable")

@@ -64,7 +64,9 @@ def observe(before: Heartbeat | None, node: Object, lease: Object | None, now: f
 
 
 def silenced(node: Object, now: float) -> list[Object] | None:
-    """The conditions of a node that has not been heard for the grace period; None when they say so already."""
+    """Return the conditions for a node without a heartbeat in the grace period, or None if they are Unknown
+    already.
+    """
     conditions = list(meta.nested(node, "status", "conditions", default=()))
     stamp, changed = meta.rfc3339(now), False
     created = meta.metadata(node).get("creationTimestamp") or stamp
@@ -91,7 +93,7 @@ def silenced(node: Object, now: float) -> list[Object] | None:
 
 
 def evicting(node: Object) -> bool:
-    """It has one of the taints that move pods away."""
+    """Tell whether the node has a NoExecute taint for being not ready or unreachable."""
     return any(
         taint["key"] in (NOT_READY, UNREACHABLE) and taint["effect"] == "NoExecute"
         for taint in meta.nested(node, "spec", "taints", default=())
@@ -99,8 +101,10 @@ def evicting(node: Object) -> bool:
 
 
 def wanted_taints(node: Object, now: float, evict: bool = True) -> list[Object]:
-    """The node's taints as its conditions want them: others stay, ours keep the time they were added. `evict`: with
-    NoExecute."""
+    """Return the taints that the node's conditions call for, including NoExecute ones if `evict`.
+
+    Other taints stay, and existing ones keep the time at which they were added.
+    """
     keys: dict[tuple[str, str], None] = {}
     for condition in meta.nested(node, "status", "conditions", default=()):
         key = CONDITION_TAINTS.get(condition["type"], {}).get(condition["status"])
@@ -210,7 +214,10 @@ class NodeLifecycleController(Controller):
         return False
 
     async def _lease(self, node: str) -> Object | None:
-        """By a list, which Kubernetes' own role of a controller-manager allows; a get of it is forbidden."""
+        """Fetch a node's lease with a list request.
+
+        Kubernetes' role for a controller manager allows list but forbids get.
+        """
         found = await self.context.client.list(
             LEASES, LEASE_NAMESPACE, field_selector=f"metadata.name={node}"
         )
@@ -247,7 +254,9 @@ class NodeLifecycleController(Controller):
         self.enqueue(node)
 
     def _heard(self, lease: Object) -> None:
-        """Thousands of nodes are heard of many times before one of them has to be looked at."""
+        """Record a lease renewal without enqueuing the node: thousands of nodes renew many times before one needs a
+        check.
+        """
         name = meta.name_of(lease)
         if meta.namespace_of(lease) == LEASE_NAMESPACE and (node := named(self.nodes, name)) is not None:
             awake_s = self.context.attention.awake_s()
@@ -261,7 +270,7 @@ class NodeLifecycleController(Controller):
         self.enqueue(node)
 
     async def _unready_pods(self, node: str, now: float) -> None:
-        """Pods on a node that is not ready take no traffic."""
+        """Mark the pods of a node that is not ready as not ready, so that they get no traffic."""
         ready = [pod for pod in self.pods.by_index(pods.BY_NODE, node) if pods.is_ready(pod)]
         await asyncio.gather(*(self._unready(pod, now) for pod in ready))
 

@@ -46,7 +46,7 @@ def state_of(ready: int, not_ready: int, unhealthy_zone_threshold: float) -> Sta
 
 
 def rate_of(state: State, size: int, options: Options) -> float:
-    """Nodes a second."""
+    """Return how many nodes per second may be evicted in a zone of this state and size."""
     if state is not State.PARTIAL:
         return options.node_eviction_rate
     large = size > options.large_cluster_size_threshold
@@ -55,7 +55,7 @@ def rate_of(state: State, size: int, options: Options) -> float:
 
 @dataclass(slots=True)
 class _Tokens:
-    """One at a time, and the next after 1/rate seconds."""
+    """A rate limiter that grants one token at a time, and the next after 1/rate seconds."""
 
     left: float = 1.0
     at: float | None = None
@@ -72,7 +72,7 @@ class _Tokens:
 
 @dataclass(slots=True)
 class Zones:
-    """Bounded by the number of nodes."""
+    """The health and the eviction rate limit of each zone. Its size is bounded by the number of nodes."""
 
     options: Options
     _nodes: dict[str, tuple[str, bool]] = field(default_factory=dict)  # zone, ready
@@ -115,7 +115,10 @@ class Zones:
         return bool(self._size) and all(self.state(zone) is State.FULL for zone in self._size)
 
     def may_evict(self, node: Object, now: float) -> bool:
-        """Asked for each node that is to be evicted, until it may be; then it may until it is ready again."""
+        """Tell whether the zone's rate limit lets a node be evicted now.
+
+        The caller asks until it does; the permission then lasts until the node is ready again.
+        """
         if self.all_disrupted:
             return False
         name = meta.name_of(node)

@@ -50,7 +50,7 @@ def wake_for_orphans(informer: Informer, owners: SelectorIndex, enqueue: Callabl
 
 
 def children(informer: Informer, owner: Object) -> list[Object]:
-    """What `owner` controls, whether it matches or not."""
+    """Return the objects that `owner` controls, whether or not its selector matches them."""
     return list(informer.by_index(BY_OWNER, meta.uid_of(owner)))
 
 
@@ -146,7 +146,7 @@ async def _is_current(client: Client, gvr: GVR, owner: Object) -> bool:
 async def _patch_owner(
     client: Client, gvr: GVR, obj: Object, references: list[Object], more: Object
 ) -> Object | None:
-    """None when the object has gone, or is another one of that name, meanwhile."""
+    """Patch an object's owner references. Return None if it was deleted or replaced meanwhile."""
     patch = {"metadata": {"uid": meta.uid_of(obj), "ownerReferences": references, **more}}
     try:
         return await client.patch(gvr, meta.name_of(obj), patch, meta.namespace_of(obj), "strategic")

@@ -57,7 +57,10 @@ class PodControl:
     async def create_all(
         self, key: str, owner: Object, make: Callable[[int], Object], count: int
     ) -> BaseException | None:
-        """`make(0)` … at most a burst of them, gently; the first failure, if there is one."""
+        """Create `count` pods from `make(0)`, `make(1)` and so on, by slow start and at most one burst.
+
+        Return the first failure, or None.
+        """
 
         def create(number: int) -> Awaitable[None]:
             return self.create(key, owner, make(number))
@@ -82,7 +85,7 @@ class PodControl:
         self._tell(NORMAL, "SuccessfulDelete", self._words.deleted, owner, pod)
 
     async def delete_all(self, key: str, owner: Object, pods: Sequence[Object]) -> BaseException | None:
-        """The first failure, if there is one, once all have been tried."""
+        """Try to delete all the pods, then return the first failure, or None."""
         results = await asyncio.gather(
             *(self.delete(key, owner, pod) for pod in pods), return_exceptions=True
         )
@@ -110,7 +113,10 @@ class PodControl:
 
 
 def _goes_with(namespace: Object, owner: Object) -> bool:
-    """An owner that is newer than the deletion may be in a new namespace of that name, which we have not seen."""
+    """Tell whether the owner will be deleted with this terminating namespace.
+
+    An owner that is newer than the deletion may be in a new namespace of that name, which we have not seen yet.
+    """
     began = meta.nested(namespace, "metadata", "deletionTimestamp", default="")
     return bool(began > meta.nested(owner, "metadata", "creationTimestamp", default=began))
 
@@ -120,6 +126,6 @@ def first_failure(results: Iterable[object]) -> BaseException | None:
 
 
 def namespace_is_going(error: BaseException) -> bool:
-    """The namespace takes nothing new: nothing is missing any more."""
+    """Tell whether an error says that the namespace is terminating, so that nothing more needs to be created."""
     causes = (error.details or {}).get("causes", ()) if isinstance(error, StatusError) else ()
     return any(each.get("reason") == _TERMINATING for each in causes)

@@ -30,7 +30,7 @@ log = logs.get("pod-garbage-collector")
 
 
 def excess_finished(all_pods: Iterable[Object], threshold: int) -> list[Object]:
-    """Finished pods above the threshold, in the order in which they go; a threshold of 0 or less keeps all."""
+    """Return the finished pods above the threshold, in deletion order. A threshold of 0 or less keeps all."""
     if threshold <= 0:
         return []
     finished = [pod for pod in all_pods if pods.is_finished(pod) and not meta.is_deleting(pod)]
@@ -49,7 +49,7 @@ def on_missing_nodes(all_pods: Iterable[Object], nodes: Collection[str]) -> list
 
 
 def out_of_service(all_pods: Iterable[Object], nodes: Sequence[Object]) -> list[Object]:
-    """Pods that are being deleted on nodes that an administrator declared dead."""
+    """Return the terminating pods on unready nodes that an administrator has tainted as out of service."""
     dead = {
         meta.name_of(node)
         for node in nodes

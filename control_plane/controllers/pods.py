@@ -18,12 +18,12 @@ PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
 def index_by_node(informer: Informer) -> None:
-    """`informer.by_index(BY_NODE, name)`: the pods of a node; those of none are under ""."""
+    """Index pods by node name, for `informer.by_index(BY_NODE, name)`. Unscheduled pods are under ""."""
     informer.add_index(BY_NODE, lambda pod: [_node(pod)])
 
 
 def is_active(pod: Object) -> bool:
-    """It runs or will: neither finished nor being deleted."""
+    """Tell whether a pod is neither finished nor being deleted."""
     return not is_finished(pod) and not meta.is_deleting(pod)
 
 
@@ -32,7 +32,7 @@ def is_finished(pod: Object) -> bool:
 
 
 def is_terminating(pod: Object) -> bool:
-    """It goes and has not ended yet."""
+    """Tell whether a pod is being deleted and has not finished yet."""
     return meta.is_deleting(pod) and not is_finished(pod)
 
 
@@ -55,13 +55,13 @@ def is_available(pod: Object, min_ready_s: int, now: float) -> bool:
 
 
 def available_in_s(pods: Iterable[Object], min_ready_s: int, now: float) -> float | None:
-    """Until the next ready pod becomes available; None when none will by time alone."""
+    """Return the seconds until the next ready pod becomes available, or None if none will by time alone."""
     waits = [since + min_ready_s - now for pod in pods if (since := ready_since(pod)) is not None]
     return min((wait for wait in waits if wait > 0), default=None)
 
 
 def from_template(template: Object, owner: Object, generate_name: str) -> Object:
-    """A pod as the template says, controlled by `owner`."""
+    """Build a pod from the template, controlled by `owner`."""
     source = template.get("metadata") or {}
     metadata: Object = {
         "generateName": generate_name,
@@ -145,7 +145,10 @@ def _sidecar_restarts(pod: Object) -> int:
 
 
 def _age_bucket(age_s: float) -> int:
-    """Ages of the same order of magnitude are equal, so that no pod is the eternal victim (KEP-2185)."""
+    """Return the base-2 logarithm of an age.
+
+    Similar ages compare equal, so that the same pod is not always deleted first (KEP-2185).
+    """
     return int(math.log2(age_s * 1e9)) if age_s > 0 else -1  # of nanoseconds, as in Go
 
 

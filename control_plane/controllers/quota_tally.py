@@ -19,7 +19,10 @@ _Use = tuple[tuple[str, int, Format], ...]
 
 
 class Tally:
-    """Good for one spec of the quota. Bounded by the objects of the kind in its namespace."""
+    """The usage of a quota by one kind, valid for one spec of the quota.
+
+    Its size is bounded by the objects of that kind in the namespace.
+    """
 
     def __init__(self, quota: Object, kind: tuple[str, str], names: Iterable[str]) -> None:
         self.quota = quota

@@ -105,7 +105,10 @@ CONTROLLERS: tuple[type[Controller], ...] = (
 
 
 def enabled(selection: str) -> list[type[Controller]]:
-    """As `--controllers`: `*` is all, `-name` takes one away, names alone are only those. Raises ValueError."""
+    """Return the controllers that `--controllers` selects: `*` is all, `name` adds one and `-name` removes one.
+
+    Raises ValueError for an unknown name.
+    """
     names = [each.strip() for each in selection.split(",") if each.strip()]
     known = {each.name for each in CONTROLLERS}
     unknown = [each for each in names if each != "*" and each.removeprefix("-") not in known]

@@ -35,8 +35,10 @@ class Plan:
 
 
 def plan(owner: Object, active: Sequence[Object], related: Sequence[Object], now: float) -> Plan:
-    """How many pods to make, or which to delete. `related`: the pods of all sets of the same controller, which
-    decide which node has more than its share."""
+    """Decide how many pods to create, or which to delete.
+
+    `related` has the pods of all sets with the same controller, and decides which node has more than its share.
+    """
     missing = replicas(owner) - len(active)
     if missing >= 0:
         return Plan(min(missing, batch.BURST), [])
@@ -49,7 +51,7 @@ def replicas(owner: Object) -> int:
 
 
 def status(owner: Object, owned: Sequence[Object], now: float, failure: Failure | None) -> dict[str, Any]:
-    """The owner's status as its pods show it. A failure becomes the condition ReplicaFailure."""
+    """Compute the owner's status from its pods. A failure becomes the condition ReplicaFailure."""
     active = [pod for pod in owned if pods.is_active(pod)]
     template_labels = selectors.from_set(
         meta.nested(owner, "spec", "template", "metadata", "labels", default={})

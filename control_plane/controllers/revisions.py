@@ -34,12 +34,12 @@ _GO_ESCAPES = {"&": b"\\u0026", "<": b"\\u003c", ">": b"\\u003e", "\u2028": b"\\
 
 
 def data_of(owner: Object) -> Object:
-    """What a revision holds: a strategic merge patch that brings the owner's template back."""
+    """Return the data of a revision: a strategic merge patch that restores the owner's template."""
     return {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
 
 
 def encoded(data: Object) -> bytes:
-    """As Go's encoding/json writes a map."""
+    """Encode the data as Go's encoding/json writes a map."""
     written = orjson.dumps(data, option=orjson.OPT_SORT_KEYS)
     for character, escape in _GO_ESCAPES.items():
         written = written.replace(character.encode(), escape)
@@ -47,7 +47,7 @@ def encoded(data: Object) -> bytes:
 
 
 def find(owner: Object, history: Sequence[Object]) -> Object | None:
-    """The newest revision with the owner's template."""
+    """Return the newest revision with the owner's template, or None."""
     return max((each for each in history if holds(each, owner)), key=_number, default=None)
 
 
@@ -56,7 +56,7 @@ def holds(revision: Object, owner: Object) -> bool:
 
 
 def _content(data: Object) -> Object:
-    """Kubernetes before 1.34 wrote `creationTimestamp: null` into each template."""
+    """Return a revision's template without the `creationTimestamp: null` that Kubernetes wrote before 1.34."""
     template: Object = meta.nested(data, "spec", "template", default={})
     metadata = template.get("metadata") or {}
     plain = {key: value for key, value in metadata.items() if (key, value) != ("creationTimestamp", None)}
@@ -125,7 +125,10 @@ async def record(client: Client, gvr: GVR, owner: Object, wanted: Object) -> Obj
 
 
 async def newest(client: Client, gvr: GVR, owner: Object, history: Sequence[Object], new: New) -> Object:
-    """The one with the owner's template: recorded by now, and the last of all after a rollback, too."""
+    """Return the revision with the owner's template.
+
+    It is created if it is missing, and gets the highest number after a rollback.
+    """
     found = find(owner, history)
     if found is None and owner["kind"] == "StatefulSet":
         found = _last_but_for_defaults(owner, history)
@@ -156,7 +159,7 @@ def history_limit(owner: Object) -> int:
 
 
 def to_clean_up(owner: Object, unused: Sequence[Object], newest: Object) -> list[Object]:
-    """Old revisions that no pod has, beyond the history limit, oldest first."""
+    """Return the unused old revisions beyond the history limit, oldest first."""
     limit = history_limit(owner)
     if limit < 0:
         return []

@@ -34,23 +34,26 @@ class Backend:
 
     @property
     def ready(self) -> bool:
-        """As `serving`, but never for a pod that is going; always where the service wants unready pods too."""
+        """Tell whether the backend is serving and not terminating, or its service publishes unready pods too."""
         return self.publish_not_ready or (self.serving and not self.terminating)
 
 
 def selects(service: Object) -> bool:
-    """Somebody else keeps the endpoints of a service without selector, and an ExternalName has none."""
+    """Tell whether a service's endpoints come from its selector.
+
+    Without a selector somebody else manages them, and an ExternalName service has none.
+    """
     spec = service.get("spec") or {}
     return bool(spec.get("selector")) and spec.get("type") != "ExternalName"
 
 
 def has_address(service: Object) -> bool:
-    """Else it is headless."""
+    """Tell whether a service has a cluster IP, that is, whether it is not headless."""
     return service["spec"].get("clusterIP") not in (None, "", "None")
 
 
 def backends(service: Object, candidates: Iterable[Object], family: str = "IPv4") -> list[Backend]:
-    """The backends among the pods of the service's namespace, in the order of their addresses."""
+    """Return the service's backends among the pods of its namespace, ordered by address."""
     selector = selectors.from_set(service["spec"].get("selector"))
     unready = publishes_not_ready(service)
     has_named_targets = any(
@@ -88,7 +91,7 @@ def publishes_not_ready(service: Object) -> bool:
 
 
 def resolve_ports(service: Object, pod: Object) -> tuple[Port, ...]:
-    """The service's ports as numbers in this pod; a named target that the pod does not have is left out."""
+    """Resolve the service's target ports to numbers for this pod. A named port that the pod lacks is left out."""
     resolved = []
     for each in service["spec"].get("ports") or ():
         number = _target(each, pod)
@@ -136,7 +139,7 @@ def families(service: Object) -> list[str]:
 
 
 def matters(old: Object, new: Object) -> bool:
-    """Did the pod change in something that a service's endpoints show?"""
+    """Tell whether a pod changed in a way that a service's endpoints show."""
     return _shown(old) != _shown(new)
 
 

@@ -24,7 +24,7 @@ STILL_USED = (
 
 
 def blocking(cidr: Object, others: Iterable[Object], addresses: Iterable[str]) -> list[str]:
-    """The addresses in use that would be left without a range."""
+    """Return the addresses in use that would be in no range if this ServiceCIDR were deleted."""
     inside = _networks(cidr)
     elsewhere = [network for other in others if not meta.is_deleting(other) for network in _networks(other)]
     return [
@@ -40,7 +40,9 @@ def _networks(cidr: Object) -> list[ipaddress.IPv4Network | ipaddress.IPv6Networ
 
 
 def with_condition(cidr: Object, value: str, reason: str, message: str, now: float) -> Object:
-    """The object as it is when nothing changes."""
+    """Return the ServiceCIDR with this Ready condition, or the same object if its status and reason
+    are unchanged.
+    """
     current = meta.condition(cidr, "Ready")
     if current is not None and (current["status"], current.get("reason", "")) == (value, reason):
         return cidr

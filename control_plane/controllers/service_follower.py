@@ -46,7 +46,7 @@ class ServiceFollower(Controller):
             raise
 
     def _pod_seen(self, pod: Object) -> None:
-        """A pod without an address is no endpoint."""
+        """Enqueue the services that select a pod, unless it has no address and so is no endpoint."""
         if service_backends.has_pod_address(pod):
             for service in self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)):
                 self.enqueue(service)

@@ -86,7 +86,10 @@ class ServiceAccountTokenController(Controller):
                 await self.client.update(SERVICE_ACCOUNTS, {**account, "secrets": left})
 
     async def _account_of(self, secret: Object) -> Object | None:
-        """Before a Secret is deleted the API is asked: the informer may lag."""
+        """Find the service account of a token Secret.
+
+        The informer may lag, so the API is asked before a Secret is deleted.
+        """
         namespace, name = meta.namespace_of(secret), meta.annotations(secret).get(NAME, "")
         found = self.accounts.get(namespace, name)
         if found is not None and belongs_to(secret, found):

@@ -29,7 +29,7 @@ def is_over(migration: Object) -> bool:
 
 
 def with_condition(migration: Object, type_: str, reason: str, message: str, now: float) -> Object:
-    """True; and of the others, Running ends when another one comes."""
+    """Return the migration with this condition set to True. Any other condition sets Running to False."""
     conditions = {each["type"]: each for each in meta.nested(migration, "status", "conditions", default=())}
     stamp = meta.rfc3339(now)
     if type_ != RUNNING and RUNNING in conditions:
@@ -90,7 +90,10 @@ class StorageVersionMigrator(Controller):
         return None
 
     async def _latest(self, name: str) -> Object | None:
-        """The informer may not show yet that it is over: to begin again would be a lot of work."""
+        """Fetch a migration from the API.
+
+        The informer may not show yet that it is over, and repeating it is expensive.
+        """
         return await self.client.find(STORAGE_VERSION_MIGRATIONS, name)
 
     async def _migrate(self, served: Served) -> None:

@@ -30,7 +30,9 @@ def identity(taint: Object) -> Identity:
 
 
 def standing(node: Object) -> list[Object]:
-    """Its taints without those that node-lifecycle is about to take away, since the node is ready again."""
+    """Return a node's taints, without those that node-lifecycle is about to remove because the node is
+    ready again.
+    """
     ready = meta.condition_is_true(node, "Ready")
     taints = meta.nested(node, "spec", "taints", default=())
     return [each for each in taints if not (ready and each["key"] in (NOT_READY, UNREACHABLE))]
@@ -45,8 +47,11 @@ def evict_at(
     arrived: float = 0.0,
     first_decides: bool = False,
 ) -> float | None:
-    """When who tolerates so much must go: now at the earliest, None for never. `seen`: since when each taint is
-    known, for those that do not say when they were added. No toleration counts from before `arrived`."""
+    """Return when a pod with these tolerations must be evicted: now at the earliest, or None for never.
+
+    `seen` says when each taint was first seen, for those without `timeAdded`. No toleration's time starts before
+    `arrived`.
+    """
     deadline, tolerated = math.inf, list(zip(tolerations, placement.tolerations(tolerations), strict=True))
     for taint in (each for each in taints if each.get("effect") == NO_EXECUTE):
         (wanted,) = placement.taints([taint])
@@ -118,7 +123,7 @@ class TaintEvictionController(Controller):
             self.record(pod, NORMAL, "TaintManagerEviction", f"Cancelling deletion of Pod {key}")
 
     def _wait_s(self, pod: Object, node: Object, now: float) -> float | None:
-        """Until it is due; None for never."""
+        """Return the seconds until a pod must be evicted from its node, or None for never."""
         tolerations = meta.nested(pod, "spec", "tolerations", default=())
         taints = [each for each in standing(node) if each.get("effect") == NO_EXECUTE]
         if not taints:

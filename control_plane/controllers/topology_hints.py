@@ -33,7 +33,7 @@ def is_auto(service: Object) -> bool:
 
 
 def part(node: Object) -> tuple[str, int] | None:
-    """What the node adds to which zone, in millis; None when it takes no part."""
+    """Return a node's zone and allocatable CPU in millicores, or None if the node does not count for hints."""
     if any(name in meta.labels(node) for name in WITHOUT_WORK) or not meta.condition_is_true(node, "Ready"):
         return None
     cpu = parse_or_zero(meta.nested(node, "status", "allocatable", "cpu")).milli_value()
@@ -41,7 +41,11 @@ def part(node: Object) -> tuple[str, int] | None:
 
 
 def shares_of(parts: Mapping[tuple[str, int], int]) -> Shares | None:
-    """`parts`: how many nodes have each. None when the shares cannot be told, or there is only one zone."""
+    """Return each zone's share of the CPU.
+
+    `parts` counts the nodes for each pair of zone and CPU. Return None if a node lacks either, or there is only one
+    zone.
+    """
     millis: Counter[str] = Counter()
     for (zone, cpu), nodes in parts.items():
         if not cpu or not zone:
@@ -52,7 +56,10 @@ def shares_of(parts: Mapping[tuple[str, int], int]) -> Shares | None:
 
 
 def add(service: Object, endpoints: Sequence[Object], by_zone: Shares | None) -> list[Object]:
-    """An endpoint that is not ready is nobody's preference. The annotation wins over the field."""
+    """Return the endpoints with topology hints.
+
+    Unready endpoints get none, and the service's annotation wins over its `trafficDistribution` field.
+    """
     preference = meta.nested(service, "spec", "trafficDistribution", default="")
     if preference in (*SAME_ZONE, SAME_NODE) and not is_auto(service):
         return [_preferred(each, preference) for each in endpoints]
@@ -101,7 +108,10 @@ def _meant_for(endpoint: Object, zone: str | None) -> Object:
 
 
 def _balanced(homes: Sequence[str], by_zone: Shares) -> list[str] | None:
-    """For which zone each endpoint is meant, by the zones they are in; None when there is no good way."""
+    """Assign each endpoint to a zone, in proportion to the zones' shares.
+
+    `homes` has the zone that each is in. Return None if no assignment is balanced enough.
+    """
     count = len(homes)
     if count < len(by_zone) or not all(homes):
         return None

@@ -27,7 +27,10 @@ class TriggerTimes:
         self._seen: dict[str, _Seen] = {}
 
     def observe(self, key: str, service: Object, pods: Iterable[Object]) -> str:
-        """The earliest of the changes since the last time, in RFC 3339; empty if none is dated."""
+        """Record a service's state, and return the time of the earliest change since the last call.
+
+        The time is in RFC 3339, or "" if no change has one.
+        """
         created: str = meta.metadata(service).get("creationTimestamp", "")
         before = self._seen.get(key)
         now = _Seen(created, {meta.name_of(pod): at for pod in pods if (at := _ready_since(pod))})
@@ -44,7 +47,7 @@ class TriggerTimes:
 
 
 def annotate(obj: Object, trigger_time: str) -> None:
-    """What no dated change caused says nothing, rather than the time of an earlier one."""
+    """Set the trigger time annotation. An empty time removes it, so that it does not show an earlier change."""
     annotations = {**meta.annotations(obj), ANNOTATION: trigger_time}
     if not trigger_time:
         del annotations[ANNOTATION]

@@ -11,7 +11,9 @@ from control_plane.controllers.controller import Controller, named
 
 
 def due_in_s(job: Object, now: float) -> float | None:
-    """None while it runs, or without `ttlSecondsAfterFinished`."""
+    """Return the seconds until a finished job is deleted, or None while it runs or without
+    `ttlSecondsAfterFinished`.
+    """
     ttl = job["spec"].get("ttlSecondsAfterFinished")
     if ttl is None or meta.is_deleting(job):
         return None

@@ -66,7 +66,7 @@ class ValidatingAdmissionPolicyStatusController(Controller):
         return type_checking.check(policy, types)
 
     async def _kind(self, group: str, version: str, resource: str) -> str:
-        """ "" for a resource that is not served."""
+        """Look up the kind of a resource in discovery. Return "" if the resource is not served."""
         root = f"/apis/{group}/{version}" if group else f"/api/{version}"
         found = await self._document(root)
         resources = found.get("resources", []) if found else []

@@ -19,7 +19,10 @@ NEW = "Auto approving kubelet client certificate after SubjectAccessReview."
 
 
 def permissions(request: Object) -> list[tuple[str, str]]:
-    """(subresource that the requester must be allowed to create, what is said then), in the order of asking."""
+    """Return the permissions that get a request approved, in the order in which to check them.
+
+    Each is a subresource that the requester must be allowed to create, and the message for the approval.
+    """
     spec = request["spec"]
     if spec.get("signerName") != requests.KUBELET_CLIENT:
         return []

@@ -21,7 +21,7 @@ LOOK_AGAIN_S = 3600.0  # at the latest
 
 
 def due_in_s(request: Object, now: float) -> float:
-    """Until it may be deleted; 0 for now."""
+    """Return the seconds until a signing request may be deleted, or 0 if it may be deleted now."""
     status = request.get("status") or {}
     certificate = status.get("certificate")
     dates = []

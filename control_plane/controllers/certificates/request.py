@@ -70,7 +70,7 @@ def subject_of(request: Object) -> Subject:
 
 
 def refusal(signer: str, subject: Subject, usages: Sequence[str]) -> str:
-    """Why this signer must not sign it; "" if it may."""
+    """Return why the signer must not sign a request with this subject and these usages, or "" if it may."""
     wanted = set(usages)
     match signer:
         case "kubernetes.io/kube-apiserver-client":

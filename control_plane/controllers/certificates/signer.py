@@ -36,7 +36,7 @@ class CertificateSigner(Controller):
         return None
 
     def _answered(self, request: Object) -> Object:
-        """With the certificate, or with the reason why there will be none."""
+        """Return the request with its signed certificate, or with a Failed condition that says why it gets none."""
         assert self.authority is not None
         spec = request["spec"]
         try:

@@ -28,7 +28,10 @@ def lifetime_s(request: Object, longest_s: float) -> float:
 
 
 def sign(request: Object, authority: CertificateAuthority, longest_s: float) -> str:
-    """The certificate, as `status.certificate` holds it. Raises ValueError, certs.errors.BadRequest."""
+    """Sign a request, and return the certificate in the form of `status.certificate`.
+
+    Raises ValueError or certs.errors.BadRequest.
+    """
     usages = [
         EXTENDED_USAGES[each] for each in request["spec"].get("usages") or () if each in EXTENDED_USAGES
     ]

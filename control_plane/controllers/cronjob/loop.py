@@ -32,7 +32,7 @@ _NEVER = "invalid schedule: {} : time difference between two schedules is less t
 
 @lru_cache(maxsize=1)
 def local_zone() -> tzinfo:
-    """The machine's: that of a schedule which names none."""
+    """Return the machine's time zone, which applies to schedules that name none."""
     try:
         with LOCAL_ZONE_FILE.open("rb") as file:
             return ZoneInfo.from_file(file, key="Local")
@@ -119,7 +119,10 @@ class CronJobController(Controller):
             return None
 
     async def _drop_missing(self, cron_job: Object, found: Active) -> None:
-        """The informer may lag behind our own writes, so the API is asked before a job is called missing."""
+        """Report unexpected jobs, and drop missing ones from the active list.
+
+        The informer may lag behind our own writes, so the API is asked before a job counts as missing.
+        """
         for name in await self._still_unexpected(cron_job, found):
             text = f"Saw a job that the controller did not create or forgot: {name}"
             self.record(cron_job, WARNING, "UnexpectedJob", text)
@@ -144,7 +147,7 @@ class CronJobController(Controller):
         return [name for name in found.unexpected if name not in listed]
 
     async def _run_due(self, cron_job: Object, schedule: Schedule, found: Active) -> float | None:
-        """The moment whose run was started now, if any."""
+        """Start the run that is due, and return its scheduled time. Return None if no run was started."""
         now = self.context.now()
         due = planning.due(cron_job, schedule, now)
         if due.many_missed:
@@ -177,7 +180,10 @@ class CronJobController(Controller):
             found.references.remove(reference)
 
     async def _create(self, cron_job: Object, job: Object) -> Object | None:
-        """None when somebody else's job has the name, or ours was made and noted before."""
+        """Create the job and return it, also if it exists already.
+
+        Return None if somebody else's job has the name.
+        """
         try:
             made = await self.client.create(JOBS, job)
         except StatusError as error:

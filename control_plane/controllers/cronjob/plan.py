@@ -39,7 +39,7 @@ class Active:
 
 
 def finished(job: Object) -> str:
-    """`Complete`, `Failed`, or "" while it runs."""
+    """Return how a job ended, `Complete` or `Failed`, or "" while it runs."""
     return next((each for each in ("Complete", "Failed") if meta.condition_is_true(job, each)), "")
 
 
@@ -64,7 +64,10 @@ def active(cron_job: Object, jobs: Sequence[Object]) -> Active:
 
 
 def due(cron_job: Object, schedule: Schedule, now: float) -> Due:
-    """As `mostRecentScheduleTime` of kube-controller-manager, without walking through every missed moment."""
+    """Return the latest scheduled time that is due, and whether many were missed.
+
+    This is kube-controller-manager's `mostRecentScheduleTime`, without a walk through every missed time.
+    """
     earliest = _earliest(cron_job, now)
     first = schedule.next(earliest)
     if first is None or first > now:
@@ -155,7 +158,7 @@ def reference(job: Object) -> Object:
 
 
 def history_to_delete(cron_job: Object, jobs: Iterable[Object]) -> list[Object]:
-    """The oldest finished jobs beyond the limits."""
+    """Return the oldest finished jobs that exceed the history limits."""
     spec = cron_job["spec"]
     surplus: list[Object] = []
     ended = [(finished(job), job) for job in jobs if not meta.is_deleting(job)]

@@ -38,7 +38,7 @@ _NAMES = {
 class Schedule(ABC):
     @abstractmethod
     def next(self, after: float) -> float | None:
-        """The first moment later than `after`; None for never."""
+        """Return the first scheduled time later than `after`, or None if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,16 +83,16 @@ class Calendar(Schedule):
         return in_month or in_week if self.either_day else in_month and in_week
 
     def _local(self, year: int, month: int, day: int) -> datetime:
-        """That day's midnight, or what is left of it where the clocks go forward at midnight."""
+        """Return the start of a local day: midnight, or the time that replaces it if the clocks go forward then."""
         return datetime(year, month, day, tzinfo=self.zone).astimezone(UTC).astimezone(self.zone)
 
     def _later(self, moment: datetime, minutes: int) -> datetime:
-        """Elapsed, not local, minutes."""
+        """Return the time after so many elapsed minutes, regardless of changes of the local clock."""
         return (moment.astimezone(UTC) + timedelta(minutes=minutes)).astimezone(self.zone)
 
 
 def parse(text: str, zone: tzinfo = UTC) -> Schedule:
-    """`zone`: of the fields, unless the text names one. Raises ValueError."""
+    """Parse a cron schedule. Its fields are in `zone`, unless the text names a time zone. Raises ValueError."""
     if text.startswith(("TZ=", "CRON_TZ=")):
         named, _, text = text.partition(" ")
         zone = time_zone(named.partition("=")[2])
@@ -124,7 +124,7 @@ def _interval_s(text: str) -> int:
 
 
 def _is_star(part: str) -> bool:
-    """`*/1` is a star; `*/2` is a restriction."""
+    """Tell whether part of a cron field matches every value: `*` and `*/1` do, but `*/2` does not."""
     span, _, step = part.partition("/")
     return span in ("*", "?") and step in ("", "1")
 

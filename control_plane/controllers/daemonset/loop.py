@@ -31,7 +31,7 @@ _OF_DAEMON_SET = "daemon set and node or revision"
 
 
 def pod_for(daemon_set: Object, node: str, digest: str) -> Object:
-    """A pod that only `node` can take, and that tolerates what a daemon must."""
+    """Build a daemon pod that only `node` can take, with the tolerations that every daemon has."""
     pod = pods.from_template(daemon_set["spec"]["template"], daemon_set, f"{meta.name_of(daemon_set)}-")
     meta.set_label(pod, HASH_LABEL, digest)
     if generation := meta.annotations(daemon_set).get(TEMPLATE_GENERATION):
@@ -126,7 +126,10 @@ class DaemonSetController(Controller):
             await self.client.update(DAEMON_SETS, {**daemon_set, "status": wanted}, "status")
 
     def _end(self, daemon_set: Object, planned: Plan, now: float) -> float | None:
-        """Delete pods that have ended; those of nodes that were tried lately later: in how many seconds."""
+        """Delete pods that have ended, except on nodes in backoff.
+
+        Return the seconds until those may be deleted.
+        """
         waits = []
         uid, generation = meta.uid_of(daemon_set), meta.metadata(daemon_set).get("generation")
         for pod in planned.ended:
@@ -228,7 +231,11 @@ def _close(
     planned: Plan,
     now: float,
 ) -> None:
-    """A node whose pod is being deleted stays open, since the expectation of that is checked against its pods."""
+    """Hand the nodes back to the tally after a reconcile.
+
+    A node whose pod is being deleted stays open, because the expectation of that deletion is checked against its
+    pods.
+    """
     there, placed, going = (
         {meta.name_of(each): each for each in nodes},
         by_node(owned),

@@ -14,7 +14,10 @@ class Patience:
         self._delays: dict[Key, tuple[float, float]] = {}  # (delay, since when); bounded by `forget` and age
 
     def left_s(self, key: Key, now: float) -> float:
-        """0: act, which counts."""
+        """Return the seconds of backoff left for a key.
+
+        A result of 0 counts as an attempt, and starts a longer backoff.
+        """
         delay_s, since = self._delays.get(key, (0.0, now))
         if now - since < delay_s:
             return since + delay_s - now

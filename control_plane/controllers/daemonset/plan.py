@@ -27,7 +27,7 @@ class Plan:
 
 
 def by_node(owned: Sequence[Object]) -> dict[str, list[Object]]:
-    """Pods by the node they are on, or are meant for."""
+    """Group pods by the node that they are on or are meant for."""
     nodes: dict[str, list[Object]] = {}
     for pod in owned:
         if target := target_node(pod):
@@ -86,13 +86,16 @@ def _plan_node(
 
 
 def keep_first(pod: Object) -> tuple[bool, str, str]:
-    """The oldest of those that are on a node."""
+    """Return a sort key that puts the pod to keep first: scheduled pods before others, then the oldest."""
     bound = bool(meta.nested(pod, "spec", "nodeName"))
     return not bound, str(meta.metadata(pod).get("creationTimestamp", "")), meta.name_of(pod)
 
 
 def _too_many_of_two(daemon_set: Object, running: Sequence[Object], digest: str, now: float) -> list[Object]:
-    """An old pod and a new one may be together as long as the old one works and the new one does not yet."""
+    """Return the surplus pods of a node during a surge update.
+
+    One old and one new pod may run together while the old one is ready and the new one is not yet available.
+    """
     if len(running) <= 1:
         return []
     ordered = sorted(running, key=keep_first)

@@ -20,7 +20,7 @@ def status(
     now: float,
     quiet: Quiet = NONE_QUIET,
 ) -> dict[str, Any]:
-    """A node counts by its oldest pod, also while that one is going."""
+    """Compute the DaemonSet's status. Each node counts by its oldest pod, even if that pod is terminating."""
     placed = by_node([pod for pod in owned if not (meta.is_deleting(pod) and pods.is_finished(pod))])
     counts = {
         **dict.fromkeys(("desired", "current"), sum(quiet)),

@@ -32,7 +32,7 @@ NONE_QUIET = Quiet()
 
 
 def target_node(pod: Object) -> str:
-    """The node of a pod that is not scheduled yet is in its affinity."""
+    """Return the node that a daemon pod is bound to or, if it is not scheduled yet, that its affinity names."""
     bound: str = meta.nested(pod, "spec", "nodeName", default="")
     required = meta.nested(
         pod, "spec", "affinity", "nodeAffinity", "requiredDuringSchedulingIgnoredDuringExecution", default={}
@@ -71,7 +71,7 @@ def surges(daemon_set: Object) -> bool:
 
 
 def at_once(daemon_set: Object, nodes: int) -> int:
-    """Return on how many of so many nodes a rollout may be under way."""
+    """Return on how many nodes a rollout may be under way at once."""
     rolling = _rolling(daemon_set)
     return resolve(
         rolling["maxSurge"] if surges(daemon_set) else rolling.get("maxUnavailable", 1), nodes, up=True
@@ -110,7 +110,7 @@ def _rolling(daemon_set: Object) -> Object:
 
 
 def _pair(on_node: Sequence[Object], digest: str, daemon_set: Object) -> Pair | None:
-    """None: there are too many, which is put right first."""
+    """Return a node's old and new pod, or None if it has several of either; those are removed first."""
     old = [pod for pod in on_node if not is_current(pod, digest, daemon_set)]
     new = [pod for pod in on_node if is_current(pod, digest, daemon_set)]
     if len(old) > 1 or len(new) > 1:

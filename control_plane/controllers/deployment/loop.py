@@ -21,7 +21,10 @@ from control_plane.controllers.pod_control import namespace_is_going
 
 @dataclass(slots=True)
 class Rollout:
-    """One look at a deployment: its sets, told apart. `notes` are steps to show in the condition Progressing."""
+    """The state of one reconcile of a deployment, with its new and old replica sets.
+
+    `notes` are the steps to show in the condition Progressing.
+    """
 
     deployment: Object
     new: Object | None
@@ -98,7 +101,9 @@ class DeploymentController(Controller):
             await self._recreate(rollout)
 
     def _was_scaled(self, rollout: Rollout) -> bool:
-        """The deployment's replicas differ from what its sets in use were made for."""
+        """Tell whether the deployment's replicas differ from the number that its active replica sets were scaled
+        for.
+        """
         target = str(rolling.wanted(rollout.deployment))
         asked = (
             meta.annotations(each).get(revision.DESIRED_REPLICAS)
@@ -124,7 +129,9 @@ class DeploymentController(Controller):
         await self._scale_all(rollout, rolling.shrink_old(rollout.deployment, rollout.old, rollout.new))
 
     async def _recreate(self, rollout: Rollout) -> None:
-        """Down to nothing, and only when the last old pod is gone up again."""
+        """Take a step of a Recreate rollout: scale the old sets to zero, and the new one up once the last old pod
+        is gone.
+        """
         await self._sync_new(rollout, create=False)
         active = [each for each in rollout.old if rolling.wanted(each)]
         if active:
@@ -185,8 +192,11 @@ class DeploymentController(Controller):
             self.record(deployment, NORMAL, "ScalingReplicaSet", text)
 
     async def _resolve_collision(self, rollout: Rollout, name: str) -> None:
-        """The name is taken. By our own set, which the informer will show: look again. By another template of the
-        same hash: count the collision, so that the next hash is another one."""
+        """Handle a new replica set's name that is already taken.
+
+        If our own set has it, the informer will show that set. If another template has the same hash, count the
+        collision, so that the next hash differs.
+        """
         deployment = rollout.deployment
         taken = await self.client.get(REPLICA_SETS, name, meta.namespace_of(deployment))
         ours = meta.is_controlled_by(taken, deployment)
@@ -220,7 +230,9 @@ class DeploymentController(Controller):
         return updated
 
     async def _note_sizes(self, rollout: Rollout) -> None:
-        """Sets in use remember what they were scaled for, so that the next change of replicas is noticed."""
+        """Annotate the active replica sets with the size they were scaled for, so that the next change of replicas
+        is noticed.
+        """
         notes = revision.scale_annotations(
             rolling.wanted(rollout.deployment), rolling.bounds(rollout.deployment).maximum
         )
@@ -272,8 +284,10 @@ class DeploymentController(Controller):
             await self.writer.update(DEPLOYMENTS, {**deployment, "status": wanted}, "status")
 
     async def _copy_revision(self, rollout: Rollout) -> None:
-        """The deployment carries the revision of its new set, as `kubectl rollout` reads it. Written through the
-        status, the annotation does not raise the generation."""
+        """Copy the new replica set's revision to the deployment, where `kubectl rollout` reads it.
+
+        The annotation is written through the status, so that it does not raise the generation.
+        """
         if rollout.new is None:
             return
         current = meta.annotations(rollout.new).get(revision.REVISION)
@@ -315,7 +329,9 @@ class DeploymentController(Controller):
             self._pod_gone(pod)
 
     def _pod_gone(self, pod: Object) -> None:
-        """A Recreate rollout waits for the last old pod to go."""
+        """Enqueue a deleted pod's deployment if its strategy is Recreate, which waits for the last old
+        pod to go.
+        """
         controller = meta.controller_of(pod)
         if controller is None or controller["kind"] != "ReplicaSet":
             return
@@ -328,7 +344,7 @@ class DeploymentController(Controller):
 
 
 def _same(wanted: dict[str, Any], current: dict[str, Any]) -> bool:
-    """Equal but for the order of conditions."""
+    """Tell whether two statuses are equal, ignoring the order of conditions."""
 
     def canonical(value: dict[str, Any]) -> dict[str, Any]:
         return {

@@ -33,7 +33,7 @@ NOT_COPIED = frozenset(
 
 
 def template_hash(template: Object, collisions: int) -> str:
-    """A short name for a template's content; `collisions` makes another one of the same content."""
+    """Return a short hash of a pod template. A different count of `collisions` gives a different hash."""
     canonical = orjson.dumps(template, option=orjson.OPT_SORT_KEYS)
     if collisions:
         canonical += collisions.to_bytes(8, "little")
@@ -41,7 +41,7 @@ def template_hash(template: Object, collisions: int) -> str:
 
 
 def without_hash(template: Object) -> Object:
-    """The template as the deployment wrote it."""
+    """Return a copy of the template as the deployment has it, without the hash label."""
     plain: Object = copied(template)
     labels = meta.labels(plain)
     labels.pop(HASH_LABEL, None)
@@ -54,14 +54,14 @@ def without_hash(template: Object) -> Object:
 
 
 def by_age(sets: Iterable[Object]) -> list[Object]:
-    """Oldest first."""
+    """Sort replica sets by creation time, oldest first."""
     return sorted(
         sets, key=lambda each: (meta.metadata(each).get("creationTimestamp", ""), meta.name_of(each))
     )
 
 
 def find_new(deployment: Object, sets: Sequence[Object]) -> Object | None:
-    """The oldest set that holds the deployment's template."""
+    """Return the oldest replica set that has the deployment's template, or None."""
     wanted = without_hash(deployment["spec"]["template"])
     return next((each for each in by_age(sets) if without_hash(each["spec"]["template"]) == wanted), None)
 
@@ -80,7 +80,9 @@ def next_number(old_sets: Iterable[Object]) -> int:
 def annotations_of_new(
     deployment: Object, existing: Object | None, old_sets: Sequence[Object]
 ) -> dict[str, str]:
-    """The annotations the new set should carry: the deployment's own, its revision, the revisions it had."""
+    """Return the new replica set's annotations: the deployment's own, the set's revision and its
+    earlier revisions.
+    """
     wanted = dict(meta.annotations(existing)) if existing else {}
     for key, value in meta.annotations(deployment).items():
         if key not in NOT_COPIED:
@@ -102,7 +104,7 @@ def _history_with(history: str | None, latest: int) -> str:
 
 
 def new_set(deployment: Object, old_sets: Sequence[Object], replicas: int, max_replicas: int) -> Object:
-    """A replica set for the deployment's template."""
+    """Build a replica set for the deployment's template."""
     spec = deployment["spec"]
     collisions = int(meta.nested(deployment, "status", "collisionCount", default=0))
     digest = template_hash(without_hash(spec["template"]), collisions)
@@ -133,7 +135,7 @@ def scale_annotations(desired: int, maximum: int) -> dict[str, str]:
 
 
 def to_clean_up(deployment: Object, old_sets: Sequence[Object]) -> list[Object]:
-    """Old sets beyond the history limit that have nothing left, lowest revision first."""
+    """Return the empty old replica sets beyond the history limit, lowest revision first."""
     limit = meta.nested(deployment, "spec", "revisionHistoryLimit", default=10)
     cleanable = [each for each in old_sets if not meta.is_deleting(each)]
     excess = len(cleanable) - int(limit)

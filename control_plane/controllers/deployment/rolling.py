@@ -41,7 +41,11 @@ def is_rolling(deployment: Object) -> bool:
 
 
 def bounds(deployment: Object) -> Bounds:
-    """Percentages resolved: surge rounds up, unavailable down; both zero means one unavailable."""
+    """Resolve the deployment's maxSurge and maxUnavailable to numbers of pods.
+
+    A percentage of surge rounds up and one of unavailability rounds down. If both are zero, one pod may be
+    unavailable, or the rollout could never move.
+    """
     replicas = wanted(deployment)
     if not is_rolling(deployment):
         return Bounds(replicas, 0, 0)
@@ -54,7 +58,7 @@ def bounds(deployment: Object) -> Bounds:
 
 
 def resolve(value: int | str, total: int, *, up: bool) -> int:
-    """A number, or a percentage of `total`."""
+    """Return `value` as a number. A percentage is taken of `total` and rounded up or down."""
     if isinstance(value, str) and value.endswith("%"):
         exact = int(value[:-1]) * total / 100
         return math.ceil(exact) if up else math.floor(exact)
@@ -74,7 +78,7 @@ def actual(replica_set: Object) -> int:
 
 
 def new_replicas(deployment: Object, sets: Sequence[Object], new: Object | None) -> int:
-    """How many the new set may have now."""
+    """Return how many replicas the new replica set may have now."""
     limit = bounds(deployment)
     has = wanted(new) if new else 0
     if not is_rolling(deployment):
@@ -132,8 +136,11 @@ def _take(sets: Sequence[Object], left: dict[str, int], count: int) -> None:
 
 
 def proportionally(deployment: Object, sets: Sequence[Object], new: Object | None) -> list[Scale]:
-    """The deployment's own replicas changed: with one set in use it follows; a rollout that is done scales its old
-    sets to nothing; in the middle of one every set gets its share of the difference, the larger sets first."""
+    """Plan the scaling after the deployment's replicas have changed.
+
+    A single active set follows the new number. A finished rollout scales its old sets to zero. During a rollout,
+    each set gets its share of the difference, the larger sets first.
+    """
     active = [each for each in sets if wanted(each) > 0]
     latest = active[0] if len(active) == 1 else None if active else (new or _newest(sets))
     target = wanted(deployment)
@@ -151,7 +158,7 @@ def _newest(sets: Sequence[Object]) -> Object | None:
 
 
 def is_saturated(deployment: Object, replica_set: Object) -> bool:
-    """It has, and shows available, everything that was asked for."""
+    """Tell whether a replica set has all the replicas that the deployment asks for, and all are available."""
     target = wanted(deployment)
     asked = meta.annotations(replica_set).get(revision.DESIRED_REPLICAS)
     return wanted(replica_set) == target and asked == str(target) and available(replica_set) == target

@@ -17,7 +17,7 @@ NO_DEADLINE_S = 2**31 - 1
 
 
 def compute(deployment: Object, sets: Sequence[Object], new: Object | None, now: float) -> dict[str, Any]:
-    """The status as the replica sets show it."""
+    """Compute the deployment's status from its replica sets."""
     old = deployment.get("status") or {}
     total = sum(rolling.actual(each) for each in sets)
     ready = sum(int(meta.nested(each, "status", "readyReplicas", default=0)) for each in sets)
@@ -44,7 +44,7 @@ def compute(deployment: Object, sets: Sequence[Object], new: Object | None, now:
 
 
 def _terminating(sets: Sequence[Object]) -> int | None:
-    """None as long as a set that has a status does not say."""
+    """Add up the sets' terminating replicas. Return None if a set has a status that does not report them."""
     statuses = [each.get("status") or {} for each in sets]
     known = [each for each in statuses if each.get("observedGeneration") or "terminatingReplicas" in each]
     if any("terminatingReplicas" not in each for each in known):
@@ -146,7 +146,7 @@ def timed_out(deployment: Object, status: dict[str, Any], now: float) -> bool:
 
 
 def deadline_in_s(deployment: Object, status: dict[str, Any], now: float) -> float | None:
-    """Until the rollout counts as failed; None when it is not under way or has no deadline."""
+    """Return the seconds until the rollout counts as failed, or None if it is not under way or has no deadline."""
     seconds = deadline_s(deployment)
     current = next((each for each in status.get("conditions", ()) if each["type"] == "Progressing"), None)
     if seconds is None or current is None or current.get("reason") in (NEW_SET_AVAILABLE, PAUSED):
@@ -157,7 +157,7 @@ def deadline_in_s(deployment: Object, status: dict[str, Any], now: float) -> flo
 
 
 def set_condition(conditions: list[Object], wanted: Object, now: float, *, touch: bool = False) -> None:
-    """Put `wanted` in; one that says the same already stays as it is, unless `touch` dates it again."""
+    """Set the condition `wanted`. An equivalent one stays as it is, unless `touch` asks for a new update time."""
     current = next((each for each in conditions if each["type"] == wanted["type"]), None)
     same = current is not None and (current["status"], current.get("reason")) == (
         wanted["status"],

@@ -93,7 +93,10 @@ class DeviceTaintEvictionController(Controller):
         ]
 
     def _taints(self, device: DeviceId, rules: Sequence[Object]) -> list[Source]:
-        """A device that is not published (any more) has only those of rules."""
+        """Return a device's taints, from its slice and from rules.
+
+        An unpublished device has only those from rules.
+        """
         published = [
             Source(taint)
             for each in self._current("/".join(device[:2]))
@@ -104,7 +107,7 @@ class DeviceTaintEvictionController(Controller):
         return [*published, *plan.rule_taints(rules, device)]
 
     def _current(self, pool: str) -> list[Object]:
-        """Its slices of the newest generation."""
+        """Return the pool's slices of the newest generation."""
         slices = self.slices.by_index("pool", pool)
         newest = max((each["spec"]["pool"]["generation"] for each in slices), default=0)
         return [each for each in slices if each["spec"]["pool"]["generation"] == newest]

@@ -95,14 +95,17 @@ def as_if_evicting(rule: Object) -> Object:
 
 
 def reported(rule: Object) -> Object | None:
-    """The condition, where it is about the rule as it is now."""
+    """Return the rule's in-progress condition if it is about the rule's current generation, or else None."""
     found = meta.condition(rule, IN_PROGRESS)
     generation = rule["metadata"].get("generation", 0)
     return found if found is not None and found.get("observedGeneration") == generation else None
 
 
 def wait_s(rule: Object, now: float) -> float | None:
-    """Until its condition may be written again; None: never, since what would happen is said once."""
+    """Return the seconds until the rule's condition may be written again.
+
+    None means never: a rule without effect reports only once what would happen.
+    """
     found = reported(rule)
     if found is None:
         return 0.0
@@ -113,7 +116,7 @@ def wait_s(rule: Object, now: float) -> float | None:
 
 
 def condition(rule: Object, counts: Counts, now: float) -> Object | None:
-    """What to write; None where it says so already."""
+    """Return the condition to write to a rule, or None if the rule has it already."""
     status, reason, message = _verdict(rule["spec"]["taint"]["effect"], counts)
     before = reported(rule)
     if before is not None and reason == "NotStarted" and before["reason"] == "Completed":
@@ -134,7 +137,7 @@ def condition(rule: Object, counts: Counts, now: float) -> Object | None:
 
 
 def _verdict(effect: str, counts: Counts) -> tuple[str, str, str]:
-    """Status, reason, message."""
+    """Return the status, reason and message of a rule's condition."""
     where = "1 namespace" if counts.namespaces == 1 else f"{counts.namespaces} different namespaces"
     if effect == NO_EFFECT:
         devices_selected = (

@@ -22,7 +22,7 @@ _NONE: frozenset[str] = frozenset()  # each new one has 216 bytes
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Which object: its kind by apiVersion and kind, as an owner reference names it."""
+    """An object's identity. Its type is given by apiVersion and kind, as in an owner reference."""
 
     api_version: str
     kind: str
@@ -31,7 +31,10 @@ class Identity:
     uid: str
 
     def is_named_by(self, reference: Object, namespace: str) -> bool:
-        """`namespace`: of the object that has the reference. An owner in none may be everybody's."""
+        """Tell whether an owner reference of an object in `namespace` names this object.
+
+        A cluster-scoped owner can be named from any namespace.
+        """
         group, _ = meta.group_version(reference["apiVersion"])
         named = (group, reference["kind"], reference["name"], reference["uid"])
         ours = (meta.group_version(self.api_version)[0], self.kind, self.name, self.uid)
@@ -56,14 +59,14 @@ class Node:
         return self.deleting and ORPHAN in self.finalizers
 
     def blocks(self, owner: Identity) -> bool:
-        """The owner's foreground deletion waits for this dependent."""
+        """Tell whether the owner's foreground deletion must wait for this dependent."""
         namespace = self.identity.namespace
         return any(
             each.get("blockOwnerDeletion") and owner.is_named_by(each, namespace) for each in self.owners
         )
 
     def misnames(self, owner: Identity) -> bool:
-        """It has the owner's uid, and something that is not the owner's."""
+        """Tell whether a reference has the owner's uid, but the wrong group, kind, name or namespace."""
         namespace = self.identity.namespace
         return any(
             each["uid"] == owner.uid and not owner.is_named_by(each, namespace) for each in self.owners
@@ -88,7 +91,7 @@ class Graph:
         self.nodes: dict[str, Node] = {}
 
     def observe(self, identity: Identity, obj: Object) -> Changed:
-        """An object was added or changed."""
+        """Record an added or changed object, and return the uids to check again."""
         changed = Changed()
         node = self.nodes.get(identity.uid)
         if node is None:
@@ -115,7 +118,10 @@ class Graph:
         return changed
 
     def remove(self, uid: str) -> Changed:
-        """An object is gone: its dependents and the owners that waited for it are to be looked at."""
+        """Record that an object is gone.
+
+        Return its dependents and the owners that waited for it, to be checked again.
+        """
         node = self.nodes.get(uid)
         if node is None:
             return Changed()
@@ -171,7 +177,7 @@ class Graph:
 
 
 def _compare(dependent: Node, owner: Node, changed: Changed) -> None:
-    """Whoever names an owner wrongly is to be checked: by what it says, not by the uid."""
+    """Mark a dependent for checking if it misnames its owner. The reference's fields then decide, not its uid."""
     if dependent.misnames(owner.identity):
         changed.look.add(dependent.identity.uid)
         if owner.identity.namespace not in ("", dependent.identity.namespace):
@@ -179,7 +185,10 @@ def _compare(dependent: Node, owner: Node, changed: Changed) -> None:
 
 
 def _identity_of(reference: Object, namespace: str) -> Identity:
-    """An owner is in its dependent's namespace, or in none; which of the two its kind says, later."""
+    """Return the identity of a referenced owner, assuming the dependent's namespace.
+
+    Whether the owner is cluster-scoped is determined later, from its kind.
+    """
     return Identity(
         reference["apiVersion"], reference["kind"], namespace, reference["name"], reference["uid"]
     )

@@ -104,7 +104,10 @@ class GarbageCollector(Controller):
         self.queue.add_after(SYNC, self._until_sync_s())
 
     async def _sync_monitors(self) -> None:
-        """A few kinds at a time: with a thousand, the other loops' requests would wait behind those of this one."""
+        """Start a monitor for each collectable kind that has none.
+
+        Only a few start at a time: with a thousand, the other controllers' requests would wait behind them.
+        """
         starting = deque[Informer]()
         for served in await served_resources(self.client):
             key = (served.gvr.api_version, served.kind)
@@ -183,7 +186,10 @@ class GarbageCollector(Controller):
     # Checking
 
     async def _check(self, uid: str) -> float | None:
-        """When to look again, if no event is sure to come."""
+        """Check one object, and collect it if it is garbage.
+
+        Return the seconds until the next check if no event is sure to come.
+        """
         node = self.graph.nodes.get(uid)
         if node is None:
             return None
@@ -218,7 +224,9 @@ class GarbageCollector(Controller):
         return UNSEEN_OWNER_PERIOD_S if any(self._is_known_wrongly(uid, node) for uid in solid) else None
 
     def _is_known_wrongly(self, owner_uid: str, node: Node) -> bool:
-        """Only others' wrong references tell of this owner so far: where they point to, nobody sees it go."""
+        """Tell whether an owner is known only from other objects' wrong references, so that its deletion would not
+        be seen.
+        """
         owner = self.graph.nodes.get(owner_uid)
         return owner is not None and owner.virtual and node.misnames(owner.identity)
 
@@ -249,8 +257,10 @@ class GarbageCollector(Controller):
         return OwnerState.WAITING if waiting else OwnerState.SOLID
 
     async def _verify_virtual(self, node: Node) -> float | None:
-        """An owner that no monitor has shown: if it does not exist, its dependents are to be checked. It may also
-        go before a monitor shows it, when that lists again in between."""
+        """Check whether an owner that no monitor has shown exists, and enqueue its dependents if not.
+
+        If it exists, it is checked again later: a monitor that relists may never show it before it is deleted.
+        """
         if await self._live(node.identity) is not None:
             return UNSEEN_OWNER_PERIOD_S
         self._enqueue(self.graph.remove(node.identity.uid))
@@ -272,7 +282,10 @@ class GarbageCollector(Controller):
         await self._drop_finalizer(node.identity, ORPHAN)
 
     async def _live_dependents(self, owner: Identity, api_version: str, kind: str) -> set[Identity]:
-        """As the store has them: what a monitor has not shown yet would be taken for garbage later."""
+        """List an owner's dependents of one kind from the API.
+
+        One that a monitor has not shown yet would otherwise be taken for garbage later.
+        """
         gvr = self.kinds[api_version, kind].gvr
         found = await self.client.metadata_only().list(gvr, owner.namespace if gvr.namespaced else "")
         return {
@@ -289,12 +302,15 @@ class GarbageCollector(Controller):
     # The API
 
     def _gvr(self, identity: Identity) -> tuple[GVR, str]:
-        """The resource, and the namespace to look in. Raises KeyError for a kind that is not served."""
+        """Return an object's resource and the namespace to look in.
+
+        Raises KeyError for a kind that is not served.
+        """
         gvr = self._preferred[meta.group_version(identity.api_version)[0], identity.kind].gvr
         return gvr, identity.namespace if gvr.namespaced else ""
 
     async def _live(self, identity: Identity) -> Object | None:
-        """The object with this uid as the store has it; None when there is none."""
+        """Fetch the object from the API. Return None if there is none with this uid."""
         gvr, namespace = await self._resource(identity)
         if gvr.namespaced and not namespace:
             return None
@@ -359,7 +375,10 @@ class GarbageCollector(Controller):
         return is_newer and meta.owner_references(live) == meta.owner_references(checked)
 
     async def _tolerant(self, call: Coroutine[None, None, Object]) -> None:
-        """What is gone already needs nothing; a conflict means another state, which is checked again."""
+        """Await a write, ignoring that the object is gone or replaced.
+
+        Any other conflict is raised, so that the object is checked again.
+        """
         try:
             await call
         except StatusError as error:

@@ -31,8 +31,11 @@ class Verdict:
 def judge(
     obj: Object, owners: Mapping[str, OwnerState], dependents_block: bool, has_dependents: bool
 ) -> Verdict:
-    """`owners`: state by uid, of every owner reference. `dependents_block`: a dependent is itself deleting in the
-    foreground because of this object, so two of them may wait for each other."""
+    """Decide whether to delete an object, and which owner references to remove or unblock.
+
+    `owners` has the state of each owner by uid. `dependents_block` says that a dependent is itself being deleted in
+    the foreground because of this object, so that the two may wait for each other.
+    """
     by_state = {state: {uid for uid, each in owners.items() if each is state} for state in OwnerState}
     if not owners or meta.is_deleting(obj) or by_state[OwnerState.IMPOSSIBLE]:
         return Verdict()  # nobody can say whether an impossible owner has gone
@@ -45,7 +48,7 @@ def judge(
 
 
 def propagation(finalizers: Iterable[str]) -> str:
-    """What an earlier request for the object's deletion asked for."""
+    """Return the propagation policy of an earlier delete request, as the finalizers show it."""
     present = set(finalizers)
     if ORPHAN in present:
         return "Orphan"

@@ -19,7 +19,7 @@ _DOUBLINGS = 16  # enough for any limit
 
 
 def wait_s(failures: int, last: float | None, now: float) -> float:
-    """`last`: when the latest of the failures was."""
+    """Return the seconds of exponential backoff left after so many failures, the latest of which was at `last`."""
     if not failures or last is None:
         return 0.0
     delay_s = min(FIRST_S * 2.0 ** min(failures - 1, _DOUBLINGS), LIMIT_S)
@@ -63,7 +63,10 @@ def of_job(job: Object, owned: Sequence[Object], now: float) -> float:
 
 
 def ended_at(pod: Object) -> float:
-    """When all its containers had ended; where that is not known, when it was unready, deleted, or made."""
+    """Return when a pod's last container ended.
+
+    If that is unknown, use when the pod became unready, was deleted or was created.
+    """
     metadata = meta.metadata(pod)
     ready = meta.condition(pod, "Ready") or {}
     unready = ready.get("lastTransitionTime") if ready.get("status") == "False" else None
@@ -76,7 +79,10 @@ def ended_at(pod: Object) -> float:
 
 
 def _containers_ended(pod: Object) -> float | None:
-    """None as long as one runs; sidecars end after the others."""
+    """Return when a pod's last container ended, or None while one runs.
+
+    Sidecars count, since they end after the others.
+    """
     init = meta.nested(pod, "spec", "initContainers", default=())
     sidecars = {each["name"] for each in init if each.get("restartPolicy") == "Always"}
     statuses = [

@@ -33,7 +33,7 @@ class Counted:
 
 
 def completions(job: Object) -> int | None:
-    """None: any success is enough, once all pods have ended."""
+    """Return the job's `completions`. None means that any success is enough, once all pods have ended."""
     value = job["spec"].get("completions")
     return None if value is None else int(value)
 
@@ -43,12 +43,12 @@ def is_indexed(job: Object) -> bool:
 
 
 def is_ending(job: Object) -> bool:
-    """Its end has been announced: nothing is replaced any more."""
+    """Tell whether the job's success or failure has been announced, so that no pod is replaced any more."""
     return meta.condition_is_true(job, "FailureTarget") or meta.condition_is_true(job, "SuccessCriteriaMet")
 
 
 def replaces_only_failed(job: Object) -> bool:
-    """A pod that is going is neither failed nor replaced before it is gone."""
+    """Tell whether the job waits for a terminating pod to end before it counts it as failed or replaces it."""
     spec = job["spec"]
     return bool(spec.get("podReplacementPolicy") == "Failed" or spec.get("podFailurePolicy"))
 

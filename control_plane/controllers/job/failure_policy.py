@@ -15,7 +15,7 @@ def action(job: Object, pod: Object) -> str:
 
 
 def fatal(job: Object, owned: Iterable[Object]) -> str:
-    """Why the job must fail at once, because of one of its failed pods; "" if it need not."""
+    """Return why a failed pod makes the job fail at once under its pod failure policy, or "" if none does."""
     for pod in owned:
         if meta.nested(pod, "status", "phase") == "Failed":
             found, why = _match(job, pod)
@@ -25,7 +25,7 @@ def fatal(job: Object, owned: Iterable[Object]) -> str:
 
 
 def _match(job: Object, pod: Object) -> tuple[str, str]:
-    """(action, what matched)."""
+    """Return the action of the first failure policy rule that matches the pod, and a message about the match."""
     for number, rule in enumerate(meta.nested(job, "spec", "podFailurePolicy", "rules", default=())):
         name, key = rule["action"], meta.key_of(pod)
         if rule.get("onExitCodes") is not None:

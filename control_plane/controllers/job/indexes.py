@@ -7,7 +7,10 @@ from itertools import islice
 
 
 def parse(text: str, completions: int) -> set[int]:
-    """What lies outside the job's range, or cannot be read, is left out."""
+    """Parse a list of indexes such as `1,3-5`.
+
+    Unreadable parts and indexes outside the job's range are left out.
+    """
     found: set[int] = set()
     for part in filter(None, text.split(",")):
         first, _, last = part.partition("-")
@@ -32,5 +35,5 @@ def _run(first: int, last: int) -> str:
 
 
 def first_free(taken: set[int], completions: int, count: int) -> list[int]:
-    """The `count` lowest indexes that are not taken."""
+    """Return the `count` lowest indexes that are not taken."""
     return list(islice((index for index in range(completions) if index not in taken), max(count, 0)))

@@ -182,7 +182,9 @@ class JobController(Controller):
         return is_of_job and (job is None or meta.uid_of(job) != owner["uid"])
 
     async def _release_orphan(self, key: str) -> None:
-        """Name the version that was seen: a job may have adopted the pod since."""
+        """Remove an orphan's finalizer only in the version that was seen, since a job may have adopted the pod
+        meanwhile.
+        """
         pod = named(self.pods, key)
         if pod is not None and self._is_orphan(pod):
             await self._drop_finalizer(pod, resourceVersion=meta.resource_version_of(pod))

@@ -43,7 +43,7 @@ def _number(pod: Object, key: str) -> int:
 
 
 def is_exhausted(job: Object, pod: Object) -> bool:
-    """This failed pod is the last of its index."""
+    """Tell whether this failed pod makes its index fail for good, so that it is not replaced."""
     allowed = limit(job)
     if allowed is None:
         return False
@@ -64,12 +64,12 @@ def last_by_index(owned: Iterable[Object]) -> dict[int, Object]:
 
 
 def failures(pod: Object) -> int:
-    """Before this pod, the ignored ones too."""
+    """Return how often the pod's index failed before this pod, including ignored failures."""
     return _number(pod, FAILURES) + _number(pod, IGNORED)
 
 
 def next_annotations(job: Object, index: int, owned: Sequence[Object]) -> dict[str, str]:
-    """What the next pod of the index carries on."""
+    """Return the failure count annotations for the next pod of an index."""
     if limit(job) is None:
         return {}
     before = last_of(index, owned)

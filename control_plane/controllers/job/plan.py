@@ -186,12 +186,12 @@ def _make_indexes(job: Object, owned: Sequence[Object], counted: Counted, missin
 
 
 def _occupies(job: Object, pod: Object) -> bool:
-    """The index has this pod, or must wait until it is gone."""
+    """Tell whether a pod holds its index: it is active, or must end before it is replaced."""
     return pods.is_active(pod) or (replaces_only_failed(job) and not pods.is_finished(pod))
 
 
 def _index_waits(job: Object, owned: Sequence[Object], now: float) -> dict[int, float]:
-    """Seconds until each index that has failed lately may be tried again."""
+    """Return the seconds of backoff left for each index that failed recently."""
     waits = {}
     for index, pod in per_index.last_by_index(owned).items():
         if not has_failed(job, pod):

@@ -15,7 +15,7 @@ from control_plane.controllers.job.counting import Counted, is_indexed
 def status(
     job: Object, owned: Sequence[Object], counted: Counted, over: Object | None, now: float
 ) -> dict[str, Any]:
-    """The job's status; with `over`, that of a job that has ended."""
+    """Compute the job's status. `over` is the final condition if the job's outcome is decided."""
     old = job.get("status") or {}
     active = [pod for pod in owned if pods.is_active(pod)]
     conditions = list(old.get("conditions") or [])
@@ -45,7 +45,9 @@ def status(
 
 
 def _end(status: dict[str, Any], job: Object, over: Object, now: float) -> None:
-    """The criterion is announced at once; the job itself is over when its last pod has gone and is counted."""
+    """Announce the job's outcome in `status`, and add the final condition once the last pod has ended and is
+    counted.
+    """
     conditions = status["conditions"] = announcing(job, over)["status"]["conditions"]
     if status["active"] or status["terminating"] or status["uncountedTerminatedPods"]:
         return
@@ -78,7 +80,7 @@ def _set_suspended(conditions: list[Object], suspended: bool, now: float) -> Non
 
 
 def announced(job: Object) -> Object | None:
-    """The end that was announced in an earlier round."""
+    """Return the final condition for an outcome that an earlier reconcile announced, or None."""
     for type_, final in (("SuccessCriteriaMet", "Complete"), ("FailureTarget", "Failed")):
         found = meta.condition(job, type_)
         if found is not None and found["status"] == "True":

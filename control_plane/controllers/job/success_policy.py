@@ -10,7 +10,7 @@ from control_plane.controllers.job import indexes
 
 
 def met(job: Object, completed: Collection[int], completions: int) -> str:
-    """Which rule is met, as the condition says it; "" for none."""
+    """Return a message that names the first success policy rule that is met, or "" if none is."""
     for number, rule in enumerate(meta.nested(job, "spec", "successPolicy", "rules", default=())):
         wanted = rule.get("succeededIndexes")
         among = set(completed)

@@ -39,14 +39,14 @@ DEFAULT_DOWN: Object = {
 
 @dataclass(slots=True)
 class History:
-    """(time, number) each: recommendations, and by how much it was scaled up and down."""
+    """An autoscaler's recent recommendations, scale-ups and scale-downs, each as a pair of time and number."""
 
     recommendations: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=HISTORY_LIMIT))
     ups: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=HISTORY_LIMIT))
     downs: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=HISTORY_LIMIT))
 
     def begin(self, current: int, now: float) -> None:
-        """Take the size that is found at the first look for a recommendation."""
+        """Record the size found at the first reconcile as a recommendation."""
         if not self.recommendations:
             self.recommendations.append((now, current))
 
@@ -68,7 +68,9 @@ class Limited:
 
 
 def rules(autoscaler: Object, direction: str) -> Object:
-    """`direction`: scaleUp or scaleDown; what the spec leaves out has its default."""
+    """Return the autoscaler's rules for `direction`, scaleUp or scaleDown, with defaults for what the
+    spec omits.
+    """
     given = (autoscaler["spec"].get("behavior") or {}).get(direction) or {}
     default = DEFAULT_UP if direction == "scaleUp" else DEFAULT_DOWN
     return {**default, **{key: value for key, value in given.items() if value is not None}}
@@ -183,6 +185,6 @@ def _choose(rule: Object, proposals: Sequence[int], current: int, most: Pick, le
 
 
 def _at_start(policy: Object, current: int, history: History, now: float) -> int:
-    """How many there were when the policy's period began."""
+    """Return how many replicas there were when the policy's period began."""
     start = now - int(policy["periodSeconds"])
     return current - sum(_since(history.ups, start)) + sum(_since(history.downs, start))

@@ -26,7 +26,7 @@ _SCALE_ATTEMPTS = 5
 
 @dataclass(slots=True)
 class Decision:
-    """What one look leads to."""
+    """The outcome of one reconcile of an autoscaler."""
 
     desired: int
     conditions: list[Object]
@@ -52,7 +52,7 @@ class HorizontalPodAutoscalerController(Controller):
         self.autoscalers.add_handler(on_add=self.enqueue, on_update=self._changed, on_delete=self._forget)
 
     def _changed(self, old: Object, new: Object) -> None:
-        """Our own status is no reason to look again."""
+        """Enqueue an autoscaler if its spec changed. Our own status writes need no reconcile."""
         if old.get("spec") != new.get("spec"):
             self.enqueue(new)
 
@@ -88,7 +88,10 @@ class HorizontalPodAutoscalerController(Controller):
         return self._histories.setdefault(meta.uid_of(autoscaler), History())
 
     def _exists(self, autoscaler: Object) -> bool:
-        """Tell whether it has outlasted the requests of this look; if not, nothing is to be kept for it."""
+        """Tell whether the autoscaler still exists after this reconcile's requests.
+
+        If not, no state may be kept for it.
+        """
         return meta.uid_of(named(self.autoscalers, meta.key_of(autoscaler)) or {}) == meta.uid_of(autoscaler)
 
     # ---- what is scaled

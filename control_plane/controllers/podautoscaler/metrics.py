@@ -18,7 +18,7 @@ from control_plane.controllers.podautoscaler.sources import MetricSources
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What is scaled."""
+    """The workload that an autoscaler scales."""
 
     namespace: str
     current: int  # replicas asked for

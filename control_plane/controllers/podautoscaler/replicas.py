@@ -51,7 +51,7 @@ def by_utilization(
     tolerances: Tolerances,
     now: float,
 ) -> Proposal:
-    """`target`: percent of the requests. Raises MetricError."""
+    """Propose replicas for a target utilization, given in percent of the pods' requests. Raises MetricError."""
     requests = sampling.requests(pods, resource, container)
 
     def ratio(counted: Samples) -> tuple[float, int | None, int]:
@@ -131,7 +131,9 @@ def _propose(
 def by_value(
     current: int, ready: int, measured_milli: int, target_milli: int, tolerances: Tolerances
 ) -> Proposal:
-    """One number for the whole target, which more replicas bring down."""
+    """Propose replicas for a metric of the whole workload: the ready pods times the ratio of measured to target
+    value.
+    """
     ratio = measured_milli / target_milli
     if current == 0:
         return Proposal(math.ceil(ratio), None, measured_milli)
@@ -140,7 +142,9 @@ def by_value(
 
 
 def by_share(current: int, measured_milli: int, target_milli: int, tolerances: Tolerances) -> Proposal:
-    """One number for the whole target, of which each replica is to have `target_milli`."""
+    """Propose replicas for a metric of the whole workload, so that each replica's share is at most
+    `target_milli`.
+    """
     share = -(-measured_milli // current) if current else measured_milli
     if current and tolerances.within(measured_milli / (target_milli * current)):
         return Proposal(current, None, share)

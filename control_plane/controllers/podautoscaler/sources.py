@@ -27,7 +27,7 @@ class MetricSources:
     async def resource(
         self, namespace: str, selector: str, resource: str, container: str
     ) -> dict[str, Sample]:
-        """By pod. Raises MetricError."""
+        """Fetch each pod's usage of a resource from the metrics API, by pod name. Raises MetricError."""
         reason = "FailedGetContainerResourceMetric" if container else "FailedGetResourceMetric"
         path = f"{RESOURCE}/namespaces/{quote(namespace)}/pods"
         items = await self._items(path, {"labelSelector": selector}, reason, "resource metrics API")
@@ -56,7 +56,10 @@ class MetricSources:
         return found
 
     async def object(self, namespace: str, resource: str, name: str, metric: Object) -> int:
-        """`resource`: plural and group, services or ingresses.networking.k8s.io."""
+        """Fetch an object's custom metric, in thousandths.
+
+        `resource` is the plural and the group, such as `services` or `ingresses.networking.k8s.io`.
+        """
         # A Namespace is always the autoscaler's own, whichever it names.
         described = "metrics" if resource == "namespaces" else f"{resource}/{quote(name)}"
         path = f"{CUSTOM}/namespaces/{quote(namespace)}/{described}/{quote(metric['name'])}"

@@ -68,7 +68,10 @@ class ResourceClaimController(Controller):
                 await self._reserve(pod, name)
 
     async def _ensure(self, pod: Object, entry: Object, known: str | None) -> str | None:
-        """The name of the entry's claim; None when somebody else has a claim of that name."""
+        """Find or create the claim for a pod's entry, and return its name.
+
+        Return None if somebody else's claim has that name.
+        """
         found = self._own(pod, entry, known) or self.claims.get(
             meta.namespace_of(pod), plan.claim_name(pod, entry)
         )
@@ -148,7 +151,7 @@ class ResourceClaimController(Controller):
             await self._delete(claim)
 
     async def _pod_of(self, claim: Object, user: Object) -> Object | None:
-        """The informer may lag: before devices are taken from a user, the API is asked."""
+        """Find a claim's consumer pod. The informer may lag, so the API is asked before a pod loses its devices."""
         namespace, name = meta.namespace_of(claim), user["name"]
         pod = self.pods.get(namespace, name)
         if pod is not None and meta.uid_of(pod) == user["uid"]:
@@ -170,7 +173,7 @@ class ResourceClaimController(Controller):
             self.queue.add(POD + meta.key_of(pod))
 
     def _pod_gone(self, pod: Object) -> None:
-        """The pod as it was last seen need not know its claims yet; they know it."""
+        """Enqueue the claims that name a deleted pod. The pod, as last seen, may not list them yet."""
         for claim in self.claims.by_index(BY_POD, meta.uid_of(pod)):
             self.queue.add(CLAIM + meta.key_of(claim))
 
@@ -181,12 +184,12 @@ class ResourceClaimController(Controller):
                 self.queue.add(POD + meta.key_of(pod))
 
     def _claim_gone(self, claim: Object) -> None:
-        """Its pod may need a new one."""
+        """Enqueue the pods of a deleted claim, which may need a new one."""
         for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim)):
             self.queue.add(POD + meta.key_of(pod))
 
     def _template_seen(self, template: Object) -> None:
-        """Pods that waited for it."""
+        """Enqueue the pods that use a claim template, which may have waited for it."""
         for pod in self.pods.by_index(_BY_TEMPLATE, meta.key_of(template)):
             self.queue.add(POD + meta.key_of(pod))
 
@@ -197,7 +200,7 @@ def _templates(pod: Object) -> list[str]:
 
 
 def _users(claim: Object) -> list[Object]:
-    """Pods: the one that it was made for, and those that it is reserved for."""
+    """Return references to the pod that a claim was made for and to the pods that it is reserved for."""
     owner = meta.controller_of(claim)
     users = [user for user in plan.reserved_for(claim) if plan.is_pod(user)]
     return [*([owner] if owner is not None and owner["kind"] == "Pod" else []), *users]

@@ -26,7 +26,7 @@ Lookup = Callable[[str, str], Object | None]  # namespace, name
 
 
 def is_done(pod: Object) -> bool:
-    """It will not run (any more): finished, or deleted before it had a node."""
+    """Tell whether a pod will not run again: it has finished, or was deleted before it had a node."""
     return pods.is_finished(pod) or (meta.is_deleting(pod) and not meta.nested(pod, "spec", "nodeName"))
 
 
@@ -60,7 +60,7 @@ def claim_for(pod: Object, entry: Object, template: Object) -> Object:
 
 
 def names(pod: Object) -> dict[str, str]:
-    """Claims by entry, as far as they have names; "" where a template asks for none."""
+    """Return the known claim names of a pod by entry. The name is "" where a template needs no claim."""
     generated = {
         each["name"]: each.get("resourceClaimName") or ""
         for each in meta.nested(pod, "status", "resourceClaimStatuses", default=())
@@ -70,7 +70,7 @@ def names(pod: Object) -> dict[str, str]:
 
 
 def used(pod: Object) -> Iterator[str]:
-    """Keys of its claims."""
+    """Yield the keys of a pod's claims."""
     for name in names(pod).values():
         if name:
             yield f"{meta.namespace_of(pod)}/{name}"
@@ -88,7 +88,10 @@ def is_pod(user: Object) -> bool:
 
 
 def reserved(claim: Object, pod: Object) -> Object | None:
-    """For a pod that has a node without the scheduler's doing; None when there is nothing to do or no room."""
+    """Return the claim reserved for a pod that was bound without the scheduler.
+
+    Return None if the claim is unallocated, is reserved for the pod already, or has no room.
+    """
     users = reserved_for(claim)
     if meta.nested(claim, "status", "allocation") is None or len(users) >= MAX_RESERVED:
         return None
@@ -100,7 +103,7 @@ def reserved(claim: Object, pod: Object) -> Object | None:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """In this order, each with a fresh look at the claim in between."""
+    """The writes to a claim. They are made in this order, and the claim is checked again between them."""
 
     status: Object | None = None
     release: bool = False  # the finalizer
@@ -108,7 +111,10 @@ class Plan:
 
 
 def plan(claim: Object, pod_of: Lookup) -> Plan:
-    """`pod_of` is certain: None means that there is no such pod."""
+    """Plan a claim's clean-up: drop stale reservations, and release or delete it if it is unused.
+
+    `pod_of` must be authoritative: None means that there is no such pod.
+    """
     namespace = meta.namespace_of(claim)
     users = reserved_for(claim)
     kept = [user for user in users if not is_pod(user) or _uses(pod_of(namespace, user["name"]), user["uid"])]
@@ -132,7 +138,10 @@ def _uses(pod: Object | None, uid: str) -> bool:
 
 
 def _orphaned(claim: Object, pod_of: Lookup) -> bool:
-    """Generated for a pod that has ended or been replaced. One that is gone is the garbage collector's affair."""
+    """Tell whether a claim was generated for a pod that has ended or been replaced.
+
+    If the pod is gone, the garbage collector deletes the claim.
+    """
     owner = meta.controller_of(claim)
     if owner is None or owner["kind"] != "Pod" or meta.is_deleting(claim):
         return False

@@ -24,7 +24,7 @@ def ordinals(stateful_set: Object) -> range:
 
 
 def ordinal(stateful_set: Object, pod: Object) -> int | None:
-    """None for a pod whose name is not one of the set's."""
+    """Return a pod's ordinal, or None if its name is not one of the set's."""
     match = _ORDINAL.match(meta.name_of(pod))
     if match is None or match[1] != meta.name_of(stateful_set):
         return None
@@ -44,7 +44,7 @@ def claim_templates(stateful_set: Object) -> list[Object]:
 
 
 def make_pod(stateful_set: Object, template: Object, number: int, revision: str) -> Object:
-    """The pod of an ordinal, of the revision of this name whose template is given."""
+    """Build the pod of an ordinal from `template`, labelled with the name of that template's revision."""
     name = pod_name(stateful_set, number)
     pod = pods.from_template(template, stateful_set, f"{meta.name_of(stateful_set)}-")
     pod["metadata"]["name"] = name
@@ -89,7 +89,7 @@ def _claims_by_volume(stateful_set: Object, number: int) -> dict[str, str]:
 
 
 def make_claims(stateful_set: Object, number: int) -> list[Object]:
-    """The claims of an ordinal's pod."""
+    """Build the PersistentVolumeClaims for the pod of an ordinal."""
     labels = meta.nested(stateful_set, "spec", "selector", "matchLabels", default={})
     return [_claim(stateful_set, each, number, labels) for each in claim_templates(stateful_set)]
 

@@ -96,7 +96,10 @@ class StatefulSetController(Controller):
     async def _revisions(
         self, stateful_set: Object, selector: selectors.LabelSelector
     ) -> tuple[Object, Object, list[Object]]:
-        """The newest revision (recorded first, if it is new), the current one, all."""
+        """Return the newest revision, the current one and the whole history.
+
+        The newest is created if it is missing.
+        """
         history = await revisions.claim(self.client, STATEFUL_SETS, self.revisions, stateful_set, selector)
         newest = await revisions.newest(
             self.client, STATEFUL_SETS, stateful_set, history, revisions.of_stateful_set
@@ -193,7 +196,10 @@ class StatefulSetController(Controller):
         self.record(stateful_set, NORMAL, "SuccessfulUpdate", f"{what} successful")
 
     async def _keep_claims(self, stateful_set: Object, owned: Sequence[Object]) -> None:
-        """Before a pod goes its claims say whether they go along; one that waits for a lost claim gets another."""
+        """Set the owners of the pods' claims by the retention policy, and recreate the lost claims of pending pods.
+
+        The owners must be set before a pod is deleted, since they decide whether its claims go with it.
+        """
         for pod in owned:
             number = identity.ordinal(stateful_set, pod)
             if number is None:
@@ -251,7 +257,10 @@ class StatefulSetController(Controller):
             )
 
     def _claim_came_or_went(self, claim: Object) -> None:
-        """A new one may need an owner. A pod may have waited for one to go, or may need another."""
+        """Enqueue the StatefulSets of an added or deleted claim.
+
+        A new claim may need an owner, and a pod may have waited for the deletion or need a new claim.
+        """
         for stateful_set in self.sets.by_index(_BY_CLAIM_PREFIX, meta.key_of(claim).rpartition("-")[0]):
             self.enqueue(stateful_set)
 

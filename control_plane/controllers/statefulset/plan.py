@@ -38,7 +38,10 @@ def partition(stateful_set: Object) -> int:
 
 
 def plan(stateful_set: Object, owned: Sequence[Object], newest: str, current: str, now: float) -> Plan:
-    """`newest`, `current`: names of the revision to go to and of the one to come from."""
+    """Plan the next step of a StatefulSet.
+
+    `newest` names the revision to update to, and `current` the one to update from.
+    """
     by_ordinal = {number: pod for pod in owned if (number := identity.ordinal(stateful_set, pod)) is not None}
     wanted = identity.ordinals(stateful_set)
     step = _bring_up(stateful_set, by_ordinal, wanted, newest, current, now)
@@ -54,7 +57,10 @@ def plan(stateful_set: Object, owned: Sequence[Object], newest: str, current: st
 def _bring_up(
     stateful_set: Object, by_ordinal: dict[int, Object], wanted: range, newest: str, current: str, now: float
 ) -> Plan | None:
-    """None when every wanted pod is there and, for an ordered set, healthy."""
+    """Plan the creation or replacement of pods.
+
+    Return None if every wanted pod exists and, in an ordered set, is healthy.
+    """
     planned, ordered = Plan(), is_ordered(stateful_set)
     first_updated = None
     for number in wanted:
@@ -94,8 +100,9 @@ def _is_healthy(stateful_set: Object, pod: Object, now: float) -> bool:
 def _take_down(
     stateful_set: Object, by_ordinal: dict[int, Object], condemned: Sequence[int], wanted: range, now: float
 ) -> Plan | None:
-    """Those above the wanted ones, highest first; in an ordered set one that is not healthy goes only when all
-    below it are.
+    """Plan the deletion of surplus pods, highest ordinal first.
+
+    In an ordered set, an unhealthy one is deleted only when all below it are healthy.
     """
     if not condemned:
         return None

@@ -12,7 +12,7 @@ from control_plane.controllers.statefulset import identity
 
 
 def policy(stateful_set: Object) -> tuple[bool, bool]:
-    """(delete when the set is deleted, delete when it is scaled down)."""
+    """Return whether claims are deleted when the set is deleted, and whether they are when it is scaled down."""
     chosen = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     return chosen.get("whenDeleted") == "Delete", chosen.get("whenScaled") == "Delete"
 
@@ -52,7 +52,7 @@ def _has_earlier_owner(claim: Object, stateful_set: Object, pod: Object) -> bool
 
 
 def is_stale(claim: Object, pod_name: str, pod_uid: str) -> bool:
-    """It belongs to an earlier pod of that name and will go with it: no new pod may start on it."""
+    """Tell whether a claim belongs to an earlier pod of this name. It will be deleted, so no new pod may use it."""
     return any(
         each["kind"] == "Pod" and each["name"] == pod_name and each["uid"] != pod_uid
         for each in meta.owner_references(claim)

@@ -116,7 +116,7 @@ class AttachDetachController(Controller):
         return since
 
     def _keep(self, found: list[Object]) -> None:
-        """Wanted again before they were deleted."""
+        """Cancel the detaching of attachments that are wanted again before they were deleted."""
         for each in found:
             if meta.name_of(each) in self.detaching and not meta.is_deleting(each):
                 self.detaching.discard(meta.name_of(each))
@@ -134,7 +134,10 @@ class AttachDetachController(Controller):
                 raise
 
     async def _detach(self, found: Object) -> None:
-        """The node hears first, so that it does not start a pod on a volume that is about to go."""
+        """Delete a VolumeAttachment.
+
+        The node's status is updated first, so that it starts no pod on that volume.
+        """
         self.detaching.add(meta.name_of(found))
         await self._report(found["spec"]["nodeName"])
         with missing_is_fine():
@@ -195,7 +198,7 @@ class AttachDetachController(Controller):
             self._pod_seen(pod)
 
     def _node_changed(self, old: Object, new: Object) -> None:
-        """Heartbeats change nothing here."""
+        """Handle a node's update only if it matters for attachments, which a heartbeat does not."""
         if _decides(old) != _decides(new):
             self._node_seen(new)
 

@@ -25,18 +25,18 @@ SHARED_MODES = frozenset({"ReadWriteMany", "ReadOnlyMany"})
 
 
 def attachment_name(volume: Object, node: str) -> str:
-    """As every CSI attacher expects it."""
+    """Return the name of the VolumeAttachment for a volume and a node, as every CSI attacher expects it."""
     csi = volume["spec"]["csi"]
     return f"csi-{hashlib.sha256((csi['volumeHandle'] + csi['driver'] + node).encode()).hexdigest()}"
 
 
 def is_ours(found: Object) -> bool:
-    """By its name, which is all there is once the volume is gone; what others have made is theirs."""
+    """Tell whether this controller made a VolumeAttachment. Only its name shows that once the volume is gone."""
     return _OURS.fullmatch(meta.name_of(found)) is not None
 
 
 def unique_name(volume: Object) -> str:
-    """Under which nodes report it."""
+    """Return the name under which nodes report a CSI volume."""
     csi = volume["spec"]["csi"]
     return f"kubernetes.io/csi/{csi['driver']}^{csi['volumeHandle']}"
 
@@ -55,7 +55,7 @@ def attachment(volume: Object, node: str) -> Object:
 
 
 def is_attachable(volume: Object, driver: Object | None) -> bool:
-    """A driver that nobody has described needs it."""
+    """Tell whether a volume is a CSI volume that needs attaching. A driver without a CSIDriver object needs it."""
     return "csi" in volume["spec"] and meta.nested(driver or {}, "spec", "attachRequired", default=True)
 
 
@@ -64,7 +64,7 @@ def is_exclusive(volume: Object) -> bool:
 
 
 def is_managed(node: Object) -> bool:
-    """Else its agent attaches for itself."""
+    """Tell whether this controller attaches the node's volumes. Otherwise the node's agent does."""
     return meta.annotations(node).get(MANAGED) == "true"
 
 
@@ -99,7 +99,10 @@ def plan(
     unwanted_since: Mapping[str, float],
     now: float,
 ) -> Plan:
-    """`users`: pods with the volume's claim; `unwanted_since`: by node, of those where nobody wants it any more."""
+    """Plan where to attach and detach a volume.
+
+    `users` are the pods with its claim. `unwanted_since` says, by node, since when no pod there has wanted it.
+    """
     wanted = _by_node([pod for pod in users if wants(pod)])
     there = {each["spec"]["nodeName"]: each for each in attachments}
     detach: list[Object] = []
@@ -118,7 +121,7 @@ def plan(
 
 
 def _by_node(users: Sequence[Object]) -> dict[str, list[Object]]:
-    """Whose pod is oldest comes first."""
+    """Group pods by node. The node with the oldest pod comes first."""
     found: dict[str, list[Object]] = {}
     for pod in sorted(
         users, key=lambda each: (each["metadata"].get("creationTimestamp", ""), meta.key_of(each))
@@ -147,7 +150,7 @@ def _allowed(
 
 
 def _multi_attach(volume: Object, pod: Object, holders: Sequence[Object]) -> str:
-    """Pods of other namespaces are not named to its user."""
+    """Return the Multi-Attach error message for a pod. Pods of other namespaces are counted, but not named."""
     own = sorted(meta.name_of(each) for each in holders if meta.namespace_of(each) == meta.namespace_of(pod))
     others = len(holders) - len(own)
     why = "Volume is already exclusively attached to one node and can't be attached to another"
@@ -160,7 +163,7 @@ def _multi_attach(volume: Object, pod: Object, holders: Sequence[Object]) -> str
 
 
 def _unmounted_in_s(volume: Object, node: Object | None, since: float, now: float) -> float:
-    """0: it may be detached."""
+    """Return the seconds to wait for a node to unmount a volume, or 0 if it may be detached now."""
     if node is None or _is_out_of_service(node):
         return 0
     if unique_name(volume) not in meta.nested(node, "status", "volumesInUse", default=()):

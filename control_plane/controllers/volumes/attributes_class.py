@@ -15,7 +15,7 @@ BY_CLASS = "volume attributes class"
 
 
 def class_names(obj: Object) -> list[str]:
-    """The classes that a claim or a volume has, wants, or is on its way to."""
+    """Return the VolumeAttributesClasses that a claim or a volume has, wants or is changing to."""
     found = (
         meta.nested(obj, "spec", "volumeAttributesClassName"),
         meta.nested(obj, "status", "currentVolumeAttributesClassName"),

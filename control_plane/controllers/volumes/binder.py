@@ -307,7 +307,7 @@ def _claim_key(volume: Object) -> str:
 
 
 def claim_keys(pod: Object) -> list[str]:
-    """The claims that a pod's volumes name, those of its ephemeral volumes too."""
+    """Return the keys of the claims that a pod's volumes use, including its ephemeral volumes."""
     namespace, found = meta.namespace_of(pod), []
     for volume in meta.nested(pod, "spec", "volumes", default=()):
         if "persistentVolumeClaim" in volume:

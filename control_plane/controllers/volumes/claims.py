@@ -37,12 +37,12 @@ def class_of(obj: Object) -> str:
 
 
 def has_no_class(claim: Object) -> bool:
-    """It does not say; "" says that it wants none."""
+    """Tell whether a claim leaves its storage class unset. That differs from "", which asks for no class."""
     return claim["spec"].get("storageClassName") is None and BETA_CLASS not in meta.annotations(claim)
 
 
 def default_class(classes: Iterable[Object]) -> Object | None:
-    """The newest of those that are marked."""
+    """Return the newest storage class that is marked as the default, or None."""
     marked = [
         each
         for each in classes
@@ -53,14 +53,14 @@ def default_class(classes: Iterable[Object]) -> Object | None:
 
 
 def waits_for_consumer(claim: Object, storage_class: Object | None) -> bool:
-    """Its volume depends on the node of its first pod, which is not known yet."""
+    """Tell whether a claim's volume depends on the node of its first pod, and that node is not known yet."""
     if storage_class is None or SELECTED_NODE in meta.annotations(claim):
         return False
     return storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
 
 
 def wants_more(claim: Object) -> bool:
-    """A bound one that has grown."""
+    """Tell whether a bound claim requests more storage than its capacity."""
     if meta.nested(claim, "status", "phase") != "Bound" or meta.is_deleting(claim):
         return False
     return requested(claim) > quantity.parse_or_zero(meta.nested(claim, "status", "capacity", "storage"))
@@ -75,7 +75,7 @@ def capacity(volume: Object) -> Quantity:
 
 
 def refers_to(volume: Object, claim: Object) -> bool:
-    """The volume's claimRef is this claim, or will be once it has a uid."""
+    """Tell whether the volume's claimRef names this claim, with its uid or without any yet."""
     reference = volume["spec"].get("claimRef")
     if reference is None:
         return False
@@ -85,7 +85,7 @@ def refers_to(volume: Object, claim: Object) -> bool:
 
 
 def mismatch(volume: Object, claim: Object) -> str:
-    """Why a volume that was asked for by name cannot serve the claim; "" if it can."""
+    """Return why a volume that the claim names cannot serve it, or "" if it can."""
     if meta.is_deleting(volume):
         return f'the volume is marked for deletion "{meta.name_of(volume)}"'
     if capacity(volume) < requested(claim):
@@ -102,8 +102,11 @@ def mismatch(volume: Object, claim: Object) -> str:
 
 
 def find(claim: Object, volumes: Iterable[Object], node: Object | None = None) -> Object | None:
-    """The volume that is meant for the claim, else a free one that satisfies it (and can be reached from `node`, if
-    given): of those with the fewest access modes, the smallest."""
+    """Return the volume that is reserved for the claim, or else the best free one that satisfies it.
+
+    The best is the smallest of those with the fewest access modes. If `node` is given, a free volume must be
+    reachable from it.
+    """
     best: Object | None = None
     for volume in volumes:
         if meta.is_deleting(volume) or capacity(volume) < requested(claim):
@@ -176,7 +179,7 @@ def reference(claim: Object) -> Object:
 
 
 def bound_volume(volume: Object, claim: Object) -> Object:
-    """The volume with its reference to the claim; unchanged if it has it."""
+    """Return the volume with its claimRef set to the claim, or unchanged if it is set already."""
     old = volume["spec"].get("claimRef")
     if old is not None and old.get("uid") == meta.uid_of(claim):
         return volume
@@ -185,7 +188,7 @@ def bound_volume(volume: Object, claim: Object) -> Object:
 
 
 def bound_claim(claim: Object, volume: Object) -> Object:
-    """The claim with its volume's name, and the mark that it has one; unchanged if it has both."""
+    """Return the claim with its volume's name and the bind-completed annotation, or unchanged if it has both."""
     if claim["spec"].get("volumeName"):
         return annotated(claim, BIND_COMPLETED)
     named = {**claim, "spec": {**claim["spec"], "volumeName": meta.name_of(volume)}}
@@ -205,7 +208,10 @@ def without_annotation(obj: Object, key: str) -> Object:
 
 
 def status(claim: Object, phase: str, volume: Object | None = None) -> dict[str, Any]:
-    """With a volume: what it offers. The capacity of a claim that is bound already changes with a resize only."""
+    """Return a claim's status for a phase, with the access modes and capacity of `volume` if given.
+
+    The capacity of a claim that is already bound changes only by a resize.
+    """
     old = claim.get("status") or {}
     if volume is None:
         return {**{key: each for key, each in old.items() if key not in _OF_THE_VOLUME}, "phase": phase}

@@ -32,7 +32,10 @@ def claim_for(pod: Object, volume: Object) -> Object:
 
 
 def is_for(claim: Object, pod: Object) -> bool:
-    """Never use a claim of that name that somebody else made: the pod would write into their data."""
+    """Tell whether the pod controls the claim.
+
+    It must never use another claim of that name, or it would write into somebody else's data.
+    """
     return meta.is_controlled_by(claim, pod)
 
 

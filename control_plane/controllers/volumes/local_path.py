@@ -34,7 +34,10 @@ def refusal(claim: Object) -> str:
 
 
 def choose_node(claim: Object, nodes: Sequence[Object]) -> Object | None:
-    """For a class that binds at once: any node that takes pods, the same one however often it is asked."""
+    """Choose a ready, schedulable node for a claim whose class binds immediately.
+
+    Repeated calls choose the same one.
+    """
     usable = [
         each
         for each in nodes
@@ -85,8 +88,11 @@ def hostname_of(volume: Object) -> str:
 
 
 def may_go_in_s(volume: Object, node: Object | None, now: float) -> float | None:
-    """A deleted volume: 0 when its data stays where it is (Retain, or the node itself has gone) or is gone already;
-    None while the node holds it. What was mounted for a moment only may not have been reported yet."""
+    """Return the seconds until a deleted volume may be released, or None while it is bound or its node holds it.
+
+    The result is 0 if the data stays where it is (Retain, or the node is gone) or is gone already. The delay allows
+    for a volume that was mounted so briefly that the node has not reported it yet.
+    """
     if meta.nested(volume, "status", "phase") == "Bound":
         return None
     if volume["spec"].get("persistentVolumeReclaimPolicy") != "Delete" or node is None:
@@ -102,5 +108,5 @@ def may_go_in_s(volume: Object, node: Object | None, now: float) -> float | None
 
 
 def held(node: Object) -> list[str]:
-    """The volumes whose directories the node has."""
+    """Return the names of the volumes whose directories the node has."""
     return [each for each in meta.annotations(node).get(HELD_ANNOTATION, "").split(",") if each]

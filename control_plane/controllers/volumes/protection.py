@@ -16,7 +16,10 @@ _DELETING_IN = "deleting in namespace"
 
 
 def uses(pod: Object, claim: Object) -> bool:
-    """A pod that no node has yet does not count: no node starts one whose claim is being deleted."""
+    """Tell whether a pod uses a claim.
+
+    An unscheduled pod does not count, since no node starts a pod whose claim is being deleted.
+    """
     if not pod["spec"].get("nodeName") or meta.key_of(claim) not in claim_keys(pod):
         return False
     if any(
@@ -62,7 +65,10 @@ class ClaimProtectionController(Controller):
         return None
 
     async def _in_use(self, claim: Object) -> bool:
-        """The informer may lag: before the last guard goes, the API is asked."""
+        """Tell whether a pod uses the claim.
+
+        The informer may lag, so the API is asked before the finalizer is removed.
+        """
         if any(uses(pod, claim) for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim))):
             return True
         if meta.uid_of(claim) in self._unused:
@@ -70,7 +76,10 @@ class ClaimProtectionController(Controller):
         return meta.uid_of(claim) not in await self._find_unused(claim)
 
     async def _find_unused(self, claim: Object) -> set[str]:
-        """One list answers for all claims of the namespace that were deleted before it: those get no new users."""
+        """Return the uids of the unused claims among those being deleted in this claim's namespace.
+
+        One list of pods serves them all, since a deleted claim gets no new users.
+        """
         deleted = [claim, *self.claims.by_index(_DELETING_IN, meta.namespace_of(claim))]
         users: dict[str, list[Object]] = {}
         for pod in (await self.client.list(PODS, meta.namespace_of(claim))).items:

@@ -88,7 +88,7 @@ class LocalPathProvisioner(Controller):
         return None
 
     async def _node_for(self, claim: Object, storage_class: Object) -> tuple[Object | None, str]:
-        """Where the volume will be, and why not."""
+        """Return the node for a claim's volume, or None and the reason why there is none."""
         if why := local_path.refusal(claim):
             return None, why
         name = meta.annotations(claim).get(claims.SELECTED_NODE)
@@ -105,7 +105,7 @@ class LocalPathProvisioner(Controller):
     # ---- a claim that asks for more than it has
 
     async def _expand(self, claim: Object, storage_class: Object) -> None:
-        """A local directory has no size of its own: the numbers are changed and that is all."""
+        """Resize a volume by changing the recorded capacities, since a local directory has no size of its own."""
         volume = self.volumes.get("", claim["spec"].get("volumeName", ""))
         if volume is None or not local_path.made(volume) or not storage_class.get("allowVolumeExpansion"):
             return

@@ -28,7 +28,7 @@ class VolumeSide:
         self._claims = claims_informer
 
     async def reconcile(self, volume: Object) -> Plan:
-        """What was planned."""
+        """Bring a volume's phase and reservation up to date, reclaim it if it is released, and return the plan."""
         claim = await self._claim_of(volume)
         if claim is not None and not claim["spec"].get("volumeName") and claims.has_other_mode(volume, claim):
             self._say_other_mode(volume, claim)

@@ -18,7 +18,10 @@ class Plan:
 
 
 def plan(volume: Object, claim: Object | None) -> Plan:
-    """`claim`: the one of the volume's claimRef, if it exists with that uid."""
+    """Decide a volume's phase and next step.
+
+    `claim` is the claim that its claimRef names, if it exists with that uid.
+    """
     reference = volume["spec"].get("claimRef")
     if reference is None or not reference.get("uid"):
         return Plan("Available")
@@ -40,7 +43,10 @@ def _is_provisioned(volume: Object) -> bool:
 
 
 def _released(volume: Object) -> Object:
-    """Who reserved the volume for the claim, we or the user, decides whether the reservation stays."""
+    """Return the volume unbound from its claim.
+
+    A reservation by the user stays; one by this controller is removed.
+    """
     spec = dict(volume["spec"])
     if claims.BOUND_BY_CONTROLLER in meta.annotations(volume):
         del spec["claimRef"]
