@@ -52,7 +52,9 @@ class Cache:
     # ---- what cycles read
 
     def all(self) -> Sequence[NodeInfo]:
-        """Nodes that exist, zone by zone in turn, as kube-scheduler's node tree orders them."""
+        """Return the nodes that exist, taking one from each zone in turn, as kube-scheduler's node tree orders
+        them.
+        """
         if self._order_stale:
             self._ordered = self._tree.in_turn()
             self._order_stale = False
@@ -80,7 +82,7 @@ class Cache:
         return self._images.get(image, 0)
 
     def topology(self, key: str) -> Mapping[str, int]:
-        """The values of this label, and how many nodes have each."""
+        """Return how many nodes have each value of this label."""
         values = self._topologies.get(key)
         if values is None:
             values = self._topologies[key] = Tally(self.label_values(key).values())
@@ -104,7 +106,7 @@ class Cache:
 
     @property
     def generation(self) -> int:
-        """The generation of the last change."""
+        """Return the generation of the last change. +"""
         if not self._recent:
             return 0
         return self._nodes[next(reversed(self._recent))].generation
@@ -126,7 +128,7 @@ class Cache:
     # ---- nodes
 
     def set_node(self, obj: Obj) -> None:
-        """Added or changed."""
+        """Add a node to the cache, or update it."""
         name = obj["metadata"]["name"]
         node = self._nodes.get(name) or self._new(name)
         labels = node.labels
@@ -154,21 +156,26 @@ class Cache:
     # ---- pods
 
     def assume(self, pod: PodInfo) -> None:
-        """`pod.node_name` is where it will be."""
+        """Count a pod on `pod.node_name` before its binding is written.
+
+        Raises ValueError if it is cached already.
+        """
         if pod.uid in self._pods:
             raise ValueError(f"pod {pod.key} is already in the cache")
         self._put(pod)
         self._assumed.add(pod.uid)
 
     def forget(self, uid: str) -> None:
-        """The assumption was wrong."""
+        """Remove an assumed pod whose binding did not happen."""
         if uid in self._assumed:
             self._assumed.discard(uid)
             self._take(uid)
 
     def add_pod(self, pod: PodInfo) -> None:
-        """The API shows it on a node. Replaces what was known or assumed; the node has changed only if that counts
-        for something else."""
+        """Record a pod that the API shows on a node, replacing what was known or assumed.
+
+        The node counts as changed only if the difference matters for scheduling.
+        """
         self._assumed.discard(pod.uid)
         known = self._pods.get(pod.uid)
         if known is not None and known.counts_as(pod):

@@ -129,7 +129,7 @@ def _profile(each: Obj, percentage: int) -> ProfileConfig:
 
 
 def _without(profile: ProfileConfig, resources: Sequence[str]) -> ProfileConfig:
-    """Resources that an extender manages alone are ignored by NodeResourcesFit."""
+    """Return the profile with NodeResourcesFit ignoring these resources, which an extender manages alone."""
     if not resources:
         return profile
     fit = profile.args.get(FIT) or {}
@@ -162,7 +162,10 @@ def build(config: ProfileConfig, handle: Handle, plugins: Mapping[str, type[Plug
 
 
 def _enabled(plugin_set: Obj, inherited: Sequence[tuple[str, int]]) -> list[tuple[str, int]]:
-    """What is inherited without what is disabled; an enabled one replaces its inherited self in place."""
+    """Return the inherited plugins minus the disabled ones, plus the enabled ones, with their weights.
+
+    A plugin that is both inherited and enabled keeps its position.
+    """
     disabled = {each["name"] for each in plugin_set.get("disabled") or ()}
     enabled = {each["name"]: int(each.get("weight") or 0) for each in plugin_set.get("enabled") or ()}
     kept = [] if ALL in disabled else [each for each in inherited if each[0] not in disabled]

@@ -36,7 +36,10 @@ class Counter:
         self._totals: dict[str, dict[str, int]] = {}
 
     def by_value(self, topology_key: str) -> Mapping[str, int]:
-        """Nodes without the label count under "". Values without a pod may be missing."""
+        """Return the pod counts by value of a node label.
+
+        Nodes without the label count under "", and values without a pod may be missing.
+        """
         totals = self._totals.get(topology_key)
         if totals is None:
             totals = self._totals[topology_key] = {}
@@ -61,13 +64,16 @@ class Counter:
             totals[value] = totals.get(value, 0) + sign
 
     def forget_totals(self) -> None:
-        """Labels of a node have changed."""
+        """Drop the cached totals, because a node's labels have changed."""
         self._totals.clear()
 
 
 class Counters:
     def __init__(self, labels_of: LabelsOf, by_uid: Mapping[str, PodInfo] | None = None) -> None:
-        """`by_uid` has all pods that are counted; without it, a new counter searches them."""
+        """Start without counters.
+
+        `by_uid` has all pods that are counted; without it, a new counter searches through all pods.
+        """
         self._by_uid = by_uid
         self._labels_of = labels_of
         self._counters: OrderedDict[Key, Counter] = OrderedDict()
@@ -81,7 +87,10 @@ class Counters:
         terminating: bool,
         pods: Callable[[], Iterable[PodInfo]],
     ) -> Counter:
-        """`pods` are all that there are, for a new selector that names no value."""
+        """Return the counter for a selector, creating it if needed.
+
+        `pods` returns all pods, and is used for a new selector that names no label value.
+        """
         key = (namespace, selector, terminating)
         counter = self._counters.get(key)
         if counter is None:

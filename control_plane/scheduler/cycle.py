@@ -61,14 +61,14 @@ class Scheduling:
     """The algorithm with the little it remembers between cycles: where to start."""
 
     def __init__(self, cache: Cache, nominator: Nominator, choose: Callable[[Sequence[int]], int]) -> None:
-        """`choose` draws one of several equally good positions."""
+        """Set up the algorithm. `choose` picks one of several equally good node positions."""
         self._cache = cache
         self._nominator = nominator
         self._choose = choose
         self._start = 0
 
     def feasible(self, profile: Profile, pod: PodInfo) -> list[str]:
-        """The nodes that would do. Raises FitError, or PluginError."""
+        """Return the names of the feasible nodes for a pod. Raises FitError or PluginError."""
         nodes = self._cache.all()
         if not nodes:
             raise FitError(0, Diagnosis())
@@ -88,7 +88,11 @@ class Scheduling:
         among: frozenset[str] | None = None,
         bonus: Mapping[str, int] | None = None,
     ) -> Placement:
-        """`among`: only these nodes; `bonus`: added to their scores. Raises FitError, or PluginError."""
+        """Filter and score the nodes, and return the best placement for a pod.
+
+        `among` restricts the choice to these nodes, and `bonus` is added to their scores. Raises FitError or
+        PluginError.
+        """
         nodes = self._cache.all()
         if not nodes:
             raise FitError(0, Diagnosis())
@@ -115,7 +119,7 @@ class Scheduling:
         return Placement(chosen.name, state, search.evaluated, len(search.found), score)
 
     def state_for(self, profile: Profile, pod: PodInfo) -> CycleState:
-        """What PreFilter leaves: for trying nodes out after a cycle has failed."""
+        """Return the cycle state that PreFilter produces, for trying out nodes after a cycle has failed."""
         state: CycleState = {SKIPPED: set(), NARROWED: []}
         with suppress(FitError):
             self._pre_filter(profile, state, pod, Diagnosis(), len(self._cache.all()))
@@ -126,7 +130,10 @@ class Scheduling:
     def _pre_filter(
         self, profile: Profile, state: CycleState, pod: PodInfo, diagnosis: Diagnosis, all_nodes: int
     ) -> frozenset[str] | None:
-        """The names to look at; None for all. Raises FitError when a plugin rules out everything."""
+        """Run the PreFilter plugins, and return the names of the nodes to consider, or None for all.
+
+        Raises FitError if a plugin rules out every node.
+        """
         skipped: set[str] = set()
         wanted: frozenset[str] | None = None
         narrowed_by: list[str] = []
@@ -157,7 +164,7 @@ class Scheduling:
         diagnosis.plugins.update(plugins)
 
     def _left_out(self, diagnosis: Diagnosis, plugins: Sequence[str]) -> None:
-        """The nodes that were not even looked at."""
+        """Add to the diagnosis the nodes that these PreFilter plugins excluded before filtering."""
         reason = f"node(s) didn't satisfy plugin(s) [{' '.join(sorted(plugins))}]"
         status = Status(Code.UNSCHEDULABLE_AND_UNRESOLVABLE, (reason,), plugins[-1])
         for node in self._cache.all():
@@ -174,7 +181,10 @@ class Scheduling:
         diagnosis: Diagnosis,
         limit: int | None = None,
     ) -> _Search:
-        """`limit`: of nodes to find; one when nobody scores, as many as there are when they were chosen before."""
+        """Search for feasible nodes, trying the nominated node first.
+
+        `limit` is how many to find: one if no plugin scores, or all if the nodes were chosen beforehand.
+        """
         nodes = self._cache.all()
         nominated = self._nominator.node_of(pod.uid) or pod.nominated_node
         if nominated and (position := table.position(nominated)) is not None:
@@ -238,7 +248,7 @@ class Scheduling:
     def _evaluate(
         self, profile: Profile, others: Sequence[FilterPlugin], state: CycleState, pod: PodInfo, position: int
     ) -> Status | None:
-        """What is not in the table: filters that look further than the node, and promised places."""
+        """Run the checks that the table does not cache: filters that look beyond the node, and nominated pods."""
         node = self._cache.all()[position]
         status: Status | None = None
         for plugin in others:
@@ -260,7 +270,7 @@ class Scheduling:
         positions: Sequence[int],
         diagnosis: Diagnosis,
     ) -> None:
-        """Nothing was found: why not, node by node."""
+        """Record in the diagnosis why each node was rejected, after no feasible node was found."""
         others = [plugin for plugin in profile.other_filters if plugin.name not in state[SKIPPED]]
         nodes = self._cache.all()
         for position in positions:
@@ -272,7 +282,7 @@ class Scheduling:
     def _with_promised(
         self, profile: Profile, state: CycleState, pod: PodInfo, node: NodeInfo
     ) -> Status | None:
-        """It fits now; does it still, once those who were promised the node are there?"""
+        """Check that a pod still fits on a node once the nominated pods of equal or higher priority are there."""
         promised = [
             p for p in self._nominator.on(node.name) if p.priority >= pod.priority and p.uid != pod.uid
         ]
@@ -315,7 +325,10 @@ class Scheduling:
 
 
 def feasible_nodes_to_find(nodes: int, percentage: int) -> int:
-    """0 % means adaptive."""
+    """Return how many feasible nodes to find before the search stops.
+
+    A percentage of 0 selects one that falls as the cluster grows.
+    """
     if nodes < MIN_FEASIBLE_NODES:
         return nodes
     if percentage == 0:

@@ -75,7 +75,7 @@ class ExtenderConfig:
 
 
 def parse(document: Obj, duration_s: Any) -> ExtenderConfig:
-    """`duration_s` reads a Go duration. Raises ValueError."""
+    """Parse an extender's configuration. `duration_s` parses a Go duration. Raises ValueError."""
     if unknown := sorted(set(document) - _KNOWN):
         raise ValueError(f"extenders: unknown field {unknown[0]!r}")
     if not document.get("urlPrefix"):
@@ -120,7 +120,10 @@ class Extender:
         return not self.config.managed or bool(self.config.managed & _resources(pod.pod))
 
     async def filter(self, pod: PodInfo, nodes: Sequence[NodeInfo], advice: Advice) -> None:
-        """Takes away from the advice what does not do. Raises ExtenderError."""
+        """Ask the extender to filter the nodes, and record those that it rejects in `advice`.
+
+        Raises ExtenderError.
+        """
         answer = await self._ask(self.config.filter_verb, self._arguments(pod, nodes))
         if answer.get("error"):
             raise ExtenderError(str(answer["error"]))
@@ -150,7 +153,10 @@ class Extender:
         }
 
     async def preempt(self, pod: PodInfo, candidates: Sequence[Candidate]) -> list[Candidate]:
-        """Those that it lets stand, with the victims that it names. Raises ExtenderError."""
+        """Return the preemption candidates that the extender accepts, with the victims that it names.
+
+        Raises ExtenderError.
+        """
         answer = await self._ask(self.config.preempt_verb, self._victims(pod, candidates))
         named: Mapping[str, Obj] = answer.get("nodenametometavictims") or {}
         asked = {each.node_name: each for each in candidates}
@@ -266,7 +272,10 @@ class Extenders:
         return advice
 
     async def review(self, pod: PodInfo, candidates: Sequence[Candidate]) -> list[Candidate]:
-        """What all that have a say in preemption leave of it, one after the other. Raises ExtenderError."""
+        """Pass preemption candidates through each extender that handles preemption, and return those that remain.
+
+        Raises ExtenderError.
+        """
         left = list(candidates)
         for extender in self.reviewers(pod):
             if not left:
@@ -290,7 +299,7 @@ class Extenders:
 
 
 def _lower(answer: Mapping[str, Any]) -> Obj:
-    """Go reads field names in any case, so extenders write them in any."""
+    """Lower-case the keys of a response. Go reads field names in any case, so extenders write them in any."""
     return {key.lower(): value for key, value in answer.items()}
 
 
@@ -305,8 +314,11 @@ def _resources(pod: Obj) -> set[str]:
 
 
 def _trust(url: str, given: Mapping[str, Any]) -> KubeConfig:
-    """`ca`, `cert` and `key`, each as `…Data` or `…File`; `serverName`; `insecure` trusts anybody, as the field
-    says. Raises OSError, ValueError."""
+    """Read an extender's TLS settings.
+
+    These are `ca`, `cert` and `key`, each as `…Data` or `…File`; `serverName`; and `insecure`, which turns off
+    verification. Raises OSError or ValueError.
+    """
 
     def pem(name: str) -> bytes:
         if data := given.get(f"{name}Data"):

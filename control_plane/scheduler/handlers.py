@@ -34,7 +34,10 @@ class Handlers:
         on_gone: Waiting,
         on_pending: Callable[[PodInfo], None] = lambda _: None,
     ) -> None:
-        """`on_gone` is told the uid of a pod that needs no node any more: it may be waiting for a permit."""
+        """Set up the handlers.
+
+        `on_gone` gets the uid of a pod that no longer needs a node, since it may be waiting for a permit.
+        """
         self._cache = cache
         self._queue = queue
         self._nominator = nominator
@@ -43,7 +46,7 @@ class Handlers:
         self._on_pending = on_pending
 
     def attach(self, pods: Informer, nodes: Informer, namespaces: Informer) -> None:
-        """Nodes first: then the first pods find them."""
+        """Register the handlers with the informers. Nodes come first, so that the first pods find them."""
         nodes.add_handler(self.node_added, self.node_updated, self.node_deleted)
         pods.add_handler(self.pod_added, self.pod_updated, self.pod_deleted)
         namespaces.add_handler(on_update=self.namespace_updated)
@@ -73,7 +76,10 @@ class Handlers:
                 self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, action), old, new)
 
     def pod_deleted(self, obj: Obj) -> None:
-        """`obj` may be older than its binding, when the watch missed some of its life."""
+        """Forget a deleted pod, and report the place that it frees.
+
+        `obj` may be older than its binding, if the watch missed events.
+        """
         uid = meta.uid_of(obj)
         held_a_place = _node_of(obj) or self._nominator.node_of(uid) or self._cache.pod(uid) is not None
         self._nominator.forget(uid)
@@ -96,7 +102,10 @@ class Handlers:
         self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.ADD), None, obj)
 
     def _pending_updated(self, old: Obj, new: Obj) -> None:
-        """A promise that the status does not tell of yet stands; one that was taken back there does not."""
+        """Handle an update of an unscheduled pod.
+
+        A nomination that its status does not show yet is kept; one that was withdrawn there is dropped.
+        """
         uid = meta.uid_of(new)
         if self._cache.is_assumed(uid):  # its binding is under way
             if meta.is_deleting(new):
@@ -131,7 +140,7 @@ class Handlers:
         self._queue.happened(ClusterEvent(Kind.NODE, Action.ADD), None, obj)
 
     def node_updated(self, old: Obj, new: Obj) -> None:
-        """Heartbeats change nothing that matters here."""
+        """Update a node in the cache and notify the queue, unless only its heartbeat changed."""
         action = _node_changes(old, new)
         if not action and old["status"].get("images") == new["status"].get("images"):
             return
@@ -159,7 +168,7 @@ def _promised(obj: Obj) -> str:
 
 
 def _decides(obj: Obj) -> tuple[object, ...]:
-    """What of a pod on a node matters to others."""
+    """Return the fields of a bound pod that matter for scheduling other pods."""
     metadata, status = obj["metadata"], obj.get("status") or {}
     return (
         obj["spec"],

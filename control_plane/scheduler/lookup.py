@@ -17,7 +17,7 @@ ASK_AGAIN_S = 0.5
 
 
 async def found(handle: Handle, gvr: GVR, name: str, namespace: str, tries: int | None = None) -> Obj | None:
-    """None when there is no such object, or when nobody answered in so many tries."""
+    """Fetch an object, with retries. Return None if it does not exist, or if `tries` attempts all failed."""
     for _ in count() if tries is None else range(tries):
         try:
             return await handle.client.get(gvr, name, namespace)

@@ -153,7 +153,7 @@ def _elector(args: argparse.Namespace, client: Client) -> LeaderElector | None:
 
 
 def _health(args: argparse.Namespace, scheduler: Scheduler, metrics: Metrics) -> health.HealthServer | None:
-    """Ready unless it is filling its cache."""
+    """Create the health server, if one is configured. It reports ready unless the cache is still being filled."""
     if not args.secure_port or not args.tls_cert_file:
         return None
     context = tls.server_context(

@@ -17,7 +17,7 @@ class NodeTree:
         self._zone_of: dict[str, str] = {}
 
     def put(self, node: NodeInfo) -> bool:
-        """Added or changed; whether that changes the order."""
+        """Add or update a node, and return whether the order of nodes changes."""
         zone, before = zone_key(node.labels), self._zone_of.get(node.name)
         if zone == before:
             return False
@@ -35,14 +35,14 @@ class NodeTree:
             del self._zones[zone]
 
     def in_turn(self) -> list[NodeInfo]:
-        """One of each zone, then the next of each."""
+        """Return the nodes round-robin by zone: the first of each zone, then the second of each, and so on."""
         zones = [list(nodes.values()) for nodes in self._zones.values()]
         rows = max((len(zone) for zone in zones), default=0)
         return [zone[row] for row in range(rows) for zone in zones if row < len(zone)]
 
 
 def zone_key(labels: Mapping[str, str]) -> str:
-    """Region and zone as one word; the legacy labels come first, as they do for old volumes."""
+    """Return a node's region and zone as one key. The legacy labels take precedence, as they do for old volumes."""
     region = labels.get(FORMER_REGION, labels.get(REGION, ""))
     zone = labels.get(FORMER_ZONE, labels.get(ZONE, ""))
     return f"{region}:\x00:{zone}" if region or zone else ""

@@ -43,8 +43,11 @@ def candidate(
     budgets: Budgets,
     may_go: Callable[[PodInfo], bool] = lambda _: True,
 ) -> Candidate | Status:
-    """What it would take to make room on this node. `promised`: pods of at least this priority that were
-    promised the node; `may_go`: of a pod of lower priority, whether it may be a victim."""
+    """Return the victims to preempt so that the pod fits on this node, or a status that says why it cannot.
+
+    `promised` has the pods of at least this priority that are nominated to the node. `may_go` tells whether a pod
+    of lower priority may be a victim.
+    """
     state, node = profile.copy_state(state), node.copy()
     lower = [other for other in node.pods.values() if other.priority < pod.priority and may_go(other)]
     if not lower:
@@ -73,7 +76,10 @@ def candidate(
 def _fits(
     profile: Filters, state: CycleState, pod: PodInfo, node: NodeInfo, promised: Sequence[PodInfo]
 ) -> Status | None:
-    """Why not, with those who were promised the node, or without them: affinity may count on them in vain."""
+    """Return why the pod does not fit on the node, or None.
+
+    It must fit both with and without the nominated pods, since its affinity cannot rely on their arrival.
+    """
     skipped: set[str] = state[SKIPPED]
     if promised:
         with_state, with_node = profile.copy_state(state), node.copy()
@@ -85,8 +91,11 @@ def _fits(
 
 
 def best(candidates: Sequence[Candidate]) -> Candidate:
-    """Fewest broken budgets; least important first victim; least important together; fewest; youngest;
-    first."""
+    """Choose the best candidate for preemption.
+
+    The criteria are, in order: fewest violated budgets, lowest priority of the top victim, lowest sum of
+    priorities, fewest victims, latest start time, and first in the list.
+    """
     return min(
         candidates,
         key=lambda each: (
@@ -100,18 +109,18 @@ def best(candidates: Sequence[Candidate]) -> Candidate:
 
 
 def importance(pod: PodInfo) -> tuple[int, float]:
-    """Sorts the most important first: higher priority, then running longer."""
+    """Return a sort key that puts the most important pod first: higher priority, then running longer."""
     return (-pod.priority, started_s(pod))
 
 
 def started_s(pod: PodInfo) -> float:
-    """Who has not started yet is the youngest of all."""
+    """Return when a pod started, or infinity if it has not, so that it counts as the youngest."""
     started = meta.parse_time((pod.pod.get("status") or {}).get("startTime"))
     return inf if started is None else started
 
 
 def is_preempted(pod: PodInfo) -> bool:
-    """It is leaving because a scheduler wants its place."""
+    """Tell whether a pod is terminating because a scheduler preempted it."""
     conditions = (pod.pod.get("status") or {}).get("conditions") or ()
     return pod.terminating and any(
         each["type"] == "DisruptionTarget" and each["status"] == "True" and each.get("reason") == PREEMPTED
@@ -125,7 +134,10 @@ def _earliest_start(victims: Sequence[PodInfo]) -> float:
 
 
 def _by_budget(pods: Sequence[PodInfo], budgets: Budgets) -> tuple[list[PodInfo], list[PodInfo]]:
-    """(those whose eviction would break a budget, the others), counting each budget down as it is used."""
+    """Split pods into those whose eviction would violate a disruption budget, and the others.
+
+    Each budget is counted down as it is used.
+    """
     allowed: dict[str, int] = {}
     protected: list[PodInfo] = []
     free: list[PodInfo] = []

@@ -132,7 +132,7 @@ class SchedulingQueue:
     # ---- pods come and go
 
     def add(self, pod: PodInfo) -> None:
-        """A new pod, or one that is known under a new form."""
+        """Queue a new pod, or update it if it is known."""
         if pod.uid in self._pods or pod.uid in self._in_flight:
             self.update(pod)
             return
@@ -140,7 +140,7 @@ class SchedulingQueue:
         self._enter(QueuedPod(pod, now_s, now_s))
 
     def update(self, pod: PodInfo) -> None:
-        """Changed by its owner. A change that may matter to scheduling is reason enough to try again."""
+        """Update a queued pod. A change that may matter for scheduling has it tried again."""
         queued = self._pods.get(pod.uid)
         if queued is None:
             if pod.uid not in self._in_flight:
@@ -162,7 +162,7 @@ class SchedulingQueue:
     # ---- the scheduler takes and gives back
 
     def take(self) -> QueuedPod | None:
-        """The next pod, now in flight, until `done`, `requeue` or `park`."""
+        """Return the next pod, or None. It is in flight until `done`, `requeue` or `park` is called."""
         self.flush()
         if self._active.peek(ACTIVE) is None and (early := self._early()) is not None:
             self._enter(early)
@@ -178,7 +178,7 @@ class SchedulingQueue:
         return queued
 
     async def wait(self) -> None:
-        """Until there may be something to take."""
+        """Wait until there may be a pod to take."""
         while self._active.peek(ACTIVE) is None and self._early() is None:
             self._ready.clear()
             delay_s = self._next_backoff_s()
@@ -193,12 +193,15 @@ class SchedulingQueue:
             self.flush()
 
     def done(self, uid: str) -> None:
-        """It is bound, or gone."""
+        """End the flight of a pod that is bound or deleted."""
         self._in_flight.pop(uid, None)
         self._trim()
 
     def park(self, queued: QueuedPod, rejected_by: Iterable[str], pending_on: Iterable[str] = ()) -> None:
-        """Nothing fits. Waits for an event, unless a helpful one came meanwhile."""
+        """Hold an unschedulable pod until an event may help it.
+
+        If one came while it was in flight, it is tried again.
+        """
         uid = queued.pod.uid
         since = self._in_flight.pop(uid, None)
         queued.failed_at_s = self._clock.monotonic()
@@ -212,7 +215,7 @@ class SchedulingQueue:
         self._trim()
 
     def requeue(self, queued: QueuedPod) -> None:
-        """Something went wrong: again after its backoff."""
+        """Queue a pod again after an error. It is tried after its backoff."""
         self._in_flight.pop(queued.pod.uid, None)
         queued.failed_at_s = self._clock.monotonic()
         queued.errors += 1
@@ -231,7 +234,7 @@ class SchedulingQueue:
     # ---- events
 
     def happened(self, event: ClusterEvent, old: Obj | None = None, new: Obj | None = None) -> None:
-        """Brings back the pods that it may help."""
+        """Requeue the parked pods that a cluster event may help."""
         if self._in_flight:
             self._remember(event, old, new)
         if not self._parked:
@@ -248,7 +251,7 @@ class SchedulingQueue:
                 self._revive(queued)
 
     def flush(self) -> None:
-        """What has waited long enough moves on."""
+        """Move the pods whose backoff has ended to the active queue."""
         now_s = self._clock.monotonic()
         while (queued := self._backoff.peek(BACKOFF)) is not None and self._backoff_end_s(queued) <= now_s:
             self._backoff.pop()
@@ -256,14 +259,17 @@ class SchedulingQueue:
             self._helped.peek(BACKOFF)  # drops the entries that are void
 
     def flush_unschedulable(self) -> None:
-        """To be called now and then: nobody waits for ever because a hint was wrong."""
+        """Requeue the pods that have been unschedulable for too long.
+
+        Call this periodically, so that a wrong hint holds no pod for ever.
+        """
         now_s = self._clock.monotonic()
         for queued in list(self._parked.values()):
             if queued.where == UNSCHEDULABLE and now_s - queued.failed_at_s > self._limit_s:
                 self._revive(queued)
 
     def activate(self, uids: Iterable[str]) -> None:
-        """At once, whatever they wait for (plugins ask for it)."""
+        """Have these pods tried at once, whatever they wait for. Plugins ask for this."""
         for uid in uids:
             queued = self._pods.get(uid)
             if queued is not None and queued.where != ACTIVE:
@@ -272,7 +278,9 @@ class SchedulingQueue:
     # ---- inside
 
     def _early(self) -> QueuedPod | None:
-        """The next in backoff, unless it is there because something went wrong."""
+        """Return the next pod in backoff that may be tried early, which excludes those that failed
+        with an error.
+        """
         return self._helped.peek(BACKOFF)
 
     def _enter(self, queued: QueuedPod) -> None:
@@ -330,7 +338,10 @@ class SchedulingQueue:
         return None if queued is None else max(0.0, self._backoff_end_s(queued) - self._clock.monotonic())
 
     def _hints(self, queued: QueuedPod, event: ClusterEvent) -> Iterable[Interest]:
-        """What the plugins that rejected it say about the event. A plugin without interests takes any."""
+        """Yield the interests in this event of the plugins that rejected the pod.
+
+        A plugin without interests takes any event.
+        """
         if event is EVERYTHING or not queued.rejected_by:
             yield Interest(EVERYTHING)
             return
@@ -367,7 +378,10 @@ class SchedulingQueue:
 
 
 def _matters(old: Obj, new: Obj) -> bool:
-    """Bookkeeping does not, nor status, but for the names of the claims that were made for it."""
+    """Tell whether a pod's change matters for scheduling.
+
+    Of its status, only the names of its generated claims do.
+    """
     if old.get("spec") != new.get("spec"):
         return True
     if _claim_names(old) != _claim_names(new):

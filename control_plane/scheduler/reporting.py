@@ -43,7 +43,11 @@ class Reporter:
         self._after_victims: dict[str, Callable[[], None]] = {}  # for some of those preemptors
 
     async def announce(self, pod: PodInfo, node_name: str) -> None:
-        """Before what may take long, so that others (an autoscaler) see where the pod will go. Not vital."""
+        """Set a pod's nominated node before a slow binding, so that others, such as an autoscaler, see where it
+        will go.
+
+        A failure is only logged.
+        """
         if pod.nominated_node == node_name:
             return
         try:
@@ -59,7 +63,10 @@ class Reporter:
         self._recorder(pod).event(pod.pod, NORMAL, "Scheduled", message, action="Binding")
 
     def failed(self, pod: PodInfo, reason: str, message: str, nominated: str | None) -> None:
-        """`nominated`: the node that preemption chose; "" takes an earlier choice back; None leaves it."""
+        """Report a failed attempt in an event and in the pod's status.
+
+        `nominated` is the node that preemption chose; "" withdraws an earlier nomination, and None leaves it.
+        """
         self._recorder(pod).event(pod.pod, WARNING, "FailedScheduling", message, action="Scheduling")
         status = pod_status_patch(pod.pod, reason, message, nominated, self._client.clock.wall())
         if pod.uid in self._announced:
@@ -181,7 +188,10 @@ class Reporter:
 
 
 def pod_status_patch(pod: Obj, reason: str, message: str, nominated: str | None, now_s: float) -> Obj:
-    """What of the pod's status must be written; empty when it says so already. Pure."""
+    """Return the patch for the status of a pod that was not scheduled.
+
+    It is empty if nothing changes. The function is pure.
+    """
     status = pod.get("status") or {}
     old: Obj = next((c for c in status.get("conditions") or () if c["type"] == "PodScheduled"), {})
     patch: Obj = {}

@@ -77,7 +77,7 @@ class Scheduler:
         extenders: Extenders | None = None,
         may_write: Callable[[], bool] = always,
     ) -> None:
-        """`may_write`: asked before each write, and before a pod is looked at."""
+        """Set up the scheduler. `may_write` is asked before each write, and before each pod is tried."""
         self.client = client = client.through(FencedTransport(client.transport, may_write))
         self._attention = Attention(client.clock, may_write)
         self.clock = client.clock
@@ -139,7 +139,9 @@ class Scheduler:
         self._devices.attach(self.queue.happened)
 
     def _kept(self, slimmed: Transform) -> Transform:
-        """Extenders are shown whole objects."""
+        """Return the informer transform to use: `slimmed`, unless there are extenders, which are shown whole
+        objects.
+        """
         return drop_managed_fields if self._extenders else slimmed
 
     # ---- for plugins
@@ -219,7 +221,7 @@ class Scheduler:
         await self._extenders.close()
 
     def _is_busy(self) -> bool:
-        """Bindings that are still to be sent count as well."""
+        """Tell whether many bindings are under way, counting those that are still to be sent."""
         return len(self._bindings) > BUSY_BINDINGS
 
     async def _schedule(self) -> None:
@@ -276,7 +278,7 @@ class Scheduler:
     # ---- one pod
 
     async def _schedule_extended(self, queued: QueuedPod) -> asyncio.Task[None] | None:
-        """With extenders asked first."""
+        """Run a scheduling cycle for a pod after consulting the extenders."""
         profile = self.profile_of(queued.pod)
         try:
             consulted = await Consultation(self.cache, self._algorithm, self._extenders).about(
@@ -296,7 +298,7 @@ class Scheduler:
         among: frozenset[str] | None = None,
         bonus: Mapping[str, int] | None = None,
     ) -> asyncio.Task[None] | None:
-        """A scheduling cycle; the task of the binding that follows, if any."""
+        """Run a scheduling cycle for a pod, and return the task of the binding that follows, if any."""
         pod = queued.pod
         profile = self.profile_of(pod)
         if self._failures.is_settled(pod):
@@ -381,8 +383,11 @@ class Scheduler:
     async def _bound(
         self, profile: Profile, state: CycleState, pod: PodInfo, node_name: str
     ) -> Status | None:
-        """An answer may be lost, and the binding be written all the same. What the pod was promised (volumes,
-        devices) must not be given back then: after a failure the pod itself is asked."""
+        """Bind a pod, and return None on success.
+
+        After a failure, the pod is read back: the response may have been lost although the binding was written, and
+        its volumes and devices must not be released then.
+        """
         status = await self._run_bind(profile, state, pod, node_name)
         if status is None:
             return None
@@ -406,7 +411,9 @@ class Scheduler:
         return None
 
     async def _unslotted(self, waits: Awaitable[Status | None], long: bool) -> Status | None:
-        """What may take long leaves its place to other bindings meanwhile; a gang of any size can wait."""
+        """Await `waits`, giving up the binding slot meanwhile if it may take `long`, so that a gang of any size can
+        wait.
+        """
         if not long:
             return await waits
         self._slots.release()

@@ -44,7 +44,9 @@ class Setbacks:
     metrics: Metrics
 
     def is_settled(self, pod: PodInfo) -> bool:
-        """It is going, or is on a node already (bound by an earlier try whose answer was lost)."""
+        """Tell whether a pod needs no scheduling: it is deleted, or was bound by an earlier attempt whose response
+        was lost.
+        """
         current = self.latest(pod.namespace, pod.name)
         if current is None or meta.uid_of(current) != pod.uid or meta.is_deleting(current):
             return True
@@ -73,7 +75,7 @@ class Setbacks:
         self._unschedulable(profile, queued, str(failure), diagnosis, nominated)
 
     def rejected(self, profile: Profile, queued: QueuedPod, node_name: str, status: Status) -> None:
-        """By Reserve or Permit."""
+        """Handle a pod that a Reserve or Permit plugin rejected."""
         if not status.rejected:
             self.broken(profile, queued, PluginError(status, "Reserve or Permit"))
             return
@@ -99,7 +101,10 @@ class Setbacks:
     def _post_filter(
         self, profile: Profile, pod: PodInfo, diagnosis: Diagnosis, reviewed: Reviewed | None
     ) -> tuple[str | None, Status | None]:
-        """The node it was promised; "" when none; None when an earlier promise stands."""
+        """Run the PostFilter plugins, and return the nominated node and their status.
+
+        The node is "" if there is none, and None if an earlier nomination stands.
+        """
         state = self.algorithm.state_for(profile, pod)
         if reviewed is not None:
             state[REVIEWED] = reviewed
@@ -130,7 +135,7 @@ class Setbacks:
             self.reporter.failed(queued.pod, "SchedulerError", message, "")
 
     def _gave_up(self, queued: QueuedPod) -> bool:
-        """It is settled; otherwise the queue gets its latest form."""
+        """Drop a pod from the queue and return True if it is settled. Otherwise update it to its latest version."""
         current = self.latest(queued.pod.namespace, queued.pod.name)
         if self.is_settled(queued.pod) or current is None:
             self.queue.done(queued.pod.uid)

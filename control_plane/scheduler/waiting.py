@@ -19,7 +19,7 @@ class Waiting:
         self._pods: dict[str, tuple[set[str], asyncio.Future[Status | None]]] = {}
 
     def add(self, uid: str, waits: Mapping[str, float]) -> None:
-        """`waits`: plugins and how long each is willing to wait, in seconds."""
+        """Make a pod wait for permits. `waits` has each plugin's timeout in seconds."""
         if not waits:
             return
         decided: asyncio.Future[Status | None] = asyncio.get_running_loop().create_future()
@@ -31,7 +31,7 @@ class Waiting:
         return uid in self._pods
 
     async def wait(self, uid: str) -> Status | None:
-        """None when allowed."""
+        """Wait for the decision on a pod. Return None if it is allowed, or else the rejection."""
         entry = self._pods.get(uid)
         if entry is None:
             return None
@@ -55,7 +55,7 @@ class Waiting:
             entry[1].set_result(unschedulable(reason).by(plugin))
 
     def abandon(self, uid: str) -> None:
-        """The pod is gone."""
+        """Reject a waiting pod that has been deleted."""
         self.reject(uid, "", "pod was deleted")
 
     def _expire(self, uid: str, plugin: str, decided: asyncio.Future[Status | None]) -> None:

@@ -29,7 +29,7 @@ class InformedWorkloads:
         }
 
     def default_selector(self, pod: PodInfo) -> LabelSelector | None:
-        """All that its services and its controller select by; None when nothing does."""
+        """Return the combined selectors of a pod's services and its controller, or None if there are none."""
         together: dict[str, str] = {}
         for service in self._services.selecting(pod.namespace, pod.labels):
             together.update(service["spec"]["selector"])

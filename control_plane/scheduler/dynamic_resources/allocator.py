@@ -62,7 +62,10 @@ def allocate(
     usage: Usage,
     new_share: Callable[[], str],
 ) -> list[Obj] | None:
-    """An AllocationResult for each claim; None when this node cannot serve them all. Raises RequestError."""
+    """Return an AllocationResult for each claim, or None if this node cannot serve them all.
+
+    Raises RequestError.
+    """
     search = _Search(node, claims, class_of, inventory.views(node), usage, new_share)
     if search.run():
         return [search.result(index) for index in range(len(claims))]
@@ -162,7 +165,9 @@ class _Search:
         return _Outcome.TOO_MANY if all(each is _Outcome.TOO_MANY for each in outcomes) else _Outcome.NOTHING
 
     def _device(self, claim: int, request: int, wanted: _Wanted, number: int, start: int) -> _Outcome:
-        """The `number`-th device of a request, looked for from `start` on."""
+        """Choose the `number`-th device of a request among the candidates from `start` on, then the rest by
+        backtracking.
+        """
         everything = wanted.alternative.mode == ALL
         if everything and not wanted.count:
             return _Outcome.NOTHING
@@ -258,7 +263,7 @@ class _Search:
         )
 
     def _consumption(self, alternative: Alternative, device: Device) -> Mapping[str, int] | None:
-        """What would be used of each capacity; None when it has not that much left."""
+        """Return how much of each capacity of a device the request would use, or None if too little is left."""
         if not device.capacity.keys() >= alternative.capacity.keys():
             return None
         used = self.usage.consumed.get(device.id) or Counter()

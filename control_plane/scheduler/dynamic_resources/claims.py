@@ -25,7 +25,7 @@ class Reference:
 
 
 def references(pod: Obj) -> list[Reference]:
-    """Raises ClaimError when a claim has no name yet."""
+    """Return a pod's references to its resource claims. Raises ClaimError if a claim has no name yet."""
     found: list[Reference] = []
     statuses = {
         each["name"]: each.get("resourceClaimName") or ""
@@ -78,7 +78,7 @@ def reservation(pod: Obj) -> Obj:
 
 
 def reserved(claim: Obj, allocation: Obj | None, pod: Obj) -> Obj | None:
-    """The claim as it must be before the pod is bound; None when it is so. Raises ClaimError."""
+    """Return the claim allocated and reserved for the pod, or None if it is so already. Raises ClaimError."""
     name = meta.key_of(claim)
     if meta.is_deleting(claim):
         raise ClaimError(f"claim {name} got deleted in the meantime")
@@ -101,7 +101,7 @@ def reserved(claim: Obj, allocation: Obj | None, pod: Obj) -> Obj | None:
 
 
 def _same(one: Obj, other: Obj) -> bool:
-    """Written by the same try: then an answer was lost."""
+    """Tell whether two allocations come from the same attempt, as when the response to a write was lost."""
     return one.get("allocationTimestamp") == other.get("allocationTimestamp") and _given(one) == _given(other)
 
 
@@ -111,7 +111,10 @@ def _given(allocation: Obj) -> list[tuple[str, ...]]:
 
 
 def released(claim: Obj, pod_uid: str, deallocate: bool) -> Obj | None:
-    """Without the pod as its user and, if nobody else uses it and that is wanted, without its devices."""
+    """Return the claim without its reservation for the pod.
+
+    If `deallocate` and nobody else uses it, its devices are freed too. Return None if there is nothing to do.
+    """
     if not is_reserved_for(claim, pod_uid) and not deallocate:
         return None
     users = [each for each in reserved_for(claim) if each["uid"] != pod_uid]

@@ -37,7 +37,10 @@ def backing(classes: Iterable[Obj]) -> Backing:
 
 
 def claim_name(pod: Obj) -> str:
-    """Follows from the pod, so that it is made once."""
+    """Return the name of a pod's claim for extended resources.
+
+    It is deterministic, so that the claim is made once.
+    """
     prefix = f"{meta.name_of(pod)}-extended-resources-"
     return prefix[:MAX_PREFIX] + hashlib.sha256(meta.uid_of(pod).encode()).hexdigest()[:SUFFIX]
 
@@ -55,7 +58,7 @@ def is_stand_in(claim: Obj) -> bool:
 
 
 def claim_for(pod: Obj, requests: list[Obj]) -> Obj:
-    """Its uid stands in until it is made."""
+    """Build a pod's claim for extended resources. It has a placeholder uid until it is created."""
     return {
         "apiVersion": "resource.k8s.io/v1",
         "kind": "ResourceClaim",
@@ -77,7 +80,7 @@ class Asked:
 
 
 def asked(pod: Obj, resources: Collection[str], by: Backing) -> Asked:
-    """For these of the pod's resources."""
+    """Return the device requests that stand for these extended resources of the pod."""
     found = Asked()
     for resource in sorted(resources):
         _ask(found, pod, resource, by[resource])

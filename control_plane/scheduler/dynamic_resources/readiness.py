@@ -11,7 +11,7 @@ from control_plane.client.types import Obj
 
 
 def failure(claim: Obj) -> str:
-    """What went wrong; "" when nothing has."""
+    """Return a message if a device of the claim has a binding failure condition, or else ""."""
     for result, true in _conditions(claim):
         for name in result.get("bindingFailureConditions") or ():
             if name in true:
@@ -20,7 +20,7 @@ def failure(claim: Obj) -> str:
 
 
 def missing(claim: Obj) -> list[str]:
-    """What is still waited for."""
+    """Return the binding conditions of the claim's devices that are not true yet."""
     return [
         f"{name} of device {_shown(result)}"
         for result, true in _conditions(claim)
@@ -30,7 +30,7 @@ def missing(claim: Obj) -> list[str]:
 
 
 def _conditions(claim: Obj) -> list[tuple[Obj, set[str]]]:
-    """Each allocated device with its conditions that are true."""
+    """Return each allocated device with the types of its conditions that are true."""
     status = claim.get("status") or {}
     known = {
         _id(each): {c["type"] for c in each.get("conditions") or () if c["status"] == "True"}

@@ -104,7 +104,7 @@ class Constraint(ABC):
         return True
 
     def remove(self, alternative: Alternative) -> None:
-        """The device that was added last."""
+        """Undo the addition of the last device."""
         if self._concerns(alternative):
             self._sets.pop()
 
@@ -114,7 +114,9 @@ class Constraint(ABC):
 
     @abstractmethod
     def _with(self, values: Values) -> Values:
-        """What to remember of a device with these; nothing when it does not go with the others."""
+        """Return the values to remember for a device, or an empty set if it violates the constraint with the
+        others.
+        """
 
 
 class MatchAttribute(Constraint):
@@ -146,7 +148,10 @@ def constraints_of(claim: Obj) -> list[Constraint]:
 
 
 def values_of(device: Device, name: str) -> Values:
-    """With their type; a name of the driver's own domain may stand without it."""
+    """Return the values of a device's attribute, each with its type.
+
+    The device may omit its driver's domain from the name.
+    """
     attributes = device.obj.get("attributes") or {}
     found = attributes.get(name)
     domain, slash, short = name.partition("/")

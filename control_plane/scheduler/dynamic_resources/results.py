@@ -26,7 +26,10 @@ class Chosen:
 def allocation(
     claim: Obj, chosen: Sequence[Chosen], used: Sequence[tuple[Alternative, Obj]], node_name: str
 ) -> Obj:
-    """`used`: the alternative that each request came to, with its class."""
+    """Build a claim's AllocationResult.
+
+    `used` has the alternative chosen for each request, with its device class.
+    """
     devices: Obj = {"results": [_result(each) for each in chosen]}
     if config := _config(claim, used):
         devices["config"] = config
@@ -57,7 +60,10 @@ def _result(each: Chosen) -> Obj:
 
 
 def _config(claim: Obj, used: Sequence[tuple[Alternative, Obj]]) -> list[Obj]:
-    """The classes' first, which the claim's may override; no names where it is for all requests."""
+    """Return an allocation's configuration: that of the classes first, then the claim's, which may override it.
+
+    An entry that applies to all requests names none.
+    """
     found: list[Obj] = []
     by_class: dict[str, list[Obj]] = {}
     for alternative, device_class in used:
@@ -81,7 +87,7 @@ def _config(claim: Obj, used: Sequence[tuple[Alternative, Obj]]) -> list[Obj]:
 
 
 def _node_selector(chosen: Sequence[Chosen], node_name: str) -> Obj | None:
-    """One term that holds for all devices; None: any node will do."""
+    """Return a node selector with one term that holds for all chosen devices, or None if any node will do."""
     fields: list[Obj] = []
     expressions: list[Obj] = []
     for each in chosen:

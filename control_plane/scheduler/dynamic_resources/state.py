@@ -47,7 +47,7 @@ class Devices(Protocol):
 
     @property
     def backing(self) -> Backing:
-        """Which extended resources devices stand for."""
+        """Return the extended resources that are backed by devices."""
 
     def inventory(self) -> Inventory: ...
 
@@ -56,15 +56,15 @@ class Devices(Protocol):
     def device_class(self, name: str) -> Obj | None: ...
 
     def is_pending(self, uid: str) -> bool:
-        """A binding is about to allocate this claim."""
+        """Tell whether a binding is about to allocate this claim."""
 
     def pend(self, claim: Obj, allocation: Obj) -> None: ...
 
     def settle(self, uid: str, written: Obj | None = None) -> None:
-        """The binding is through with the claim, or gave up."""
+        """Record that a binding has finished with the claim, or has given up."""
 
     def later(self, work: Coroutine[Any, Any, None]) -> None:
-        """A write that no cycle waits for."""
+        """Run a write in the background, so that no scheduling cycle waits for it."""
 
 
 class InformedDevices:
@@ -174,7 +174,10 @@ class InformedDevices:
             self._count(meta.uid_of(claim), None)  # it is gone already
 
     def _drop_outdated(self) -> None:
-        """A claim that came and went while nobody watched is never shown: once the watch is past it, it is gone."""
+        """Drop the assumed claims whose version the watch has passed.
+
+        A claim that was created and deleted while nobody watched is never shown, so it counts as gone.
+        """
         if not self._assumed:
             return
         shown = self._informers[RESOURCE_CLAIMS].applied_version

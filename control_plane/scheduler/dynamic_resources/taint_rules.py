@@ -12,7 +12,10 @@ from control_plane.scheduler.dynamic_resources.devices import Device, Slice
 
 
 def tainted(slices: Iterable[Slice], rules: Sequence[Obj]) -> Iterator[Slice]:
-    """The same slices, where nothing is selected."""
+    """Yield the slices with the rules' taints on their devices.
+
+    A slice that no rule selects is yielded as it is.
+    """
     for each in slices:
         devices = tuple(_tainted(device, rules) for device in each.devices)
         same = all(after is before for after, before in zip(devices, each.devices, strict=True))

@@ -30,8 +30,11 @@ class ClaimWriter:
         self._handle = handle
 
     async def reserve(self, claim: Obj, allocation: Obj | None, pod: Obj, unsure: set[str]) -> Obj:
-        """The claim as it is when the pod may use it; its uid is in `unsure` from when a write may have been
-        carried out. Raises ClaimError, StatusError, ConnectionFailed."""
+        """Write a claim's allocation and its reservation for the pod, and return the claim.
+
+        Its uid is added to `unsure` as soon as a write may have been carried out. Raises ClaimError, StatusError or
+        ConnectionFailed.
+        """
         client, uid = self._handle.client, meta.uid_of(claim)
         for number in range(MAX_TRIES):
             if number:
@@ -53,7 +56,10 @@ class ClaimWriter:
         raise ClaimError(f"claim {meta.key_of(claim)} could not be written in {MAX_TRIES} tries")
 
     async def make(self, claim: Obj, pod: Obj, mappings: list[Obj]) -> Obj:
-        """The claim for a pod's extended resources, and the pod's status that names it. Raises as `reserve`."""
+        """Create the claim for a pod's extended resources, and name it in the pod's status.
+
+        Raises what `reserve` raises.
+        """
         client, namespace = self._handle.client, meta.namespace_of(pod)
         metadata = {key: value for key, value in claim["metadata"].items() if key != "uid"}
         try:
@@ -70,7 +76,7 @@ class ClaimWriter:
         return made
 
     async def find_out(self, claim: Obj, pod_uid: str) -> None:
-        """Whether an allocation was written after all; the pod is tried again then."""
+        """Find out whether an allocation was written after all, then have the pod tried again."""
         written = await self._until_known(claim)
         if written is not None and meta.uid_of(written) != meta.uid_of(claim):
             written = None
@@ -78,8 +84,10 @@ class ClaimWriter:
         self._handle.activate([pod_uid])
 
     async def drop(self, claim: Obj, pod: Obj) -> None:
-        """A claim for extended resources: this one, or, if it stood in for one, whichever was made. Its devices are
-        promised until it is gone, and so long no other is made."""
+        """Delete a claim for extended resources or, if `claim` is a placeholder, the one that was created for it.
+
+        Until it is gone, its devices stay reserved and no other claim is made.
+        """
         while (found := await self._until_known(claim)) is not None and extended.is_for(found, pod):
             if not extended.is_stand_in(claim) and meta.uid_of(found) != meta.uid_of(claim):
                 break
@@ -96,7 +104,10 @@ class ClaimWriter:
             self._handle.activate([meta.uid_of(pod)])
 
     async def release(self, claim: Obj, pod_uid: str, deallocate: bool) -> None:
-        """Someone else's change comes first: then there is another event, and another try."""
+        """Remove a pod's reservation from a claim.
+
+        A conflict is ignored: the other change causes an event and another attempt.
+        """
         changed = released(claim, pod_uid, deallocate)
         if changed is None:
             return
@@ -115,7 +126,7 @@ class ClaimWriter:
         return latest
 
     async def _until_known(self, claim: Obj) -> Obj | None:
-        """What the API has under that name, however long it takes to hear of it."""
+        """Fetch the claim of this name, retrying until the API answers. Return None if there is none."""
         return await lookup.found(
             self._handle, RESOURCE_CLAIMS, meta.name_of(claim), meta.namespace_of(claim)
         )

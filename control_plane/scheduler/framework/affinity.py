@@ -51,7 +51,10 @@ def weighted_pod_terms(
 
 
 def _pod_term(term: Obj, namespace: str, labels: Mapping[str, str]) -> PodTerm:
-    """No namespaces and no selector of them means the pod's own."""
+    """Parse a pod affinity term.
+
+    Without namespaces or a namespace selector, it applies to the pod's own namespace.
+    """
     other = term.get("namespaceSelector")
     names = frozenset(term.get("namespaces") or ())
     if not names and other is None:
@@ -65,12 +68,15 @@ def _pod_term(term: Obj, namespace: str, labels: Mapping[str, str]) -> PodTerm:
 
 
 def _keyed(keys: Sequence[str] | None, labels: Mapping[str, str], operator: str) -> tuple[Requirement, ...]:
-    """The pod's own values of these keys. The apiserver adds them too; once more changes nothing."""
+    """Build requirements from the pod's own values of these label keys.
+
+    The apiserver adds them too, but a repetition does no harm.
+    """
     return tuple(Requirement(key, operator, frozenset((labels[key],))) for key in keys or () if key in labels)
 
 
 def selector_of(selector: Mapping[str, Any] | None) -> LabelSelector:
-    """One that cannot be parsed matches nothing, as in kube-scheduler."""
+    """Parse a label selector. An invalid one matches nothing, as in kube-scheduler."""
     try:
         return from_label_selector(selector)
     except SelectorError:

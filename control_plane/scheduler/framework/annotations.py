@@ -35,12 +35,12 @@ def said(obj: Obj, key: str) -> str:
 
 
 def words(obj: Obj, key: str) -> frozenset[str]:
-    """`a,b`: the names."""
+    """Return the names in a comma-separated annotation, such as `a,b`."""
     return frozenset(part.strip() for part in said(obj, key).split(",") if part.strip())
 
 
 def amounts(obj: Obj, key: str) -> dict[str, float]:
-    """`cpu=0.8,disk=0.3`; a name without a number counts 1."""
+    """Parse an annotation such as `cpu=0.8,disk=0.3`. A name without a number counts as 1."""
     found: dict[str, float] = {}
     for part in words(obj, key):
         name, _, number = part.partition("=")
@@ -52,7 +52,7 @@ def amounts(obj: Obj, key: str) -> dict[str, float]:
 
 
 def duration_s(text: str) -> float | None:
-    """`90s`, `1m30s`, `500ms`."""
+    """Parse a duration such as `90s`, `1m30s` or `500ms` into seconds. Return None if it is invalid or negative."""
     try:
         found = durations.parse_ns(text)
     except ValueError:
@@ -69,7 +69,7 @@ class Group:
 
 
 def group_of(pod: Obj) -> Group | None:
-    """None for a pod on its own, or in a group of one."""
+    """Return the gang that a pod belongs to, or None if it has none or the gang needs only one member."""
     name, least = said(pod, GROUP), said(pod, MIN_MEMBER)
     if not name or not least.isdigit() or int(least) < 2:
         return None
@@ -78,7 +78,10 @@ def group_of(pod: Obj) -> Group | None:
 
 
 def deadline_s(pod: Obj) -> float | None:
-    """In seconds since the epoch: a time, or a duration after the pod's creation."""
+    """Return a pod's deadline in seconds since the epoch, or None.
+
+    The annotation holds a time, or a duration after the pod's creation.
+    """
     text = said(pod, DEADLINE)
     if not text:
         return None

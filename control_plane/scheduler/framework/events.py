@@ -55,7 +55,7 @@ class ClusterEvent:
     label: str = ""
 
     def covers(self, other: ClusterEvent) -> bool:
-        """Registered for this, is one interested in the other?"""
+        """Tell whether a plugin that registered for this event is interested in `other`."""
         return (self.kind is Kind.ANY or self.kind is other.kind) and bool(self.action & other.action)
 
 

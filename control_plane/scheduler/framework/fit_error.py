@@ -50,6 +50,6 @@ class FitError(Exception):
 
 
 def reasons(statuses: Mapping[str, Status]) -> list[str]:
-    """`<count> <reason>`, sorted as text: 10 comes before 2."""
+    """Return `<count> <reason>` for each reason, sorted as text, so that 10 comes before 2."""
     counted = Counter(reason for status in statuses.values() for reason in status.reasons)
     return sorted(f"{count} {reason}" for reason, count in counted.items())

@@ -67,25 +67,27 @@ class Nodes(Protocol):
     def get(self, name: str) -> NodeInfo | None: ...
 
     def with_affinity(self) -> Sequence[NodeInfo]:
-        """Those with a pod that has any (anti-)affinity."""
+        """Return the nodes that have a pod with any affinity or anti-affinity."""
 
     def with_required_anti_affinity(self) -> Sequence[NodeInfo]: ...
 
     def with_terms_for(self, pod: PodInfo) -> Iterable[tuple[PodInfo, NodeInfo]]:
-        """The pods, each with its node, whose affinity or anti-affinity may select this one."""
+        """Return the pods, each with its node, whose affinity or anti-affinity may select this one. +"""
 
     def image_spread(self, image: str) -> int:
-        """On how many nodes it is."""
+        """Return how many nodes have the image."""
 
     def topology(self, key: str) -> Mapping[str, int]:
-        """The values that nodes have for this label, and how many nodes have each."""
+        """Return how many nodes have each value of this label."""
 
     def label_values(self, key: str) -> Mapping[str, str]:
         """Return the value of this label by the name of each node that has it."""
 
     def matching(self, namespace: str, selector: LabelSelector, terminating: bool = False) -> PodCounts:
-        """Pods of the namespace that match, on request with those being deleted; kept up to date, so that
-        asking again is cheap."""
+        """Count the namespace's pods that match, including those being deleted if `terminating`.
+
+        The counts are kept up to date, so that asking again is cheap.
+        """
 
 
 class Workloads(Protocol):
@@ -136,10 +138,10 @@ class Handle(Protocol):
         """Record a normal event about the pod."""
 
     def group(self, namespace: str, name: str) -> Sequence[Obj]:
-        """The unfinished pods that say they are of this group."""
+        """Return the unfinished pods that are annotated as members of this group."""
 
     def activate(self, uids: Sequence[str]) -> None:
-        """Pending pods that are to be tried at once, whatever they wait for."""
+        """Have these pending pods tried at once, whatever they wait for."""
 
     def allow(self, uid: str, plugin: str) -> None:
         """Release a pod that this Permit plugin has made wait."""
@@ -154,7 +156,10 @@ class Plugin:
         self.handle = handle
 
     def interests(self) -> Sequence[Interest]:
-        """Which events may make a pod schedulable that this plugin rejected. None given: any event."""
+        """Return the events that may make a pod schedulable after this plugin rejected it.
+
+        An empty result means any event.
+        """
         return ()
 
 
@@ -166,13 +171,13 @@ class PreEnqueuePlugin(Plugin, ABC):
 class QueueSortPlugin(Plugin, ABC):
     @abstractmethod
     def sort_key(self, pod: PodInfo, queued_at_s: float) -> tuple[Any, ...]:
-        """The smallest is next."""
+        """Return a pod's sort key in the queue. The pod with the smallest key is scheduled next."""
 
 
 class PreFilterPlugin(Plugin, ABC):
     @abstractmethod
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | frozenset[str] | None:
-        """A set of names: only these nodes need to be looked at."""
+        """Prepare for filtering a pod. Returning a set of names restricts the search to those nodes."""
 
     def add_pod(self, state: CycleState, pod: PodInfo, added: PodInfo, node: NodeInfo) -> None:
         """Keep the state true when `added` is tried on the node (preemption, nominated pods)."""
@@ -180,7 +185,7 @@ class PreFilterPlugin(Plugin, ABC):
     def remove_pod(self, state: CycleState, pod: PodInfo, removed: PodInfo, node: NodeInfo) -> None: ...
 
     def copy_state(self, data: Any) -> Any:
-        """A copy of this plugin's part of the state that add_pod and remove_pod may change."""
+        """Return a copy of this plugin's part of the state that add_pod and remove_pod may change. +"""
         return data
 
 
@@ -189,7 +194,9 @@ class FilterPlugin(Plugin, ABC):
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None: ...
 
     def sign(self, pod: PodInfo) -> Hashable:
-        """NOT_LOCAL: the answer depends on more than pod and node."""
+        """Return a key for all that the plugin reads of a pod, or NOT_LOCAL if its answer depends on more than pod
+        and node.
+        """
         return NOT_LOCAL
 
 
@@ -207,14 +214,14 @@ class PostFilterPlugin(Plugin, ABC):
 
 class ScorePlugin(Plugin, ABC):
     def pre_score(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Status | None:
-        """For a local plugin it may depend on the pod alone."""
+        """Prepare for scoring a pod. In a local plugin, this may depend on the pod alone."""
         return None
 
     @abstractmethod
     def score(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> int: ...
 
     def score_all(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> list[int]:
-        """The same for many nodes; to be overridden where that can be done faster."""
+        """Score many nodes. Override this where it can be done faster than one node at a time."""
         return [self.score(state, pod, node) for node in nodes]
 
     normalizes: ClassVar[bool] = False  # whether `normalize` does anything
@@ -239,18 +246,21 @@ class ReservePlugin(Plugin, ABC):
 
     @abstractmethod
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
-        """Idempotent; also called when `reserve` was not."""
+        """Undo `reserve`. This must be idempotent, and is also called when `reserve` was not."""
 
 
 class PermitPlugin(Plugin, ABC):
     @abstractmethod
     def permit(self, state: CycleState, pod: PodInfo, node_name: str) -> tuple[Status | None, float]:
-        """With Wait, the seconds it may take."""
+        """Allow, reject or delay a pod's binding. With the status Wait, the number is the timeout in seconds."""
 
 
 class PreBindPlugin(Plugin, ABC):
     def has_work(self, state: CycleState, pod: PodInfo, node_name: str) -> bool:
-        """Whether `pre_bind` will do anything; then it may take long, and the pod's node is announced before."""
+        """Tell whether `pre_bind` will do anything.
+
+        If so it may take long, and the pod's node is announced first.
+        """
         return self.name in state
 
     @abstractmethod
@@ -260,7 +270,7 @@ class PreBindPlugin(Plugin, ABC):
 class BindPlugin(Plugin, ABC):
     @abstractmethod
     async def bind(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
-        """Skip: another binder's pod."""
+        """Bind a pod to a node. Return Skip to leave the pod to another binder."""
 
 
 class PostBindPlugin(Plugin, ABC):
@@ -269,8 +279,10 @@ class PostBindPlugin(Plugin, ABC):
 
 
 def default_normalize(scores: list[int], reverse: bool = False) -> list[int]:
-    """The largest becomes 100, in proportion; reversed, the smallest is best
-    (helper.DefaultNormalizeScore)."""
+    """Scale the scores so that the largest becomes 100.
+
+    If `reverse`, the smallest is best. This is kube-scheduler's `helper.DefaultNormalizeScore`.
+    """
     largest = max(scores, default=0)
     if largest == 0:
         return [MAX_NODE_SCORE] * len(scores) if reverse else scores

@@ -99,7 +99,7 @@ class NodeInfo:
         self.touch()
 
     def replace_pod(self, pod: PodInfo) -> None:
-        """For one that counts the same: what was computed from the node still holds."""
+        """Replace a pod by a version that counts the same, so that what was computed from the node stays valid."""
         for pods in (self.pods, self.pods_with_affinity, self.pods_with_required_anti_affinity):
             if pod.uid in pods:
                 pods[pod.uid] = pod
@@ -108,7 +108,9 @@ class NodeInfo:
         self.generation = next(_generations)
 
     def copy(self) -> NodeInfo:
-        """For trying out: pods can be added to and removed from it without anyone noticing."""
+        """Return a copy to which pods can be added, and from which they can be removed, without
+        changing this node.
+        """
         copy = NodeInfo.__new__(NodeInfo)
         for name in NodeInfo.__slots__:
             setattr(copy, name, getattr(self, name))
@@ -120,7 +122,10 @@ class NodeInfo:
         return copy
 
     def ports_conflict(self, wanted: Iterable[Port]) -> bool:
-        """The wildcard address conflicts with every address."""
+        """Tell whether a wanted host port is in use on the node.
+
+        The wildcard address conflicts with every address.
+        """
         if not self.ports:
             return False
         return any(_conflicts(port, held) for port in wanted for held in self.ports)

@@ -65,8 +65,11 @@ class PodInfo:
         return name
 
     def counts_as(self, other: PodInfo) -> bool:
-        """Whether on its node nothing looks or weighs otherwise with `other` in this one's place: what was assumed
-        and what the API says of it, or two states of a pod that differ in what its agent reports."""
+        """Tell whether `other` could replace this pod on its node without any effect on scheduling.
+
+        That is usual for an assumed pod and its bound form, or for two states that differ only in what the agent
+        reports.
+        """
         return (
             self.node_name == other.node_name
             and self.terminating == other.terminating
@@ -79,7 +82,7 @@ class PodInfo:
         )
 
     def on(self, node_name: str) -> PodInfo:
-        """The same pod, assumed to be on that node."""
+        """Return a copy of the pod that is assumed to be on that node."""
         copy = PodInfo.__new__(PodInfo)
         for name in PodInfo.__slots__:
             setattr(copy, name, getattr(self, name))
@@ -138,7 +141,7 @@ def _volume_images(spec: Obj) -> tuple[str, ...]:
 
 
 def _unplaced(pod: Obj) -> Obj:
-    """Its spec as it was before it had a node: that is all that may change of what pods are placed by."""
+    """Return a pod's spec without `nodeName`, to compare it before and after binding."""
     return {key: value for key, value in (pod.get("spec") or {}).items() if key != "nodeName"}
 
 
@@ -151,7 +154,7 @@ def _all_ask(spec: Obj) -> bool:
 
 
 def _host_ports(spec: Obj) -> tuple[Port, ...]:
-    """Also of sidecars, which run beside the containers."""
+    """Return the host ports of a pod's containers, and of its sidecars, which run beside them."""
     found: list[Port] = []
     sidecars = [c for c in spec.get("initContainers") or () if c.get("restartPolicy") == "Always"]
     for container in [*sidecars, *(spec.get("containers") or ())]:

@@ -56,8 +56,10 @@ class Profile:
         weights: Mapping[str, int],
         percentage_of_nodes_to_score: int = 0,
     ) -> None:
-        """`plugins` by the names of POINTS, each in its order. Raises ValueError when a needed one is
-        missing."""
+        """Build a profile from `plugins`, which lists the plugins in order for each name in POINTS.
+
+        Raises ValueError if a required plugin is missing.
+        """
         at = partial(_checked, plugins)
         self.scheduler_name = scheduler_name
         self.percentage_of_nodes_to_score = percentage_of_nodes_to_score
@@ -85,7 +87,7 @@ class Profile:
         self.other_scores = [each for each in self.scores if each[0].name not in local_scores]
 
     def interests(self) -> dict[str, Sequence[Interest]]:
-        """By plugin, of those that can reject a pod."""
+        """Return the events of interest of each plugin that can reject a pod, by plugin name."""
         rejecting: list[Plugin] = [
             *self.pre_enqueue,
             *self.pre_filters,
@@ -106,7 +108,10 @@ class Profile:
     def run_filters(
         self, state: CycleState, pod: PodInfo, node: NodeInfo, skipped: set[str]
     ) -> Status | None:
-        """All of them, without any table: for nodes that are tried out."""
+        """Run all filters on a node, and return the first rejection.
+
+        No table is used, so that the node may be a trial copy.
+        """
         for plugin in self.filters:
             if plugin.name not in skipped and (status := plugin.filter(state, pod, node)) is not None:
                 return status.by(plugin.name)
@@ -115,7 +120,10 @@ class Profile:
     def run_post_filters(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]
     ) -> tuple[PostFilterResult | None, Status | None]:
-        """The first that finds a way, or that fails, decides; their messages are kept."""
+        """Run the PostFilter plugins until one succeeds or fails with an error.
+
+        If none does, return all their messages.
+        """
         messages: list[str] = []
         for plugin in self.post_filters:
             result, status = plugin.post_filter(state, pod, statuses)
@@ -137,7 +145,10 @@ class Profile:
     def run_permit(
         self, state: CycleState, pod: PodInfo, node_name: str
     ) -> tuple[Status | None, dict[str, float]]:
-        """A rejection, or the plugins that ask to wait with their limits in seconds."""
+        """Run the Permit plugins.
+
+        Return a rejection, or the plugins that ask to wait with their timeouts in seconds.
+        """
         waits: dict[str, float] = {}
         for plugin in self.permits:
             status, timeout_s = plugin.permit(state, pod, node_name)
@@ -198,7 +209,7 @@ def _failed_at(point: str, plugin: Plugin, status: Status) -> Status:
 
 
 def _checked(plugins: Mapping[str, Sequence[Plugin]], point: str) -> Sequence[Plugin]:
-    """Naming a plugin at a point that it does not implement is a mistake in the profile."""
+    """Return the plugins of an extension point. Raises ValueError if one does not implement it."""
     for plugin in plugins.get(point, ()):
         if not isinstance(plugin, POINTS[point]):
             raise ValueError(f"plugin {plugin.name} does not implement {point}")

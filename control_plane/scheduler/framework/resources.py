@@ -69,7 +69,7 @@ class Resources:
 
 
 def parse_amounts(quantities: Mapping[str, Any] | None) -> Amounts:
-    """CPU in thousandths, everything else in whole units."""
+    """Parse quantities into integers: CPU in thousandths, everything else in whole units."""
     return {name: _amount(name, text) for name, text in (quantities or {}).items()}
 
 
@@ -79,8 +79,11 @@ def _amount(name: str, text: Any) -> int:
 
 
 def pod_requests(pod: Obj, non_zero: bool = False) -> Amounts:
-    """`non_zero`: CPU and memory that a container does not ask for count with the defaults; where the pod asks for
-    as a whole, only what neither it nor any of its containers asks for."""
+    """Return a pod's total resource requests, including its overhead.
+
+    If `non_zero`, a container that requests no CPU or memory counts with the defaults. In a pod with pod-level
+    requests, that applies only to what neither the pod nor any container requests.
+    """
     spec = pod.get("spec") or {}
     pod_level = _pod_level(pod)
     total = _of_containers(pod, {})

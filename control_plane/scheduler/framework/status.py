@@ -38,7 +38,7 @@ class Status:
 
     @property
     def rejected(self) -> bool:
-        """The pod (or node) was evaluated and did not pass."""
+        """Tell whether the pod or node was evaluated and did not pass."""
         return self.code in (Code.UNSCHEDULABLE, Code.UNSCHEDULABLE_AND_UNRESOLVABLE, Code.PENDING)
 
     def by(self, plugin: str) -> Status:

@@ -53,7 +53,7 @@ class DefaultPreemption(PostFilterPlugin):
     def candidates(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]
     ) -> tuple[list[Candidate], Status]:
-        """What could be done, or why nothing can."""
+        """Return the candidates for preemption, and a status that says why if there are none."""
         pod = self._claims(pod)
         if why := self._ineligible(pod, statuses):
             return [], unschedulable(f"preemption: {why}")
@@ -62,12 +62,14 @@ class DefaultPreemption(PostFilterPlugin):
         return found, Status(Code.SUCCESS) if found else unschedulable(f"preemption: {error}")
 
     def _is_true(self, reviewed: Candidate) -> bool:
-        """Its victims are still there: reviewing takes time."""
+        """Tell whether a candidate's victims are still on its node after the extenders' review, which
+        takes time.
+        """
         node = self.handle.nodes.get(reviewed.node_name)
         return node is not None and all(victim.uid in node.pods for victim in reviewed.victims)
 
     def _claims(self, pod: PodInfo) -> PodInfo:
-        """The pod with the priority at which it takes others' places."""
+        """Return the pod with the priority at which it preempts others."""
         return pod
 
     def _may_go(self, victim: PodInfo) -> bool:

@@ -85,7 +85,7 @@ class _State:
     making: bool = False  # the claim for extended resources may have been made
 
     def allocations(self, node_name: str) -> list[tuple[Obj, Obj]]:
-        """What the new claims, and that for extended resources, get on the node."""
+        """Return each new claim, including that for extended resources, with its allocation on the node."""
         more = self.extended.get(node_name)
         claims = self.new if more is None else [*self.new, more.claim]
         return list(zip(claims, self.found.get(node_name, ()), strict=True))
@@ -282,7 +282,9 @@ class DynamicResources(
         return [name for name, amount in scalars.items() if amount and name in by]
 
     def _is_left_over(self, pod: PodInfo) -> bool:
-        """A claim for its extended resources, from a try that failed. It is being deleted."""
+        """Tell whether a failed attempt left a claim for the pod's extended resources, and start to delete it if
+        so.
+        """
         devices = self.handle.devices
         if devices.is_pending(extended.stand_in(pod.uid)):
             return True
@@ -367,12 +369,15 @@ def _new_share() -> str:
 
 
 def _had_claims(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """Its binding may have failed, and a claim that it shared be free to be allocated."""
+    """Tell whether another pod had claims.
+
+    Its binding may have failed, so that a shared claim can now be allocated.
+    """
     return old is None or bool(old["spec"].get("resourceClaims"))
 
 
 def _may_help(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """A claim of its own that changed, or devices that became free."""
+    """Tell whether a claim's event may help the pod: one of its own claims changed, or devices became free."""
     claim = new if new is not None else old
     if claim is None:
         return True

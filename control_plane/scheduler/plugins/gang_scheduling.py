@@ -57,7 +57,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     def post_filter(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]
     ) -> tuple[PostFilterResult | None, Status]:
-        """It finds no place: without it, can the group still be complete?"""
+        """Reject the waiting members of a gang if it cannot be complete without this pod, which fits on no node."""
         group = group_of(pod.pod)
         if group is not None and len(self._members(group)) - 1 < group.min_member:
             self._give_up(group, f"pod {pod.name} of group {group.name} fits on no node")
@@ -113,7 +113,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         return [each for each in every if not meta.is_deleting(each)]
 
     def _give_up(self, group: Group, why: str) -> None:
-        """Those that wait: each of them undoes its own reservation."""
+        """Reject the group's waiting pods. Each then undoes its own reservation."""
         for uid in self._placed.pop(_key(group), ()):
             self.handle.reject(uid, self.name, why)
 
@@ -132,5 +132,8 @@ def _sibling(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
 
 
 def _stranger(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """A sibling that gives its place back makes no room for its group."""
+    """Tell whether the other pod is outside this pod's group.
+
+    A member that frees its place makes no room for the group.
+    """
     return not _same(pod, old)

@@ -33,8 +33,10 @@ class ImageLocality(ScorePlugin):
         return (pod.images, pod.volume_images)
 
     def stamp(self, pod: PodInfo) -> Hashable:
-        """On how many nodes its images are. (When the number of nodes changes, everything is computed
-        again.)"""
+        """Return how many nodes have each of the pod's images.
+
+        A change in the number of nodes recomputes everything anyway.
+        """
         images = (*pod.images, *pod.volume_images)
         return tuple([self.handle.nodes.image_spread(normalized(image)) for image in images])
 
@@ -46,5 +48,5 @@ def priority(held_bytes: int, containers: int) -> int:
 
 
 def normalized(image: str) -> str:
-    """With its tag: `:latest` when there is none."""
+    """Return an image's name with its tag, adding `:latest` if it has none."""
     return image if image.rfind(":") > image.rfind("/") else f"{image}:latest"

@@ -99,7 +99,10 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return _Filtering(dict(data.existing), dict(data.near), dict(data.far))
 
     def _counted(self, data: _Filtering, pod: PodInfo) -> bool:
-        """The same as counting every pod, from the cache's counters; False where they do not tell."""
+        """Fill the tallies from the cache's counters instead of visiting every pod.
+
+        Return False if the counters cannot tell.
+        """
         if len(pod.required_affinity) > 1:
             return False
         near = [(term, self._by_value(term)) for term in pod.required_affinity]
@@ -114,8 +117,11 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return True
 
     def _by_value(self, term: PodTerm) -> dict[str, int] | None:
-        """How many pods the term means, by topology value. None when that takes looking at each pod: the term
-        selects namespaces by their labels, or some of the pods are on nodes without the topology."""
+        """Count the pods that a term selects, by topology value.
+
+        Return None if that requires visiting each pod: the term selects namespaces by label, or some of the pods
+        are on nodes without the topology label.
+        """
         if term.namespace_selector is not None:
             return None
         totals: dict[str, int] = {}
@@ -180,7 +186,7 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
     def normalize(
         self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo], scores: list[int]
     ) -> list[int]:
-        """Stretched over 0…100 between the worst and the best."""
+        """Scale the scores linearly, so that the worst is 0 and the best is 100."""
         least, most = min(scores), max(scores)
         if most == least:
             return [0] * len(scores)
@@ -188,7 +194,7 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return [int(MAX_NODE_SCORE * ((score - least) / span)) for score in scores]
 
     def _score_own(self, scores: Tally, pod: PodInfo) -> None:
-        """What the pod itself would like."""
+        """Add the pod's own preferred affinity and anti-affinity to the scores."""
         terms = [
             *pod.preferred_affinity,
             *((-weight, term) for weight, term in pod.preferred_anti_affinity),
@@ -205,7 +211,7 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
                         _tally(scores, term.topology_key, node.labels, weight)
 
     def _score_existing(self, scores: Tally, pod: PodInfo, other: PodInfo, labels: Mapping[str, str]) -> None:
-        """What a pod that is there would like."""
+        """Add the affinity and anti-affinity of an existing pod towards this one to the scores."""
         if self._hard_weight > 0:
             for term in other.required_affinity:
                 if self._matches(term, pod):
@@ -239,7 +245,9 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
         )
 
     def _pod_hint(self, pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-        """A pod that its affinity was waiting for, or one less that anti-affinity kept away from."""
+        """Tell whether another pod's event may help: it matches a required term, or it had anti-affinity and is
+        gone.
+        """
         for other in (old, new):
             metadata = (other or {}).get("metadata") or {}
             namespace, labels = metadata.get("namespace", ""), metadata.get("labels") or {}
@@ -252,7 +260,10 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
 
 
 def _tally(tally: Tally, key: str, labels: Mapping[str, str], by: int) -> None:
-    """What comes down to nothing leaves no trace: an empty tally means that nothing matches anywhere."""
+    """Add `by` to the count of a node's topology value.
+
+    A count of zero is removed, so that an empty tally means that nothing matches anywhere.
+    """
     value = labels.get(key)
     if value is None:
         return
@@ -268,12 +279,14 @@ def _any(tally: Tally, keys: Iterable[str], labels: Mapping[str, str]) -> bool:
 
 
 def _node_hint(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """A node with the topologies it asks for."""
+    """Tell whether a node has all the topology labels that the pod's required affinity names."""
     labels = ((new or {}).get("metadata") or {}).get("labels") or {}
     return all(term.topology_key in labels for term in pod.required_affinity)
 
 
 def _namespace_hint(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """Labels of a namespace have changed: that matters to who selects namespaces by labels."""
+    """Tell whether a change of a namespace's labels matters to the pod, because a term selects
+    namespaces by label.
+    """
     terms = (*pod.required_affinity, *pod.required_anti_affinity)
     return any(term.namespace_selector is not None for term in terms)

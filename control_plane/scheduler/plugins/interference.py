@@ -58,7 +58,10 @@ class Interference(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return None if _says_anything(pod) else SKIP
 
     def score(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> int:
-        """How bad it is: a neighbour that interferes is as bad as full pressure."""
+        """Return how much interference the pod would meet on a node.
+
+        One interfering neighbour counts as much as full pressure.
+        """
         neighbours = sum(
             bool(_conflicts(pod, other)) for other in node.pods.values() if _says_anything(other)
         )
@@ -92,7 +95,10 @@ def _conflicts(pod: PodInfo, other: PodInfo) -> frozenset[str]:
 
 
 def _forbidden(pod: PodInfo, other: PodInfo) -> bool:
-    """Who is sensitive decides whether it is only unpleasant."""
+    """Tell whether two pods must not share a node.
+
+    That is so if one is sensitive to the other's noise and forbids it.
+    """
     for one, two in ((pod, other), (other, pod)):
         if said(one.pod, INTERFERENCE) == FORBID and words(one.pod, SENSITIVE) & words(two.pod, NOISY):
             return True

@@ -36,7 +36,7 @@ class NodeAffinityPlugin(PreFilterPlugin, FilterPlugin, ScorePlugin):
         self._added = node_affinity({"affinity": {"nodeAffinity": added}}) if added else ANYWHERE
 
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | frozenset[str] | None:
-        """Pods of a DaemonSet name their node in every term: then only that one is looked at."""
+        """Restrict the search to named nodes if every term of the affinity names some, as a DaemonSet's pods do."""
         if pod.node_affinity.anywhere and self._added.anywhere:
             return SKIP
         names = pod.node_affinity.names()

@@ -34,7 +34,7 @@ class NodePorts(PreFilterPlugin, FilterPlugin):
 
 
 def _hint(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """The pod that went must have held one of the ports."""
+    """Tell whether the deleted pod held one of the host ports that this pod wants."""
     if old is None:
         return True
     held = {port[1:] for port in pod_info(old).ports}

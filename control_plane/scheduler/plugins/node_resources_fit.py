@@ -35,7 +35,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         self._scorer = _scorer(strategy, self._weights)
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
-        """Every shortage is named, not only the first."""
+        """Reject a node that lacks resources for the pod. Every shortage is named, not only the first."""
         asked, used, has = pod.requests, node.requested, node.allocatable
         reasons: list[str] = []
         hopeless = False
@@ -72,7 +72,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         return (pod.non_zero_cpu, pod.non_zero_memory, _signature(pod.requests))
 
     def stamp(self, pod: PodInfo) -> Hashable:
-        """Which of its resources devices stand for."""
+        """Return the pod's extended resources that are backed by devices."""
         scalars = pod.requests.scalars
         if not scalars:
             return None
@@ -87,7 +87,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         )
 
     def _fits(self, pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-        """Whether the node could hold the pod if it were empty: what is on it is left to the filter."""
+        """Tell whether the node could hold the pod if it were empty. The filter accounts for the pods on it."""
         if new is None:
             return True
         node = NodeInfo(meta.name_of(new))
@@ -118,7 +118,9 @@ def _signature(requests: Resources) -> Hashable:
 
 
 def _freed(pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-    """A pod that goes always frees a place; one that shrinks must shrink in what is asked for."""
+    """Tell whether another pod freed something that this one needs: it is gone, or shrank in a
+    requested resource.
+    """
     if old is None or new is None:
         return True
     before, after = pod_info(old).requests, pod_info(new).requests

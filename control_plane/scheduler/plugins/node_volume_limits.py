@@ -30,7 +30,10 @@ class NodeVolumeLimits(PreFilterPlugin, FilterPlugin):
         return None
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
-        """What is attached already for other pods costs nothing."""
+        """Reject a node on which the pod's volumes would exceed a driver's limit.
+
+        Volumes already attached there cost nothing.
+        """
         limits = _limits(self.handle.storage.csi_node(node.name))
         wanted: dict[str, set[str]] = state[self.name]
         limited = {driver: volumes for driver, volumes in wanted.items() if driver in limits}
@@ -56,7 +59,7 @@ class NodeVolumeLimits(PreFilterPlugin, FilterPlugin):
         )
 
     def _attached(self, pods: Iterable[PodInfo]) -> defaultdict[str, set[str]]:
-        """By driver: handles of volumes; a claim that has none yet counts for itself."""
+        """Return the handles of the pods' volumes, by driver. A claim that has no volume yet counts as one."""
         found: defaultdict[str, set[str]] = defaultdict(set)
         for pod in pods:
             for place in self._places(pod):

@@ -60,7 +60,7 @@ class Constraint:
     honors_taints: bool
 
     def counts_in(self, pod: PodInfo, node: NodeInfo) -> bool:
-        """Whether the node's pods matter to this pod."""
+        """Tell whether the node's pods matter to this pod. +"""
         if self.honors_affinity and not pod.node_affinity.matches(node.labels, node.name):
             return False
         return not (
@@ -79,7 +79,7 @@ class _Filtering:
     minima: list[int | None]  # None: to be found again
 
     def least(self, index: int) -> int:
-        """The global minimum; fewer values than minDomains count as an empty one."""
+        """Return the smallest pod count of any domain, or 0 if there are fewer domains than minDomains."""
         least = self.minima[index]
         if least is None:
             counts = self.counts[index]
@@ -161,7 +161,10 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
     def _domains(
         self, pod: PodInfo, constraint: Constraint, constraints: Sequence[Constraint]
     ) -> dict[str, int]:
-        """Every value that an eligible node has, with its matching pods; values without pods count 0."""
+        """Count the matching pods for each topology value that an eligible node has.
+
+        Values without pods count 0.
+        """
         key = constraint.topology_key
         everywhere = not constraint.leaves_out(pod)
         if everywhere and self._everywhere(constraints):
@@ -178,7 +181,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return counts
 
     def _everywhere(self, constraints: Sequence[Constraint]) -> bool:
-        """Every node has every label: then no node is left out of the counts."""
+        """Tell whether every node has every topology label, so that no node is left out of the counts."""
         nodes = self.handle.nodes
         total = len(nodes.all())
         return all(sum(nodes.topology(each.topology_key).values()) == total for each in constraints)
@@ -211,7 +214,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return None
 
     def score(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> int:
-        """Matching pods in the node's topologies, weighted: fewer is better."""
+        """Return the weighted number of matching pods in the node's topology domains. Fewer is better."""
         return self.score_all(state, pod, [node])[0]
 
     def score_all(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> list[int]:
@@ -281,7 +284,10 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
     # ---- both
 
     def _counted(self, pod: PodInfo, constraint: Constraint) -> PodCounts:
-        """An empty selector counts nobody, though it means every pod."""
+        """Return the counts of the pods that a constraint selects.
+
+        An empty selector counts none, though it matches every pod.
+        """
         selector = LabelSelector(nothing=True) if constraint.selector.empty else constraint.selector
         return self.handle.nodes.matching(pod.namespace, selector)
 
@@ -306,7 +312,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         )
 
     def _pod_hint(self, pod: PodInfo, old: Obj | None, new: Obj | None) -> bool:
-        """Only pods of its namespace that one of its selectors means."""
+        """Tell whether the other pod is in this pod's namespace and matches one of its hard constraints."""
         constraints = self._constraints(pod, HARD)
         for other in (old, new):
             metadata = (other or {}).get("metadata") or {}

@@ -32,8 +32,11 @@ def weights_of(items: Sequence[Mapping[str, Any]] | None) -> Weights:
 
 
 def amounts(pod: PodInfo, node: NodeInfo, weights: Weights) -> tuple[list[int], list[int]]:
-    """(requested with the pod, allocatable); who asks for nothing counts with the defaults. A resource that the
-    pod does not ask for and few nodes have counts nothing."""
+    """Return, per resource, what the node would have requested with the pod, and what it has allocatable.
+
+    A pod that requests nothing counts with the defaults. A resource that the pod does not request and that few
+    nodes have counts as zero.
+    """
     requested, allocatable = [], []
     for name, _ in weights:
         if name == CPU:
@@ -53,7 +56,7 @@ def _counts(name: str, asked: int) -> bool:
 
 
 def least_allocated(weights: Weights) -> Scorer:
-    """The more is left free, the better."""
+    """Return a scorer that prefers nodes with more resources left free."""
 
     def score(requested: Sequence[int], allocatable: Sequence[int]) -> int:
         total = weight_sum = 0
@@ -70,7 +73,7 @@ def least_allocated(weights: Weights) -> Scorer:
 
 
 def most_allocated(weights: Weights) -> Scorer:
-    """The fuller, the better: packs pods together."""
+    """Return a scorer that prefers fuller nodes, and so packs pods together."""
 
     def score(requested: Sequence[int], allocatable: Sequence[int]) -> int:
         total = weight_sum = 0
@@ -86,7 +89,7 @@ def most_allocated(weights: Weights) -> Scorer:
 
 
 def requested_to_capacity_ratio(weights: Weights, shape: Sequence[Mapping[str, int]]) -> Scorer:
-    """A function of the utilization, drawn by the points of the shape."""
+    """Return a scorer that maps utilization to a score by interpolating between the points of `shape`."""
     points = [(int(point["utilization"]), int(point["score"]) * SHAPE_SCALE) for point in shape]
 
     def score(requested: Sequence[int], allocatable: Sequence[int]) -> int:
@@ -106,9 +109,11 @@ def requested_to_capacity_ratio(weights: Weights, shape: Sequence[Mapping[str, i
 
 
 def balanced(pod: PodInfo, node: NodeInfo, weights: Weights) -> int:
-    """How much more alike the pod would make the fractions of the node that are in use: 75 when it changes
-    nothing, 50 when it makes a balanced node as unbalanced as can be, 100 the other way round. What is asked for
-    counts, not the defaults."""
+    """Score how much more evenly the node's resources would be used with the pod.
+
+    The score is 75 if the pod changes nothing, 50 if it makes a balanced node as unbalanced as possible, and 100
+    for the reverse. Actual requests count, not the defaults.
+    """
     names = [name for name, _ in weights if _counts(name, pod.requests.get(name))]
     capacities = [node.allocatable.get(name) for name in names]
     held = [node.requested.get(name) for name in names]
@@ -118,7 +123,7 @@ def balanced(pod: PodInfo, node: NodeInfo, weights: Weights) -> int:
 
 
 def _balance(used: Sequence[int], capacities: Sequence[int]) -> int:
-    """100 when the fractions in use are the same, less by their standard deviation."""
+    """Return 100 × (1 − the standard deviation of the fractions in use), which is 100 if they are all equal."""
     fractions = [min(1.0, amount / most) for amount, most in zip(used, capacities, strict=True) if most]
     deviation = 0.0
     if len(fractions) == 2:
@@ -140,7 +145,7 @@ def _interpolated(points: Sequence[tuple[int, int]], utilization: int) -> int:
 
 
 def _truncated(dividend: int, divisor: int) -> int:
-    """Go's integer division: towards zero."""
+    """Divide as Go divides integers, rounding towards zero."""
     quotient = abs(dividend) // divisor
     return quotient if dividend >= 0 else -quotient
 

@@ -32,7 +32,7 @@ class TaintToleration(FilterPlugin, ScorePlugin):
         return None if untolerated(node.taints, pod.tolerations, HARD) is None else REASON
 
     def score(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> int:
-        """How many soft taints it would have to put up with: fewer is better."""
+        """Count the node's PreferNoSchedule taints that the pod does not tolerate. Fewer is better."""
         soft = [taint for taint in node.taints if taint.effect == PREFER_NO_SCHEDULE]
         return sum(not any(each.tolerates(taint) for each in pod.tolerations) for taint in soft)
 

@@ -23,7 +23,7 @@ class VolumeZone(PreFilterPlugin, FilterPlugin):
     name = "VolumeZone"
 
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | None:
-        """What is left for the filter: labels, each with the values that do."""
+        """Collect the zone and region labels of the pod's volumes, each with its allowed values, for the filter."""
         wanted: list[tuple[str, frozenset[str]]] = []
         for name, is_ephemeral in binding.claim_names(pod.pod):
             claim = self.handle.storage.claim(pod.namespace, name)
@@ -43,8 +43,11 @@ class VolumeZone(PreFilterPlugin, FilterPlugin):
         return None
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
-        """Nodes without any such label are in a cluster that has no zones. A volume may be labelled in the former
-        way while the node is not; not the other way round."""
+        """Reject a node outside the zones of the pod's volumes.
+
+        A node without any such label passes: its cluster has no zones. A volume's legacy label matches a node's
+        current label, but not the other way round.
+        """
         labels = node.labels
         if not any(key in labels for pair in LABELS.items() for key in pair):
             return None

@@ -50,7 +50,9 @@ class Plan:
 
 
 def claim_names(pod: Obj) -> Iterator[tuple[str, bool]]:
-    """The names of the claims that it mounts, and whether each is made for this pod alone."""
+    """Yield the name of each claim that a pod mounts, and whether the claim is ephemeral, that is, made for this
+    pod alone.
+    """
     for volume in pod["spec"].get("volumes") or ():
         if claim := volume.get("persistentVolumeClaim"):
             yield claim["claimName"], False
@@ -109,7 +111,7 @@ def reachable(volume: Obj, labels: Mapping[str, str], node_name: str) -> bool:
 
 
 def judge(storage: Storage, claims: Claims, node: NodeInfo) -> Plan | Status:
-    """What would have to be done on this node, or why it does not do."""
+    """Return the plan for binding a pod's claims on this node, or a status that says why the node is unsuitable."""
     bound = _bound_elsewhere(storage, claims.bound, node)
     plan = plan_delayed(storage, claims.delayed, node)
     reasons = [AFFINITY_CONFLICT] if bound == AFFINITY_CONFLICT else []
@@ -123,7 +125,7 @@ def judge(storage: Storage, claims: Claims, node: NodeInfo) -> Plan | Status:
 
 
 def _bound_elsewhere(storage: Storage, claims: Sequence[Obj], node: NodeInfo) -> str | None:
-    """Why the first of the bound claims that cannot be used here cannot."""
+    """Return the reason for the first bound claim that cannot be used on this node, or None if all can."""
     for claim in claims:
         volume = storage.volume(claim["spec"]["volumeName"])
         if volume is None:
@@ -134,7 +136,10 @@ def _bound_elsewhere(storage: Storage, claims: Sequence[Obj], node: NodeInfo) ->
 
 
 def plan_delayed(storage: Storage, claims: Sequence[Obj], node: NodeInfo) -> Plan | str:
-    """The smallest claims choose first, each the smallest volume that fits; the rest must be provisioned."""
+    """Plan the claims that wait for a consumer, or return why that fails on this node.
+
+    The smallest claims choose first, each the smallest volume that fits. The rest must be provisioned.
+    """
     plan = Plan()
     for claim in sorted(claims, key=requested_nanos):
         chosen = meta.annotations(claim).get(SELECTED_NODE)
@@ -241,7 +246,7 @@ def _has_room(capacity: Obj, claim: Obj, node: NodeInfo) -> bool:
 
 
 def assumed(volume: Obj, claim: Obj) -> Obj:
-    """The volume as it will be when it belongs to the claim."""
+    """Return a copy of the volume as it will be once it is bound to the claim."""
     metadata = claim["metadata"]
     reference = {
         "apiVersion": "v1",

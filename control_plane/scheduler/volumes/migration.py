@@ -21,7 +21,7 @@ class Place(NamedTuple):
 
 
 def _ebs_handle(source: Obj, labels: Mapping[str, str]) -> str:
-    """`aws://zone/vol-1`, or the bare identity."""
+    """Return an EBS volume's id, given as `aws://zone/vol-1` or bare."""
     return str(source["volumeID"]).rpartition("/")[2]
 
 

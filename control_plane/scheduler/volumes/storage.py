@@ -48,7 +48,7 @@ class Storage(Protocol):
     def volume(self, name: str) -> Obj | None: ...
 
     def volumes(self, class_name: str) -> Sequence[Obj]:
-        """All of the class."""
+        """Return all volumes of a storage class."""
 
     def storage_class(self, name: str) -> Obj | None: ...
 
@@ -59,7 +59,7 @@ class Storage(Protocol):
     def capacities(self, class_name: str) -> Sequence[Obj]: ...
 
     def attachments(self, node_name: str) -> Sequence[Obj]:
-        """What is attached there, or is to be, whether or not a pod uses it (any more)."""
+        """Return a node's VolumeAttachments, whether or not they are attached yet or a pod still uses them."""
 
     def assume(self, volume: Obj) -> None: ...
 
@@ -70,7 +70,7 @@ class Storage(Protocol):
     def forget_claim(self, claim: Obj) -> None: ...
 
     async def changed(self, timeout_s: float) -> None:
-        """Until something of it changes, at most so long."""
+        """Wait until a storage object changes, or until the timeout."""
 
 
 class InformedStorage:
@@ -161,7 +161,7 @@ class InformedStorage:
             self._waiters.discard(waiter)
 
     def _latest(self, volume: Obj | None) -> Obj | None:
-        """The assumed form, as long as the watch has not shown another one since."""
+        """Return the assumed form of a volume, unless the watch has shown a newer version since."""
         if volume is None:
             return None
         assumed = self._assumed.get(meta.name_of(volume))
