@@ -26,7 +26,7 @@ def always() -> bool:
 
 class Attention:
     def __init__(self, clock: Clock, may_write: Callable[[], bool] = always) -> None:
-        """`may_write`: whether this process is the active one of several."""
+        """Start the clocks. `may_write` tells whether this process is the active one of several."""
         self._clock = clock
         self._may_write = may_write
         self._looked_at_s = self._since_s = clock.monotonic()
@@ -35,17 +35,17 @@ class Attention:
         self._could_write = True
 
     def awake_s(self) -> float:
-        """A clock that stands still while this process does."""
+        """Return the time on a clock that stops while this process is paused."""
         self._look()
         return self._awake_s
 
     def unsure_s(self) -> float:
-        """How long to wait before acting on elapsed time; 0 when that may be done now."""
+        """Return how long to wait before acting on elapsed time, or 0 if that is safe now."""
         self._look()
         return max(0.0, self._since_s + SETTLING_S - self._looked_at_s)
 
     async def on_duty(self) -> None:
-        """Until this process may write."""
+        """Wait until this process may write."""
         while not self._may_write():
             await self._clock.sleep(ON_DUTY_PERIOD_S)
 

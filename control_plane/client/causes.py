@@ -18,7 +18,7 @@ waking = ""  # while handlers are told: there is one event loop, and they do not
 
 
 def tell(resource_version: str) -> None:
-    """What happens until the next call is because of this."""
+    """Record this resource version as the cause of everything that happens until the next call."""
     global waking
     waking = resource_version
 
@@ -30,7 +30,7 @@ def headers() -> Mapping[str, str]:
 
 @contextmanager
 def because_of(resource_version: str) -> Iterator[None]:
-    """For loops without a work queue."""
+    """Record this resource version as the cause within the block. This is for loops without a workqueue."""
     token = CAUSE.set(resource_version)
     try:
         yield

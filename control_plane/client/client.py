@@ -58,7 +58,10 @@ class Client:
         clock: Clock | None = None,
         rng: Random = random.random,
     ) -> None:
-        """`qps` 0 means no client-side limit: the server's priority and fairness decides."""
+        """Create a client from a config or a transport.
+
+        A `qps` of 0 means no client-side limit, and leaves it to the server's priority and fairness.
+        """
         if transport is None:
             if config is None:
                 raise ValueError("a client needs a config or a transport")
@@ -75,7 +78,7 @@ class Client:
         self._bucket = TokenBucket(qps, burst or max(1, int(qps * 2)), self.clock) if qps > 0 else None
 
     def named(self, user_agent: str, field_manager: str = "") -> Client:
-        """The same connections under another name."""
+        """Return a client with another user agent that shares this one's connections."""
         other = Client(
             user_agent=user_agent,
             field_manager=field_manager or self.field_manager,
@@ -88,26 +91,34 @@ class Client:
         return other
 
     def through(self, transport: Transport) -> Client:
-        """The same client over another transport, which its maker closes."""
+        """Return a copy of this client that uses another transport. Whoever made the transport closes it."""
         other = self.named(self.user_agent)
         other.transport = transport
         return other
 
     def apart(self, max_in_flight: int = 0) -> Client:
-        """The same client over connections of its own, which wait for nobody else's requests. To be closed."""
+        """Return a copy of this client with its own connections, so that it waits behind no other requests.
+
+        The caller must close it.
+        """
         transport = self.transport
         return self.through(
             transport.apart(max_in_flight) if isinstance(transport, HttpTransport) else transport
         )
 
     def metadata_only(self) -> Client:
-        """The same client, whose reads and watches bring PartialObjectMetadata: for loops over every kind."""
+        """Return a copy of this client whose reads and watches return PartialObjectMetadata, for controllers of
+        every kind.
+        """
         other = self.named(self.user_agent, self.field_manager)
         other.accept, other.accept_list = METADATA, METADATA_LIST
         return other
 
     def without_answers(self) -> Client:
-        """The same client, whose writes return {}: to decode an answer costs a third of a request."""
+        """Return a copy of this client whose writes return {}.
+
+        Decoding the response is a third of a request's cost.
+        """
         other = self.named(self.user_agent)
         other._reads_answers = False
         return other
@@ -130,7 +141,7 @@ class Client:
         return await self._json("GET", gvr.path(namespace, name, subresource), params)
 
     async def find(self, gvr: GVR, name: str, namespace: str = "") -> Obj | None:
-        """None for what does not exist."""
+        """Get an object, or return None if it does not exist."""
         try:
             return await self.get(gvr, name, namespace)
         except StatusError as error:
@@ -148,7 +159,10 @@ class Client:
         resource_version: str = "",
         continue_token: str = "",
     ) -> ListResult:
-        """One request, one page. Items carry `kind` and `apiVersion`, which servers leave out of lists."""
+        """List one page of objects with one request.
+
+        The items carry `kind` and `apiVersion`, which servers leave out of lists.
+        """
         params = {
             "labelSelector": label_selector,
             "fieldSelector": field_selector,
@@ -168,7 +182,7 @@ class Client:
         resource_version: str = "",
         bookmarks: bool = True,
     ) -> AsyncGenerator[WatchEvent, None]:
-        """Events after `resource_version`, for ever: a broken or ended stream is resumed after the last one
+        """Yield the events after `resource_version` for ever, resuming a broken or ended stream after the last one
         seen.
 
         Raises StatusError when the server refuses; 410 means the version is too old: list again. Leave it
@@ -192,13 +206,15 @@ class Client:
         *,
         field_manager: str = "",
     ) -> Obj:
-        """`namespace` defaults to the object's own. With `subresource`, of the object `name`: binding,
-        eviction, token."""
+        """Create an object, by default in its own namespace.
+
+        With `subresource`, such as binding, eviction or token, post to that subresource of the object `name`.
+        """
         path = gvr.path(namespace or _namespace(obj), name, subresource)
         return await self._json("POST", path, self._manager(field_manager), obj)
 
     async def update(self, gvr: GVR, obj: Obj, subresource: str = "", *, field_manager: str = "") -> Obj:
-        """Replaces the object; its resourceVersion, if it carries one, must still be current."""
+        """Replace an object. If it carries a resourceVersion, that must still be current."""
         path = gvr.path(_namespace(obj), obj["metadata"]["name"], subresource)
         return await self._json("PUT", path, self._manager(field_manager), obj)
 
@@ -240,8 +256,7 @@ class Client:
         grace_period_s: int | None = None,
         propagation: str | None = None,
     ) -> Obj:
-        """`uid` and `resource_version` are preconditions: another object of that name, or state, is a
-        conflict."""
+        """Delete an object. `uid` and `resource_version` are preconditions: a mismatch is a conflict."""
         options = _delete_options(uid, resource_version, grace_period_s, propagation)
         return await self._json("DELETE", gvr.path(namespace, name), {}, options)
 
@@ -269,8 +284,10 @@ class Client:
         headers: Mapping[str, str] | None = None,
         timeout_s: float = REQUEST_TIMEOUT_S,
     ) -> Response:
-        """Any request, with the client's identity and retries. Raises StatusError for a status of 400 or
-        more."""
+        """Send any request, with the client's identity and retries.
+
+        Raises StatusError for a status of 400 or more.
+        """
         if self._bucket is not None and (wait_s := self._bucket.take_s()) > 0:
             await self.clock.sleep(wait_s)
         sent = {"User-Agent": self.user_agent, "Accept": self.accept, **(headers or {})}

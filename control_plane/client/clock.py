@@ -14,10 +14,10 @@ class Timer(Protocol):
 
 class Clock(Protocol):
     def monotonic(self) -> float:
-        """Seconds; never goes back. Deadlines and delays are measured with it."""
+        """Return seconds on a clock that never goes back. Use it for deadlines and delays."""
 
     def wall(self) -> float:
-        """Seconds since the epoch. Only for time stamps that people and other machines read."""
+        """Return the seconds since the epoch. Use it only for timestamps that people and other machines read."""
 
     def call_later(self, delay_s: float, callback: Callable[[], None]) -> Timer: ...
 

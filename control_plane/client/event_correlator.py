@@ -73,7 +73,10 @@ class EventCorrelator:
         self._allowances: _Lru[_Allowance] = _Lru()
 
     def correlate(self, event: Obj, now_s: float) -> Verdict:
-        """`event` is a new core/v1 Event of count 1; it may be changed."""
+        """Combine an event with similar ones, count repeats and apply the rate limit.
+
+        `event` is a new core/v1 Event with count 1, and may be modified.
+        """
         about = _about(event)
         combined = self._combine(event, about, now_s)
         message = "" if combined else event["message"]

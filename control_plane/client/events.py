@@ -76,7 +76,7 @@ class EventRecorder:
         field_path: str = "",
         annotations: Mapping[str, str] | None = None,
     ) -> None:
-        """About `obj`, or a reference to one: `kind` and `apiVersion` must be there."""
+        """Record an event about `obj`, which may also be a reference. It must have `kind` and `apiVersion`."""
         if self._closed:
             return
         event = self._made(obj, type, reason, message[:MAX_MESSAGE_CHARS])
@@ -126,7 +126,7 @@ class EventRecorder:
         }
 
     def _unique_ns(self, wall_s: float) -> int:
-        """Two events in one instant are still two names."""
+        """Return a strictly increasing time in nanoseconds, so that simultaneous events get different names."""
         self._last_ns = max(int(wall_s * 1e9), self._last_ns + 1)
         return self._last_ns
 
@@ -194,7 +194,7 @@ class EventRecorder:
 
 
 def reference(obj: Obj) -> Obj:
-    """An ObjectReference to it."""
+    """Return an ObjectReference to the object."""
     metadata = obj.get("metadata") or {}
     full = {
         "kind": obj.get("kind", ""),

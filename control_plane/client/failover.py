@@ -41,7 +41,7 @@ def servers(path: Path, config: KubeConfig) -> list[str]:
 
 class FailoverTransport:
     def __init__(self, connect: Callable[[str], HttpTransport], known: Callable[[], Sequence[str]]) -> None:
-        """`known` returns at least one URL, the preferred one first."""
+        """Start with the first known server. `known` returns at least one URL, the preferred one first."""
         self._connect, self._known = connect, known
         self.server = known()[0]
         self._current = connect(self.server)

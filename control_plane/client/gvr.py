@@ -29,7 +29,7 @@ class GVR:
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
     def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
-        """The URL path of the collection (no name), of one object, or of its subresource."""
+        """Return the URL path of the collection (without a name), of one object, or of its subresource."""
         parts = [self.root]
         if self.namespaced and namespace:
             parts += ["namespaces", quote(namespace, _SAFE)]
@@ -45,7 +45,7 @@ class GVR:
 
 
 def target(path: str, params: Mapping[str, str]) -> str:
-    """The request target; parameters without a value are left out."""
+    """Return the request target for a path and query parameters, leaving out those without a value."""
     query = urlencode({key: value for key, value in params.items() if value})
     return f"{path}?{query}" if query else path
 

@@ -38,14 +38,16 @@ class Indexer:
         return self._by_namespace.get(namespace, {}).get(name)
 
     def list(self, namespace: str = "") -> Objects:
-        """A new list: of one namespace, or of all."""
+        """Return a new list of the objects of one namespace, or of all."""
         if namespace:
             return list(self._by_namespace.get(namespace, {}).values())
         return list(self)
 
     def add_index(self, name: str, function: IndexFn) -> None:
-        """May come late: what is stored already is indexed now. The same name twice must mean the same
-        function."""
+        """Add an index, which covers the objects already stored too.
+
+        The same name must always mean the same function.
+        """
         if name in self._functions:
             return
         self._functions[name] = function

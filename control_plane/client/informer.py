@@ -121,14 +121,14 @@ class Informer:
         on_update: OnUpdate | None = None,
         on_delete: OnDelete | None = None,
     ) -> None:
-        """A late handler is told at once of everything stored."""
+        """Register callbacks for changes. `on_add` is called at once for every object already stored."""
         handler = _Handler(on_add, on_update, on_delete)
         self._handlers.append(handler)
         for obj in self._store.list():
             handler.added(obj)
 
     def get(self, namespace: str, name: str) -> Obj | None:
-        """`namespace` is "" for cluster-scoped kinds."""
+        """Return a cached object, or None. `namespace` is "" for cluster-scoped kinds."""
         return self._store.get(namespace, name)
 
     def list(self, namespace: str = "") -> Objects:
@@ -155,17 +155,17 @@ class Informer:
 
     @property
     def selection(self) -> tuple[str, str, str]:
-        """Namespace, label selector, field selector."""
+        """Return the informer's namespace, label selector and field selector."""
         return self._query.namespace, self._query.label_selector, self._query.field_selector
 
     @property
     def resource_version(self) -> str:
-        """Up to where the copy is true."""
+        """Return the resource version up to which the cache is current."""
         return self._query.resource_version
 
     @property
     def applied_version(self) -> int:
-        """Everything up to this version is in the store and has been told to the handlers."""
+        """Return the version up to which all changes are in the store and have been passed to the handlers."""
         return self._applied_version
 
     async def wait_synced(self) -> None:
@@ -174,7 +174,7 @@ class Informer:
     # ---- list and watch
 
     async def run(self) -> None:
-        """For ever, until cancelled."""
+        """List and watch until cancelled."""
         with informer_metrics.counted(self):
             await self._run()
 
@@ -207,7 +207,11 @@ class Informer:
             await self._client.clock.sleep(backoff.next_s())
 
     def _refused(self, error: StatusError) -> None:
-        """History is gone, or the replica is behind what we have seen: list again, from the store itself."""
+        """Handle a refused list or watch.
+
+        If the history is gone or the replica lags behind what we have seen, the next list reads from the store
+        itself.
+        """
         if is_gone(error) or _too_large_version(error):
             self._list_version = ""
             log.info("listing again", resource=str(self.gvr), why=error.message)
@@ -215,7 +219,9 @@ class Informer:
             self._complain("list or watch refused", error.message)
 
     async def _do_without(self, error: StatusError) -> None:
-        """A kube-apiserver forbids what it does not serve to all whose role does not name it."""
+        """Continue with an empty cache for an optional resource that is unavailable. kube-apiserver answers
+        Forbidden for a resource that it does not serve, unless the caller's role names it.
+        """
         if not self._without:
             log.info("continuing without an optional resource", resource=str(self.gvr), why=error.message)
         self._without = True
@@ -223,7 +229,9 @@ class Informer:
         self._synced.set()
 
     def _complain(self, what: str, why: str) -> None:
-        """Once for each reason: while a server starts, everybody is refused for a moment."""
+        """Log a warning once for each reason, and repeats at debug level: a starting server refuses everybody
+        briefly.
+        """
         level = log.debug if why == self._complaint else log.warning
         self._complaint = why
         level(what, resource=str(self.gvr), error=why)
@@ -268,7 +276,7 @@ class Informer:
     # ---- from events to the store and its handlers
 
     async def _replace(self, items: Iterable[Obj]) -> None:
-        """`items` are transformed already."""
+        """Replace the cache's contents with `items`, which are already transformed, and notify the handlers."""
         gone = self._store.keys()
         for count, obj in enumerate(items, start=1):
             gone.discard(key_of(obj))
@@ -302,7 +310,10 @@ class Informer:
                 handler.updated(old, obj)
 
     def _remove(self, key: tuple[str, str], final: Obj | None = None) -> None:
-        """`final` is the state at deletion; without it the last one known is told."""
+        """Remove an object and notify the handlers.
+
+        They get `final`, its state at deletion, or else the last known state.
+        """
         old = self._store.remove(key)
         if old is None:
             return
@@ -336,7 +347,10 @@ class InformerFactory:
         transform: Transform = drop_managed_fields,
         optional: bool = False,
     ) -> Informer:
-        """The first to ask for a selection decides its `transform`, and whether it is optional."""
+        """Return the shared informer for a selection.
+
+        The first caller decides its `transform` and whether it is optional.
+        """
         key = (gvr, namespace, field_selector, label_selector)
         if key not in self._informers:
             self._informers[key] = Informer(
@@ -354,7 +368,7 @@ class InformerFactory:
         return self._informers[key]
 
     def of_all(self, gvr: GVR) -> Informer | None:
-        """The informer of a whole kind, if anybody has asked for it."""
+        """Return the informer of all objects of a kind, or None if nobody has asked for one."""
         return self._informers.get((gvr, "", "", ""))
 
     async def start(self) -> None:
@@ -365,7 +379,7 @@ class InformerFactory:
 
     @property
     def synced(self) -> bool:
-        """Every informer has its first list."""
+        """Tell whether every informer has received its first list."""
         return all(informer.synced for informer in self._informers.values())
 
     async def wait_synced(self) -> None:
@@ -386,6 +400,8 @@ class InformerFactory:
 
 
 def _too_large_version(error: StatusError) -> bool:
-    """A replica that lags behind what we have already seen (504 Timeout, cause ResourceVersionTooLarge)."""
+    """Tell whether an error says that the replica lags behind what we have seen (504, cause
+    ResourceVersionTooLarge).
+    """
     causes = (error.details or {}).get("causes") or ()
     return any(cause.get("reason") == "ResourceVersionTooLarge" for cause in causes)

@@ -50,7 +50,7 @@ _informers = _Informers()
 
 @contextmanager
 def counted(informer: Counted) -> Iterator[None]:
-    """While it runs."""
+    """Include an informer in the process's metrics during the block."""
     if not _informers.is_registered:  # in the process that it runs in
         _informers.is_registered = True
         REGISTRY.register(_informers)

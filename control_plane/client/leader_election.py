@@ -123,11 +123,11 @@ class LeaderElector:
 
     @property
     def is_leader(self) -> bool:
-        """We hold the last record seen, and it has not run out by our own clock."""
+        """Tell whether we hold the last lease record seen, and it has not expired by our own clock."""
         return self._holds_for(self._granted_s)
 
     def may_write(self) -> bool:
-        """We hold the lease, and have renewed it lately."""
+        """Tell whether we hold the lease and have renewed it within the renew deadline."""
         return self._holds_for(self._renew_deadline_s * self._granted_s / self._duration_s)
 
     @property
@@ -135,7 +135,10 @@ class LeaderElector:
         return self._observed.holder
 
     async def keep_running(self, on_started: OnStarted) -> None:
-        """As `run`, for work that can begin again: wait for the lease once more whenever it is lost."""
+        """Do as `run` does, but campaign again whenever the lease is lost.
+
+        This is for work that can be restarted.
+        """
         while True:
             with suppress(LeadershipLost):
                 await self.run(on_started)
@@ -176,8 +179,11 @@ class LeaderElector:
             await _ended(watcher)
 
     def _next_try_s(self) -> float:
-        """After a jittered period, or as soon as the present record runs out; soon while no server has answered,
-        as when a whole cluster starts."""
+        """Return the seconds until the next attempt to acquire the lease.
+
+        That is a jittered period, or less if the current record expires sooner. It is short while no server has
+        answered, as when a whole cluster starts.
+        """
         if self._lease is None:
             return FIRST_RETRY_S
         period_s = self._retry_period_s * (1 + JITTER_FACTOR * self._client.random())
@@ -187,8 +193,10 @@ class LeaderElector:
         return min(period_s, left_s + EXPIRY_SLACK_S) if left_s > 0 else period_s
 
     async def _watch_for_release(self, vacated: asyncio.Event) -> None:
-        """Sees renewals and a release when they happen. Only a short cut: the periodic tries go on without
-        it."""
+        """Watch the lease, and set `vacated` when it is released.
+
+        This is only a shortcut: the periodic attempts work without it.
+        """
         selector = f"metadata.name={self._name}"
         while True:
             with suppress(StatusError, ConnectionFailed):
@@ -214,7 +222,7 @@ class LeaderElector:
     # ---- holding
 
     async def _renew_until_taken(self) -> None:
-        """Ends when the lease is another's."""
+        """Renew the lease until somebody else holds it."""
         failures = 0
         while True:
             await self._clock.sleep(self._until_renewal_s(failures))
@@ -227,13 +235,19 @@ class LeaderElector:
                 log.warning("lease not renewed in time: nothing is written until it is", lease=self._name)
 
     def _until_renewal_s(self, failures: int) -> float:
-        """A second try comes soon, so that it fits into the deadline after one that got no answer."""
+        """Return the seconds until the next renewal.
+
+        The first retry comes soon, to fit into the deadline after a timeout.
+        """
         if failures:
             return min(FIRST_RETRY_S, self._retry_period_s) if failures == 1 else self._retry_period_s
         return until_tick(self._renew_period_s, self._clock.monotonic())
 
     async def _try_acquire_or_renew(self) -> bool:
-        """What gets no answer gives way to another try, over another connection: the server may be frozen."""
+        """Try once to acquire or renew the lease, and return whether it is ours.
+
+        The attempt has a timeout, so that the next can use another connection: the server may be frozen.
+        """
         began_s, timeout_s = self._clock.monotonic(), self._try_timeout.seconds
         try:
             async with asyncio.timeout(timeout_s):
@@ -262,7 +276,7 @@ class LeaderElector:
         return await self._write(lease, self._claim(self._observed))
 
     async def _fast_renewal(self) -> bool:
-        """Without reading first: the server refuses it when somebody else has written."""
+        """Renew the lease without reading it first. Return False if somebody else has written or deleted it."""
         assert self._lease is not None
         try:
             return await self._write(self._lease, self._claim(self._observed))
@@ -301,7 +315,7 @@ class LeaderElector:
         return True
 
     def _wrote(self, lease: Obj, started_s: float) -> None:
-        """A renewal counts from before it was sent: others may have seen it no earlier."""
+        """Record a renewal. It counts from before it was sent, since others cannot have seen it earlier."""
         self._saw(lease)
         self._renewed_at_s, self._granted_s = started_s, self._observed.duration_s
 
@@ -319,7 +333,10 @@ class LeaderElector:
         return not self._observed.holder or self._unchanged_s >= self._observed.duration_s
 
     def _holds_for(self, seconds: float) -> bool:
-        """By the clock: a pause of ours is one in which we did not renew."""
+        """Tell whether we are the holder and renewed less than `seconds` ago.
+
+        A pause of this process counts as time without renewal.
+        """
         return (
             self._observed.holder == self.identity and self._renewed_at_s + seconds > self._clock.monotonic()
         )
@@ -327,7 +344,10 @@ class LeaderElector:
     # ---- giving it back
 
     async def _release(self) -> None:
-        """So that the next one need not wait. A failure only costs them that wait."""
+        """Release the lease, so that the next leader need not wait for it to expire.
+
+        A failure costs only that wait.
+        """
         with suppress(StatusError, ConnectionFailed, TimeoutError):
             async with asyncio.timeout(min(self._renew_deadline_s, stretched(RELEASE_TIMEOUT_S))):
                 for _ in range(RELEASE_TRIES):

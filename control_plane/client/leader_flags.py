@@ -63,7 +63,10 @@ def add_leader_flags(parser: Parser, lease_name: str) -> None:
 
 
 def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
-    """Raises ValueError for durations that do not fit together."""
+    """Build a leader elector from the command-line flags.
+
+    Raises ValueError for durations that do not fit together.
+    """
     identity = args.leader_elect_identity or f"{socket.gethostname()}_{uuid.uuid4()}"
     period_s = args.leader_elect_retry_period
     is_default = period_s is RETRY_PERIOD_S  # and not the same number, typed

@@ -97,7 +97,10 @@ class Pool:
         return Response(answer.status, Headers(answer.headers), answer.body)
 
     async def stream(self, method: str, target: str, headers: Mapping[str, str]) -> BodyStream:
-        """On a connection of its own, which the caller closes. Raises NotSent."""
+        """Send a request on a new connection, and return the response stream for the caller to close.
+
+        Raises NotSent.
+        """
         async with self._opening_streams:
             connection = await self._connect()
         try:
@@ -117,7 +120,7 @@ class Pool:
             self._sweep.cancel()
 
     async def abort(self) -> None:
-        """Close, and fail the requests that are under way."""
+        """Close the pool, and fail the requests that are under way."""
         self._is_aborted = True
         for connection in list(self._sent):
             connection.abort()
@@ -190,7 +193,7 @@ class Pool:
         self._open_more()
 
     async def _open(self) -> None:
-        """A connection for whoever waits longest; so is the failure."""
+        """Open a connection, and give it, or the failure, to the request that has waited longest."""
         try:
             self._release(await self._connect())
         except NotSent as error:

@@ -24,7 +24,10 @@ log = logs.get("client")
 
 
 async def keep_renewed(client: Client, path: str) -> None:
-    """Until cancelled. A damaged file keeps the certificate that is in use."""
+    """Reload the client certificate whenever the kubeconfig changes, until cancelled.
+
+    If the file is damaged, the current certificate stays in use.
+    """
     seen = _version(path)
     while True:
         await client.clock.sleep(CHECK_INTERVAL_S)

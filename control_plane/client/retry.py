@@ -47,7 +47,7 @@ class RetryPolicy:
 
 
 def _retry_after_s(response: Response) -> float | None:
-    """Only whole seconds are used by apiservers, never dates."""
+    """Return the seconds in the Retry-After header, or None. Apiservers send only whole seconds, never dates."""
     try:
         return max(0.0, float(response.headers["Retry-After"]))
     except (KeyError, ValueError):

@@ -68,7 +68,9 @@ class Messages:
         self._declared = True
 
     def _row(self, text: str) -> list[Any]:
-        """As the codec's table has it: number, name, type, whether a list or a map, flags."""
+        """Parse a field into a row of the codec's table: number, name, type, whether it is repeated or a map, and
+        flags.
+        """
         field, _, number = text.partition("=")
         name, _, kind = field.partition(":")
         if kind == "map":
@@ -98,7 +100,10 @@ class Connection:
     async def call(
         self, method: str, request: tuple[str, Fields], answer: str, timeout_s: float, wait: bool = False
     ) -> Fields:
-        """`method` is `package.Service/Method`; `wait`: for a server that is not there yet. Raises CallFailed."""
+        """Make a unary gRPC call to `method`, given as `package.Service/Method`.
+
+        If `wait`, wait for a server that is not up yet. Raises CallFailed.
+        """
         call = self._channel.unary_unary(f"/{method}")
         try:
             data = await call(self._messages.encode(*request), timeout=timeout_s, wait_for_ready=wait)
@@ -109,7 +114,7 @@ class Connection:
             raise CallFailed("", f"the answer to {method} is damaged: {error}") from error
 
     async def stream(self, method: str, request: tuple[str, Fields], answer: str) -> AsyncIterator[Fields]:
-        """Until the server ends it. Raises CallFailed."""
+        """Make a streaming gRPC call, and yield the responses until the server ends it. Raises CallFailed."""
         call = self._channel.unary_stream(f"/{method}")
         try:
             async for data in call(self._messages.encode(*request), wait_for_ready=True):
@@ -137,5 +142,5 @@ def failure(error: Any) -> CallFailed:
 
 
 def go_name(code: str) -> str:
-    """As Go's clients write it: DEADLINE_EXCEEDED is DeadlineExceeded."""
+    """Spell a gRPC status code as Go's clients do: DEADLINE_EXCEEDED becomes DeadlineExceeded."""
     return "".join(word.capitalize() for word in code.split("_"))

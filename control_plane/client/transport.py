@@ -30,13 +30,16 @@ class Stream(Protocol):
     headers: Mapping[str, str]
 
     def chunks(self) -> AsyncGenerator[bytes, None]:
-        """The body as it comes. Ends when the server ends it; raises ConnectionFailed when it breaks."""
+        """Yield the body as it arrives, until the server ends it.
+
+        Raises ConnectionFailed if the connection breaks.
+        """
 
     async def read(self) -> bytes:
-        """The whole body: for errors."""
+        """Read the whole body, as is needed for an error response."""
 
     def expect(self, idle_timeout_s: float) -> None:
-        """From now on a shorter silence breaks it."""
+        """Shorten the time of silence after which the stream counts as broken."""
 
 
 class Transport(Protocol):
@@ -52,7 +55,7 @@ class Transport(Protocol):
     def stream(
         self, method: str, target: str, headers: Mapping[str, str], idle_timeout_s: float
     ) -> AbstractAsyncContextManager[Stream]:
-        """A response that is read as it comes; silence for `idle_timeout_s` breaks it."""
+        """Send a request whose response is read as it arrives. Silence for `idle_timeout_s` breaks the stream."""
 
     async def close(self) -> None: ...
 
@@ -118,7 +121,7 @@ class HttpTransport:
         self._deadlines = Deadlines()
 
     def apart(self, max_in_flight: int = 0) -> HttpTransport:
-        """To the same server as the same user, over connections of its own."""
+        """Return a transport to the same server as the same user, with its own connections."""
         return HttpTransport(self._server, self.ssl_context, self._token, max_in_flight)
 
     async def request(
@@ -164,7 +167,7 @@ class HttpTransport:
             body.close()
 
     async def abort(self) -> None:
-        """Close, and fail the requests that are under way."""
+        """Close the transport, and fail the requests that are under way."""
         if self._pool is not None:
             await self._pool.abort()
         await self.close()

@@ -73,7 +73,7 @@ class Query:
 
 
 async def batches(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEvent], None]:
-    """Events as they come, those of one network read together. Moves `query.resource_version` forward."""
+    """Yield watch events in batches, one for each network read, and advance `query.resource_version`."""
     backoff = Backoff(client.random, FIRST_DELAY_S, MAX_DELAY_S)
     while True:
         opened_s = client.clock.monotonic()
@@ -93,7 +93,7 @@ async def batches(client: Watcher, query: Query) -> AsyncGenerator[list[WatchEve
 
 
 def _passing(error: StatusError) -> bool:
-    """Overload and restarts pass; a refusal does not."""
+    """Tell whether an error is transient, as from overload or a restart, and not a refusal."""
     return error.code == 429 or error.code >= 500
 
 

@@ -42,8 +42,10 @@ async def run_workers(
     on_duty: OnDuty | None = None,
     is_paced: bool = False,
 ) -> None:
-    """Until the queue is shut down and drained. Cancelled, it stops between two awaits of the reconciler.
-    `on_duty` is awaited before each key is looked at."""
+    """Reconcile keys with several workers until the queue is shut down and drained.
+
+    Cancellation stops a reconciler at its current await. `on_duty` is awaited before each key.
+    """
     complaints, pace = Complaints[K](name), _Pace() if is_paced else None
     async with asyncio.TaskGroup() as group:
         for number in range(workers):
@@ -119,17 +121,19 @@ class Complaints(Generic[K]):
 
 
 def _why(error: Exception) -> str:
-    """The text without the name of what was refused, which may have been made up for this try."""
+    """Return an error's text without the name of the refused object, which may have been generated for this
+    attempt.
+    """
     name = (error.details or {}).get("name") if isinstance(error, StatusError) else ""
     return str(error).replace(name, "") if name else str(error)
 
 
 def is_passing(error: Exception) -> bool:
-    """The next look puts it right."""
+    """Tell whether an error is transient, so that the next reconcile resolves it."""
     is_outdated = is_conflict(error) or is_not_found(error) or is_already_exists(error)
     return is_outdated or isinstance(error, ConnectionFailed)
 
 
 def is_refusal(error: Exception) -> bool:
-    """The server's answer to a request that was well formed."""
+    """Tell whether an error is the server's refusal of a well-formed request."""
     return isinstance(error, StatusError) and error.code not in MALFORMED

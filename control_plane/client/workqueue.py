@@ -39,7 +39,7 @@ class WorkQueue(Generic[K]):
         max_delay_s: float = MAX_DELAY_S,
         name: str = "",
     ) -> None:
-        """A queue with a name is among the process's metrics."""
+        """Create an empty queue. If it has a name, it appears in the process's metrics."""
         self._clock = clock or SystemClock()
         self._meter = QueueMeter(name, self._clock.monotonic) if name else None
         self._base_delay_s = base_delay_s
@@ -63,7 +63,7 @@ class WorkQueue(Generic[K]):
         return self._clock.monotonic()
 
     def __len__(self) -> int:
-        """Keys ready to be taken."""
+        """Return how many keys are ready to be taken."""
         return len(self._order)
 
     # ---- in
@@ -98,7 +98,7 @@ class WorkQueue(Generic[K]):
         self.add_after(key, min(self._max_delay_s, self._base_delay_s * 2.0 ** min(failures, 64)))
 
     def forget(self, key: K) -> None:
-        """It went well: the next failure starts at the shortest delay again."""
+        """Reset a key's backoff after a success, so that its next failure has the shortest delay."""
         self._failures.pop(key, None)
 
     def num_requeues(self, key: K) -> int:
@@ -107,7 +107,10 @@ class WorkQueue(Generic[K]):
     # ---- out
 
     async def get(self) -> K:
-        """The next key, to be given back with `done`. Raises ShutDown when there will be none any more."""
+        """Wait for the next key, which must be handed back with `done`.
+
+        Raises ShutDown when there will be no more.
+        """
         while not self._order:
             if self._shut_down:
                 raise ShutDown
@@ -122,7 +125,10 @@ class WorkQueue(Generic[K]):
         return key
 
     def done(self, key: K, rest_s: float = 0.0) -> None:
-        """`rest_s`: for so long the key is not handed out again, and all that wakes it meanwhile counts once."""
+        """Finish processing a key.
+
+        For `rest_s` seconds it is not handed out again, and all additions meanwhile count as one.
+        """
         if self._meter is not None:
             self._meter.done(key)
         if rest_s > 0:
@@ -138,7 +144,7 @@ class WorkQueue(Generic[K]):
             self._idle.set()
 
     def shut_down(self) -> None:
-        """Takes nothing more; workers get what is ready, then ShutDown."""
+        """Stop accepting keys. Workers get those that are ready, and then ShutDown."""
         self._shut_down = True
         self._delayed.clear()
         if self._timer is not None:
@@ -149,7 +155,7 @@ class WorkQueue(Generic[K]):
                 getter.set_result(None)
 
     async def drained(self) -> None:
-        """Nothing is waiting and nothing is being processed."""
+        """Wait until no key is waiting or being processed."""
         await self._idle.wait()
 
     # ---- inside
@@ -177,7 +183,7 @@ class WorkQueue(Generic[K]):
             raise
 
     def _arm(self) -> None:
-        """One timer, for the earliest delayed key."""
+        """Set the queue's single timer for the earliest delayed key."""
         earliest_s = self._delayed.earliest_s()
         if earliest_s is None:
             return

@@ -14,10 +14,10 @@ CHUNK_SIZE_BYTES = 64 * 1024
 
 class Duplex(Protocol):
     async def read(self) -> bytes:
-        """Some bytes as they come; b"" when the peer has ended. One reader at a time."""
+        """Return the next bytes that arrive, or b"" when the peer has ended. Only one task may read at a time."""
 
     async def write(self, data: bytes) -> None:
-        """Waits while the peer is slow. Raises ConnectionError."""
+        """Write bytes, waiting while the peer is slow. Raises ConnectionError."""
 
     def close(self) -> None: ...
 

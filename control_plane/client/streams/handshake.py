@@ -16,18 +16,20 @@ PORT_FORWARD = "portforward.k8s.io"
 
 
 def upgrade_of(headers: Mapping[str, str]) -> str:
-    """`websocket`, `spdy/3.1` or another protocol in lower case; "" when no upgrade is asked for."""
+    """Return the protocol that a request upgrades to, in lower case, such as `websocket` or `spdy/3.1`, or "" for
+    none.
+    """
     wants = {word.strip().lower() for word in headers.get("Connection", "").split(",")}
     return headers.get("Upgrade", "").strip().lower() if "upgrade" in wants else ""
 
 
 def offered(values: list[str]) -> list[str]:
-    """The words of a header that may be repeated, listed with commas, or both."""
+    """Return the values of a header that may be repeated, comma-separated, or both."""
     return [word.strip() for value in values for word in value.split(",") if word.strip()]
 
 
 def chosen(offers: list[str], known: Collection[str]) -> str:
-    """Raises NotAnUpgrade when nothing offered is known."""
+    """Return the first offered protocol that is known. Raises NotAnUpgrade if there is none."""
     for each in offers:
         if each in known:
             return each
@@ -36,7 +38,7 @@ def chosen(offers: list[str], known: Collection[str]) -> str:
 
 
 def spdy_answer(protocol: str) -> bytes:
-    """The head of the 101 that begins a SPDY connection."""
+    """Return the head of the 101 response that begins a SPDY connection."""
     return (
         "HTTP/1.1 101 Switching Protocols\r\n"
         f"Connection: Upgrade\r\nUpgrade: {SPDY}\r\n{STREAM_PROTOCOL}: {protocol}\r\n\r\n"

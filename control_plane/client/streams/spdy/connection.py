@@ -86,7 +86,7 @@ class _Stream:
 
 class Connection:
     def __init__(self, is_server: bool, max_streams: int = MAX_STREAMS, gives_back: bool = True) -> None:
-        """`gives_back`: see `Session`."""
+        """Create one side of a connection. See `Session` for `gives_back`."""
         self._gives_back = gives_back
         self._reader = FrameReader()
         self._writer = FrameWriter()
@@ -102,7 +102,10 @@ class Connection:
     # what arrives
 
     def receive(self, data: bytes) -> list[Event]:
-        """Raises ProtocolError; a GOAWAY that says so is then among what is to be sent."""
+        """Process received bytes and return the events.
+
+        Raises ProtocolError after queuing a GOAWAY that reports it.
+        """
         events: list[Event] = []
         try:
             for frame in self._reader.feed(data):
@@ -176,7 +179,7 @@ class Connection:
     # what is sent
 
     def take(self) -> bytes:
-        """What is to be sent now; the caller sends it."""
+        """Return and clear the bytes that the caller must send now."""
         data = bytes(self._out)
         self._out.clear()
         return data
@@ -195,7 +198,7 @@ class Connection:
             self._send(SynReply(stream_id, {}))
 
     def knows(self, stream_id: int) -> bool:
-        """At least one side may still send."""
+        """Tell whether a stream is still open in at least one direction."""
         return stream_id in self._streams
 
     def can_send(self, stream_id: int) -> bool:
@@ -203,7 +206,7 @@ class Connection:
         return stream is not None and stream.sending
 
     def send(self, stream_id: int, data: bytes, fin: bool = False) -> None:
-        """The stream must be open to us (`can_send`)."""
+        """Queue data on a stream, and end our side if `fin`. The stream must be open for sending (`can_send`)."""
         stream = self._streams[stream_id]
         assert stream.sending, f"stream {stream_id} was ended before"
         for start in range(0, len(data), MAX_DATA_BYTES):
@@ -214,7 +217,9 @@ class Connection:
             self._forget_if_over(stream_id, stream)
 
     def consumed(self, stream_id: int, size_bytes: int) -> None:
-        """The user has taken so much of what arrived on the stream."""
+        """Record that the application has read so many bytes of a stream, and queue window updates when they are
+        due.
+        """
         if not self._gives_back:
             return
         self._consumed += size_bytes
@@ -238,7 +243,7 @@ class Connection:
         self._next_ping = (self._next_ping + 2) & _LAST_ID
 
     def go_away(self, status: int = Leaving.OK) -> None:
-        """No new stream from now on."""
+        """Queue a GOAWAY, after which no new stream is accepted."""
         if not self._leaving:
             self._leaving = True
             self._send(GoAway(self._last_peer_id, status))

@@ -167,7 +167,7 @@ class FrameReader:
         self._data_fin = False
 
     def feed(self, data: bytes) -> list[Frame]:
-        """The frames that are complete now. Raises ProtocolError."""
+        """Add received bytes, and return the frames that are now complete. Raises ProtocolError."""
         self._buffer += data
         frames: list[Frame] = []
         while (frame := self._next()) is not None:

@@ -41,7 +41,7 @@ class Stream:
         self._arrived = asyncio.Event()
 
     async def read(self) -> bytes:
-        """Some bytes; b"" when the peer has ended. Raises StreamReset."""
+        """Return the next bytes of the stream, or b"" when the peer has ended. Raises StreamReset."""
         while not self._unread:
             if self._ended:
                 return b""
@@ -55,24 +55,24 @@ class Stream:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Raises StreamReset when the peer wants no more, ConnectionError when it is gone."""
+        """Send data. Raises StreamReset if the peer wants no more, and ConnectionError if it is gone."""
         for start in range(0, len(data), CHUNK_SIZE_BYTES):
             await self._session.send(self.id, data[start : start + CHUNK_SIZE_BYTES])
 
     async def end(self) -> None:
-        """We write no more."""
+        """End our side of the stream."""
         with contextlib.suppress(StreamReset, ConnectionError):
             await self._session.send(self.id, b"", fin=True)
 
     async def reset(self) -> None:
-        """Neither side sends any more, and nothing is read."""
+        """Reset the stream, so that neither side sends any more and nothing is read."""
         await self.discard()
         self.give_up()
         with contextlib.suppress(ConnectionError):
             await self._session.reset(self.id)
 
     async def discard(self) -> None:
-        """What the peer sends from now on, or has sent, is not wanted."""
+        """Discard what the peer has sent and whatever it sends from now on."""
         self._discarding = True
         size = len(self._unread)
         self._unread.clear()
@@ -81,7 +81,7 @@ class Stream:
     # to the session
 
     def feed(self, data: bytes) -> int:
-        """How much of it waits to be read."""
+        """Buffer received data, and return how many of its bytes wait to be read."""
         if self._discarding:
             return 0
         self._unread += data
@@ -93,7 +93,7 @@ class Stream:
         self._arrived.set()
 
     def give_up(self) -> None:
-        """Nothing more will arrive."""
+        """Tell the reader that nothing more will arrive."""
         self._given_up = True
         self._arrived.set()
 
@@ -119,7 +119,10 @@ class Session:
         self._has_room = asyncio.Event()
 
     async def run(self) -> None:
-        """Until the peer ends, or breaks the protocol, or the connection is lost. Never raises for these."""
+        """Run the session until the peer ends it, the peer breaks the protocol or the connection is lost.
+
+        None of these raises.
+        """
         try:
             await first_of(self._receive(), self._ping())
         except ConnectionError:
@@ -132,7 +135,7 @@ class Session:
                 stream.give_up()
 
     async def open(self, headers: dict[str, str]) -> Stream:
-        """A stream of ours. Raises ConnectionError, ProtocolError."""
+        """Open a new stream. Raises ConnectionError or ProtocolError."""
         stream_id = self._connection.open(headers)
         stream = self._streams[stream_id] = Stream(self, stream_id, headers)
         await self._flush()
@@ -217,7 +220,7 @@ class Session:
             await self._flush()
 
     async def _flush(self) -> None:
-        """In the order in which frames were made; who makes more while another writes waits for it."""
+        """Write the queued frames in order. A caller waits while another one is writing."""
         async with self._writing:
             if data := self._connection.take():
                 await self._duplex.write(data)
