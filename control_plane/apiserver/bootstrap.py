@@ -102,7 +102,10 @@ async def priority_classes(core: Core) -> None:
 
 
 async def default_storage_class(core: Core) -> None:
-    """So that a claim that names no class gets a volume. Who has a better default takes the mark from this one."""
+    """Create the default storage class, so that a claim without a class gets a volume.
+
+    Users can move the default mark to a better class.
+    """
     metadata = {
         "name": "standard",
         "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
@@ -120,14 +123,17 @@ async def default_storage_class(core: Core) -> None:
 
 
 async def token_tracking(core: Core) -> None:
-    """Since when the use of tokens in Secrets is noted: who cleans up must know that."""
+    """Create the ConfigMap that says since when the use of tokens in Secrets is tracked.
+
+    The token cleaner needs it.
+    """
     metadata = {"name": legacy_tokens.TRACKING, "namespace": "kube-system"}
     data = {"since": legacy_tokens.day(core.clock())}
     await ensure_all(core, [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}])
 
 
 def authentication_config(client_ca_pem: str, request_header: Mapping[str, str]) -> Hook:
-    """What aggregated servers need to know to trust what this server says of users."""
+    """Return a hook that publishes what aggregated servers need to trust this server's statements about users."""
 
     async def hook(core: Core) -> None:
         data = {**({"client-ca-file": client_ca_pem} if client_ca_pem else {}), **request_header}

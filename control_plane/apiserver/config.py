@@ -238,7 +238,7 @@ def parser() -> Parser:
 
 
 def config(args: argparse.Namespace) -> Config:
-    """Raises FatalError for flags that cannot be."""
+    """Build the configuration from the command line. Raises FatalError for invalid flags."""
     try:
         networks = [ipaddress.ip_network(each) for each in words(args.service_cluster_ip_range)]
         node_ports = PortRange.parse(args.service_node_port_range)
@@ -330,7 +330,10 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 
 def _runtime_config(text: str) -> tuple[tuple[str, str], ...]:
-    """What is served by default cannot be taken away. Raises ArgumentTypeError."""
+    """Parse `--runtime-config` into the extra group versions to serve.
+
+    Those served by default cannot be turned off. Raises ArgumentTypeError.
+    """
     found: dict[tuple[str, str], bool] = {}
     for name, _, value in (each.partition("=") for each in words(text)):
         group, _, version = name.partition("/")

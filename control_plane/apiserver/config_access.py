@@ -214,7 +214,7 @@ def authorization_webhook(args: argparse.Namespace) -> WebhookOptions:
 
 
 def requestheader(args: argparse.Namespace) -> dict[str, str]:
-    """What aggregated servers are told of the front proxy, in the form of its ConfigMap."""
+    """Return the front proxy's settings as the ConfigMap data that aggregated servers read."""
     if args.requestheader_client_ca_file is None:
         return {}
     lists = {

@@ -28,19 +28,25 @@ CONVERTED_AT_ONCE = 500  # objects in one request to a webhook
 
 
 def to_version(stored: Object, resource: Resource) -> Object:
-    """A stored object in the version of `resource`; the same object where there is nothing to convert."""
+    """Convert a stored object to the version of `resource`.
+
+    The same object is returned if there is nothing to convert.
+    """
     return stored if resource.is_storage_version or resource.custom else convert(stored, resource.api_version)
 
 
 def to_storage(obj: Object, resource: Resource) -> Object:
-    """An object of the version of `resource` as it is stored."""
+    """Convert an object from the version of `resource` to the storage version."""
     if resource.is_storage_version or resource.custom:
         return obj
     return convert(obj, resource.storage_api_version)
 
 
 async def working(resource: Resource, stored: Stored) -> Stored:
-    """What was read, ready to be worked on. Raises StatusError."""
+    """Prepare a stored object for a handler: a custom resource is normalized or converted to the request's version.
+
+    Raises StatusError.
+    """
     custom = resource.custom_kind
     if custom is None:
         return stored
@@ -69,8 +75,10 @@ async def storable(resource: Resource, obj: Object) -> Object:
 
 
 async def working_entries(resource: Resource, entries: Sequence[Entry]) -> Sequence[Entry]:
-    """Objects from the cache in the version they are worked on in, which is the one that selectors look at. What is
-    converted once is kept for the next client. Raises StatusError."""
+    """Return cache entries in the version that handlers work on and selectors see.
+
+    Conversions are cached for the next client. Raises StatusError.
+    """
     custom = resource.custom_kind
     if custom is None:
         return entries
@@ -97,7 +105,7 @@ def _kept(entry: Entry, api_version: str) -> Entry | None:
 
 
 async def working_changes(resource: Resource, changes: Sequence[Change]) -> Sequence[Change]:
-    """The same for changes from the history. Raises StatusError."""
+    """Convert changes from the watch history as `working_entries` converts entries. Raises StatusError."""
     if resource.custom_kind is None:
         return changes
     entries = [entry for change in changes for entry in (change.entry, change.previous) if entry is not None]
@@ -117,7 +125,9 @@ async def working_changes(resource: Resource, changes: Sequence[Change]) -> Sequ
 
 
 def shows(registry: Registry, resource: Resource) -> Show:
-    """Objects of the version of `resource` in the others that its kind has: for the bookkeeping of managers."""
+    """Return a function that converts objects of `resource` to the kind's other versions, for tracking managed
+    fields.
+    """
 
     async def show(objects: Sequence[Object], api_version: str) -> Shown | None:
         own = resource.custom_kind

@@ -37,12 +37,12 @@ class Admission(Protocol):
 
 class Aggregation(Protocol):
     async def serve(self, request: Request, group: str, version: str, user: UserInfo) -> Response | None:
-        """The answer of another server, where the group version is its own."""
+        """Return another server's response if it serves the group version, or else None."""
 
 
 class RulesOf(Protocol):
     def status(self, user: UserInfo, namespace: str) -> Object:
-        """What the user may do in the namespace: the status of a SelfSubjectRulesReview."""
+        """Return the status of a SelfSubjectRulesReview: what the user may do in the namespace."""
 
 
 class CustomResources(Protocol):
@@ -52,7 +52,7 @@ class CustomResources(Protocol):
 
 class TokenIssuer(Protocol):
     async def create(self, account: Object, request: Object) -> Object:
-        """A TokenRequest with its status filled in, for a ServiceAccount. Raises StatusError."""
+        """Issue a token for a ServiceAccount, and return the TokenRequest with its status. Raises StatusError."""
 
 
 @dataclass(slots=True)
@@ -102,12 +102,15 @@ class Context:
 
     @property
     def namespace(self) -> str:
-        """The namespace of the object; "" for a cluster-scoped one (a Namespace's request has its own)."""
+        """Return the object's namespace, or "" if it is cluster-scoped.
+
+        A request for a Namespace does carry a namespace.
+        """
         return self.info.namespace if self.resource.namespaced else ""
 
     @property
     def stored_resource(self) -> Resource:
-        """The version in which the objects are kept."""
+        """Return the resource in its storage version."""
         return self.core.registry.storage(self.resource)
 
     @property

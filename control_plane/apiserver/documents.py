@@ -59,7 +59,10 @@ class Documents:
         debug: Mapping[str, Page] | None = None,
         own_address: str = "",
     ) -> None:
-        """`own_address`: where this server is scraped, if others have such addresses too."""
+        """Set up the non-resource endpoints.
+
+        `own_address` is where this server is scraped, if others have such addresses too.
+        """
         self._own_address = own_address
         self._discovery = discovery
         self._openapi = openapi
@@ -160,7 +163,7 @@ class Documents:
 
 
 async def _send(pieces: Iterator[bytes], packer: Packer | None, write: Write) -> None:
-    """Each piece is made in a thread, and has gone before the next one is made."""
+    """Stream a document piece by piece. Each piece is made in a thread, after the previous one has been sent."""
 
     def next_piece() -> bytes | None:
         piece = next(pieces, None)
@@ -183,6 +186,9 @@ def _document(request: Request, rendered: Rendered | None, content_type: str = J
 
 
 def _version(minor: int) -> dict[str, str]:
-    """Helm and most other clients read `gitVersion` alone, so it follows an emulated release too."""
+    """Return the version document for an emulated release.
+
+    `gitVersion` follows it too, since Helm and most clients read only that.
+    """
     named = {"minor": str(minor), "emulationMinor": str(minor), "minCompatibilityMinor": str(minor - 1)}
     return VERSION | named | {"gitVersion": f"v1.{minor}.0+balsa"}

@@ -67,11 +67,14 @@ class ServiceResolver(AbstractResolver):
             return [_resolved(host, str(info[4][0]), real_port) for info in infos]
 
     async def close(self) -> None:
-        """Nothing is kept."""
+        """Do nothing, since the resolver holds no resources."""
 
     def endpoint(self, namespace: str, name: str, port: int) -> tuple[str, int]:
-        """Address and port of one endpoint, of the service's first family if possible: many servers listen on no
-        other. Raises StatusError: NotFound, ServiceUnavailable."""
+        """Choose the address and port of one of a service's endpoints.
+
+        The service's first IP family is preferred, since many servers listen on no other. Raises StatusError
+        NotFound or ServiceUnavailable.
+        """
         service = self._reader.get("", "services", namespace, name)
         if service is None:
             raise errors.not_found("", "service", name)
@@ -103,7 +106,7 @@ def preferred_endpoints(service: Object, slices: Sequence[Object], port_name: st
 
 
 def ready_endpoints(slices: Sequence[Object], port_name: str) -> list[tuple[str, int]]:
-    """Every address and port at which the named port of a service is ready."""
+    """Return the address and port of each ready endpoint that serves the named port of a service."""
     found: list[tuple[str, int]] = []
     for each in slices:
         ports = [
@@ -118,7 +121,7 @@ def ready_endpoints(slices: Sequence[Object], port_name: str) -> list[tuple[str,
 
 
 def _resolved(host: str, address: str, port: int) -> ResolveResult:
-    """Raises ValueError for what is no address."""
+    """Wrap an IP address as a result for aiohttp's resolver. Raises ValueError if it is not an address."""
     for family in (socket.AF_INET, socket.AF_INET6):
         try:
             socket.inet_pton(family, address)
@@ -155,7 +158,10 @@ class Egress:
         self._namespace = namespace
 
     def to_services(self) -> TCPConnector:
-        """For URLs of services. Must be called on the running loop; who asked closes it."""
+        """Return a connector for URLs of services.
+
+        Call this on the running loop; the caller closes the connector.
+        """
         return TCPConnector(
             resolver=self.resolver,
             use_dns_cache=False,
@@ -166,8 +172,10 @@ class Egress:
         )
 
     def to_pods(self) -> TCPConnector:
-        """For URLs of addresses in the cluster. What answers there proves nothing by its certificate, as everywhere
-        in Kubernetes' proxy subresources."""
+        """Return a connector for addresses in the cluster.
+
+        It verifies no certificates, as in Kubernetes' proxy subresources.
+        """
         return TCPConnector(
             limit=MAX_CONNECTIONS,
             limit_per_host=MAX_CONNECTIONS_PER_HOST,
@@ -177,11 +185,14 @@ class Egress:
         )
 
     async def dial(self, host: str, port: int, secure: bool) -> Duplex:
-        """A connection to an address in the cluster. Raises OSError, TimeoutError."""
+        """Connect to an address in the cluster. Raises OSError or TimeoutError."""
         return await self._connect(host, port, unverified() if secure else None, host)
 
     async def dial_service(self, namespace: str, service: str, port: int, context: ssl.SSLContext) -> Duplex:
-        """A connection to an endpoint of a service, which proves to be it. Raises OSError, TimeoutError."""
+        """Connect to an endpoint of a service, whose certificate must name the service.
+
+        Raises OSError or TimeoutError.
+        """
         try:
             address, real_port = self.resolver.endpoint(namespace, service, port)
         except errors.StatusError as error:
@@ -206,7 +217,7 @@ class Egress:
         return SocketDuplex(reader, writer)
 
     def to_urls(self) -> TCPConnector:
-        """For URLs that a configuration names: over the host's network."""
+        """Return a connector that uses the host's network, for URLs that a configuration names."""
         return TCPConnector(
             resolver=_HostResolver(),
             limit=MAX_CONNECTIONS,
@@ -229,7 +240,10 @@ def unverified() -> ssl.SSLContext:
 
 
 def socket_to(namespace: str, info: AddrInfo) -> socket.socket:
-    """A socket that reaches the address: made inside the cluster's network, or else on the host. Raises OSError."""
+    """Create a socket that reaches the address: inside the cluster's network, or else on the host.
+
+    Raises OSError.
+    """
     try:
         return _socket_in(namespace, info)
     except OSError as error:
@@ -255,7 +269,10 @@ def listener_in(namespace: str, address: str, port: int) -> socket.socket:
 
 
 def _is_of_a_node(address: str) -> bool:
-    """No one reaches the host's own servers, or a cloud's, in this way."""
+    """Tell whether an address could be a node's.
+
+    Loopback, link-local and similar ones are not, which keeps the host's own servers and a cloud's out of reach.
+    """
     found = ipaddress.ip_address(address.partition("%")[0])
     return not (found.is_loopback or found.is_link_local or found.is_multicast or found.is_unspecified)
 

@@ -124,7 +124,7 @@ class AdmissionChain:
 def build_admission(
     dependencies: Dependencies, enable: Sequence[str] = (), disable: Sequence[str] = ()
 ) -> AdmissionChain:
-    """The default plugins, and those enabled, without those disabled. Raises UnknownPlugin."""
+    """Build the chain of the default and the enabled plugins, without the disabled ones. Raises UnknownPlugin."""
     known = {_name(factory) for factory, _ in PLUGINS}
     for name in (*enable, *disable):
         if name not in known:
@@ -144,7 +144,7 @@ def build_admission(
 
 
 def _has(plugin: AdmissionPlugin, step: str) -> bool:
-    """Whether the plugin does anything there."""
+    """Tell whether a plugin overrides this step."""
     return getattr(type(plugin), step, None) is not getattr(Plugin, step)
 
 

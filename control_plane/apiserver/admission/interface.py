@@ -75,7 +75,7 @@ class Writer(Protocol):
     """Write access for what must be settled before a request goes on (quota)."""
 
     async def update_status(self, group: str, resource: str, obj: Object) -> Object:
-        """Compare-and-swap on the object's resourceVersion. Raises StatusError Conflict."""
+        """Write an object's status if its resourceVersion is still current. Raises StatusError Conflict."""
 
 
 class AdmissionPlugin(Protocol):

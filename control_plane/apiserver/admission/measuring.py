@@ -38,14 +38,17 @@ class Step:
     """The plugins of one step, in their order."""
 
     def __init__(self, kind: str, plugins: Sequence[tuple[str, Run, frozenset[Kind] | None]]) -> None:
-        """Each by its name, what it does, and the kinds that it concerns (None: all)."""
+        """Set up one admission phase.
+
+        Each plugin is given as its name, its function and the kinds that it concerns (None for all).
+        """
         self._kind = kind
         self._plugins = tuple(plugins)
         self._named = frozenset[Kind]().union(*(kinds for _, _, kinds in plugins if kinds is not None))
         self._measured: dict[tuple[Operation, Kind | None], list[_Measured]] = {}
 
     async def run(self, request: AdmissionRequest) -> None:
-        """One after another; the first that raises ends it."""
+        """Run and time the plugins in order, stopping at the first that raises."""
         asked = (request.group, request.resource)
         key = (request.operation, asked if asked in self._named else None)
         measured = self._measured.get(key)
@@ -67,7 +70,10 @@ class Step:
             STEPS.observe((self._kind, str(request.operation), rejected), now - began)
 
     def _of(self, operation: Operation, asked: Kind | None) -> list[_Measured]:
-        """`asked`: None for a kind that no plugin names."""
+        """Return the plugins for a kind, each with its histogram.
+
+        `asked` is None for a kind that no plugin names.
+        """
         return [
             (name, run, PLUGINS.of((name, self._kind, str(operation), "false")))
             for name, run, kinds in self._plugins

@@ -56,19 +56,19 @@ class Plugin:
     )
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """May change `request.object`. Raises StatusError."""
+        """Change `request.object` if needed. Raises StatusError to reject the request."""
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """May change nothing. Raises StatusError."""
+        """Check a request without changing it. Raises StatusError to reject it."""
 
 
 def forbidden(request: AdmissionRequest, why: str) -> errors.StatusError:
-    """403 in the words of admission: `pods "web" is forbidden: …`."""
+    """Return a 403 error worded as admission words it: `pods "web" is forbidden: …`."""
     return errors.forbidden(request.group, request.resource, name_for_messages(request), why)
 
 
 def name_for_messages(request: AdmissionRequest) -> str:
-    """The object's name, or what its name will be generated from."""
+    """Return the object's name, or what its name will be generated from. +"""
     if request.name:
         return request.name
     metadata = meta.metadata(request.object or {})

@@ -36,7 +36,9 @@ def is_exempt(request: AdmissionRequest) -> bool:
 def matching_resource(
     rules: Sequence[Rule], request: AdmissionRequest, equivalents: Sequence[GVR]
 ) -> GVR | None:
-    """The group, version and resource under which the rules match the request: its own, or else an equivalent."""
+    """Return the group, version and resource under which the rules match the request: its own, an equivalent one,
+    or None.
+    """
     own = (request.group, request.version, request.resource)
     if any(matches(rule, request, own) for rule in rules):
         return own
@@ -61,7 +63,7 @@ def matches(rule: Rule, request: AdmissionRequest, gvr: GVR) -> bool:
 
 
 def name_matches(names: Sequence[str] | None, name: str) -> bool:
-    """`resourceNames` of a policy's rule: none given means any."""
+    """Tell whether a rule's `resourceNames` match a name. An empty list matches any."""
     return not names or name in names
 
 
@@ -70,7 +72,10 @@ def _names(values: Sequence[str] | None, wanted: str) -> bool:
 
 
 def _scope_matches(scope: str, request: AdmissionRequest) -> bool:
-    """A Namespace itself is cluster-scoped, though its requests have a namespace."""
+    """Tell whether a rule's scope matches the request.
+
+    A Namespace is cluster-scoped, though its requests have a namespace.
+    """
     is_namespaced = bool(request.namespace) and (request.group, request.resource) != ("", "namespaces")
     return scope == "*" or (scope == "Namespaced") is is_namespaced
 

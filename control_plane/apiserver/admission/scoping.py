@@ -13,8 +13,11 @@ Object = dict[str, Any]
 
 
 async def namespace_matches(selector: LabelSelector, request: AdmissionRequest, reader: Reader) -> bool:
-    """Cluster-scoped objects are never left out, but a Namespace is matched by its own labels. Raises StatusError
-    NotFound for a namespace that does not exist."""
+    """Tell whether a namespace selector matches the request.
+
+    Cluster-scoped objects always match, except a Namespace, which is matched by its own labels. Raises StatusError
+    NotFound if the namespace does not exist.
+    """
     if not request.namespace and request.resource != "namespaces":
         return True
     if selector.empty:
@@ -30,7 +33,7 @@ async def _namespace_labels(request: AdmissionRequest, reader: Reader) -> Mappin
 
 
 async def namespace_of(request: AdmissionRequest, reader: Reader) -> Object | None:
-    """The namespace that the request is in; None for what is in none. Raises StatusError NotFound."""
+    """Return the request's Namespace object, or None if it has no namespace. Raises StatusError NotFound."""
     if not request.namespace:
         return None
     found = reader.get("", "namespaces", "", request.namespace)
@@ -42,7 +45,10 @@ async def namespace_of(request: AdmissionRequest, reader: Reader) -> Object | No
 
 
 def object_matches(selector: LabelSelector, request: AdmissionRequest) -> bool:
-    """Either the new object or the old one is selected. What has no labels is never selected."""
+    """Tell whether an object selector matches the new or the old object.
+
+    One that cannot have labels matches only an empty selector.
+    """
     if selector.empty:
         return True
     return any(

@@ -51,8 +51,11 @@ class Versions:
         return self.view(request, (request.group, request.version, request.resource))
 
     async def shown(self, obj: Object | None, request: AdmissionRequest, view: View) -> Object | None:
-        """Not to be changed. An object of another kind (options, an Eviction) is shown as it is. Raises
-        StatusError when it cannot be converted."""
+        """Return an object in the view's version; the caller must not modify it.
+
+        An object of another kind, such as options or an Eviction, is returned as it is. Raises StatusError if it
+        cannot be converted.
+        """
         resource = view.resource
         if obj is None or resource is None or obj.get("kind") != resource.kind:
             return obj
@@ -76,7 +79,7 @@ class Versions:
 
 
 async def _converted(obj: Object, resource: Resource) -> Object:
-    """The object in the version of `resource`. Custom resources may have to ask a webhook."""
+    """Convert an object to the version of `resource`. For a custom resource, this may call a webhook."""
     custom = resource.custom_kind
     if custom is None:
         return conversion.to_version(obj, resource)
@@ -97,7 +100,7 @@ def _scaled(resource: Resource, obj: Object, scale: Object) -> Object:
 
 
 def _decoded(obj: Object, view: View) -> Object:
-    """The object without fields that its kind does not have, and with defaults. Raises DecodeError."""
+    """Return the object without fields that its kind does not have, and with defaults. Raises DecodeError. +"""
     resource = view.resource
     if resource is not None and resource.custom_kind is not None and view.gvk == resource.gvk:
         obj = resource.custom_kind.decode(obj).object
@@ -111,7 +114,10 @@ def _decoded(obj: Object, view: View) -> Object:
 
 
 def replace_in_place(target: Object, new: Object) -> None:
-    """`target` becomes `new`; its metadata stays the same dict, which others may hold too."""
+    """Replace the contents of `target` with `new`.
+
+    Its metadata stays the same dict, since others may hold it too.
+    """
     metadata = target.get("metadata")
     new_metadata = new.get("metadata")
     if new is not target:

@@ -30,7 +30,7 @@ def failed_check(why: str) -> Verdict:
 
 
 def by_service(remote: Remote, service: Object | None, slices: Sequence[Object]) -> Verdict | None:
-    """Why the Service cannot lead to a server; None when it may."""
+    """Return why an APIService's Service cannot lead to a server, or None if it may."""
     where = f'service/{remote.service} in "{remote.namespace}"'
     if service is None:
         return Verdict("False", "ServiceNotFound", f"{where} is not present")
@@ -50,7 +50,7 @@ def by_service(remote: Remote, service: Object | None, slices: Sequence[Object])
 
 
 def with_condition(api_service: Object, verdict: Verdict, now: str) -> Object | None:
-    """The APIService with its condition; None when that is what it says already."""
+    """Return the APIService with its Available condition set, or None if it is unchanged."""
     status = api_service.get("status") or {}
     conditions = list(status.get("conditions") or ())
     index = next((i for i, each in enumerate(conditions) if each.get("type") == "Available"), None)

@@ -88,7 +88,7 @@ class Controller:
     _states: dict[str, _State] = field(default_factory=dict)
 
     async def register(self, core: Core) -> None:
-        """A post-start hook: the built-in groups."""
+        """Create the APIServices of the built-in groups. This is a post-start hook."""
         storage = SystemStorage(core)
         wanted = registration.builtin(core.registry)
         await asyncio.gather(*(storage.ensure(each) for each in wanted))
@@ -120,7 +120,9 @@ class Controller:
                 await _any_change((definitions, services), RESYNC_S)
 
     async def _sync_definitions(self, wanted: Mapping[str, Object]) -> None:
-        """`wanted` are the APIServices of custom resources, by name."""
+        """Create the `wanted` APIServices of custom resources, given by name, and delete those that are no longer
+        wanted.
+        """
         storage = SystemStorage(self.core)
         for name, each in wanted.items():
             if name not in self._cache(registration.GROUP, registration.RESOURCE):
@@ -206,7 +208,7 @@ class Controller:
         ]
 
     async def _ask(self, remote: Remote) -> Verdict:
-        """Whether the server answers for its group version; one good answer of several suffices."""
+        """Check whether a server responds for its group version. One success in several attempts is enough."""
         why = ""
         url = remote.base_url + remote.path
         for _ in range(CHECK_ATTEMPTS):

@@ -47,7 +47,10 @@ class Fetcher:
         self._client = client
 
     async def fetch(self, remote: Remote) -> Known:
-        """Raises NoDocument when there is no discovery; OpenAPI may be missing."""
+        """Fetch a server's discovery and OpenAPI documents.
+
+        OpenAPI may be missing; missing discovery raises NoDocument.
+        """
         return await self.with_openapi(remote, await self.resources(remote))
 
     async def with_openapi(self, remote: Remote, resources: list[Object]) -> Known:
@@ -110,7 +113,7 @@ def own_part(spec: Object, remote: Remote) -> Object:
 
 
 def from_legacy(listed: Object, remote: Remote) -> list[Object]:
-    """An APIResourceList as aggregated discovery has it."""
+    """Convert an APIResourceList to the resources of aggregated discovery."""
     found: dict[str, Object] = {}
     rows: Sequence[Mapping[str, Any]] = listed.get("resources") or ()
     for row in rows:
@@ -137,7 +140,7 @@ def from_legacy(listed: Object, remote: Remote) -> list[Object]:
 
 
 def discovery_items(remotes: Sequence[Remote], known: Mapping[str, Known]) -> list[Object]:
-    """The groups of other servers, highest priority first, in the aggregated form."""
+    """Return the groups of other servers in the form of aggregated discovery, highest priority first."""
     return [
         {
             "metadata": {"name": group, "creationTimestamp": None},
@@ -155,7 +158,7 @@ def discovery_items(remotes: Sequence[Remote], known: Mapping[str, Known]) -> li
 
 
 def api_groups(remotes: Sequence[Remote]) -> list[Object]:
-    """The same as APIGroup objects."""
+    """Return the groups of other servers as APIGroup objects."""
     found: list[Object] = []
     for group, versions in by_group(remotes):
         listed = [{"groupVersion": f"{group}/{each.version}", "version": each.version} for each in versions]
@@ -177,7 +180,7 @@ def by_group(remotes: Sequence[Remote]) -> list[tuple[str, list[Remote]]]:
 def publish(
     discovery: Discovery, remotes: Sequence[Remote], known: Mapping[str, Known], local: set[str]
 ) -> None:
-    """Into our own discovery; groups that are served here too stay ours alone."""
+    """Add other servers' groups to our discovery, except for groups that this server serves too."""
     others = [remote for remote in remotes if remote.group not in local]
     items, groups = discovery_items(others, known), api_groups(others)
     if items != list(discovery.others) or groups != list(discovery.other_groups):
@@ -220,7 +223,7 @@ class OpenAPIAdditions:
 
 
 def _pieces(parts: Sequence[Object]) -> Iterator[Piece]:
-    """What several servers define, or this one does, is told once."""
+    """Yield each server's OpenAPI part, without what an earlier part or this server already defines."""
     seen = {"paths": set[str](), "definitions": set(built_in_definitions())}
     for part in parts:
         new = {

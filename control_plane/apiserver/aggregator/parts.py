@@ -24,14 +24,14 @@ class Aggregator:
     openapi: OpenAPIAdditions
 
     async def serve(self, request: Request, group: str, version: str, user: UserInfo) -> Response | None:
-        """The answer of the server that the group version belongs to; None when that is this one."""
+        """Proxy a request to the server of its group version. Return None if this server serves it."""
         remote = self.controller.remotes.current().get((group, version))
         if remote is None:
             return None
         return await proxy.serve(self.core, self.controller.client, remote, request, user)
 
     async def run(self) -> None:
-        """For the life of the server."""
+        """Run the aggregator's controller for as long as the server runs."""
         await self.controller.run()
 
     async def close(self) -> None:
@@ -46,7 +46,7 @@ def aggregator(
     cert_file: Path | None,
     key_file: Path | None,
 ) -> Aggregator:
-    """Makes the parts, and `core` know of them."""
+    """Build the aggregator and register it with `core`."""
     additions = OpenAPIAdditions(openapi)
     client = RemoteClient(egress, Identity(cert_file, key_file))
     made = Aggregator(core, Controller(core, Remotes(core), client, discovery, additions), additions)

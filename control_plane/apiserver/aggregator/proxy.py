@@ -65,7 +65,10 @@ async def serve(
 async def _upgraded(
     core: Core, client: RemoteClient, remote: Remote, request: Request, user: UserInfo
 ) -> Response:
-    """WebSocket, SPDY, anything else: joined byte for byte once the other server has agreed. Raises StatusError."""
+    """Proxy an upgrade request, such as WebSocket or SPDY, relaying bytes once the other server agrees.
+
+    Raises StatusError.
+    """
     try:
         backend = await client.dial(remote)
     except (OSError, TimeoutError, Unusable) as error:
@@ -98,7 +101,10 @@ def request_headers(request: Request, user: UserInfo) -> CIMultiDict[str]:
 
 
 def response_of(answer: aiohttp.ClientResponse) -> Response:
-    """A redirect would send the client, and what it proves itself by, to wherever the other server likes."""
+    """Turn an aggregated server's response into ours.
+
+    A redirect is refused, since it could send the client and its credentials anywhere.
+    """
     if 300 <= answer.status < 400 and answer.headers.get("Location"):
         answer.close()
         why = b"the backend attempted to redirect this request, which is not permitted"

@@ -25,8 +25,11 @@ def name_of(group: str, version: str) -> str:
 
 
 def builtin(registry: Registry) -> list[Object]:
-    """Those of the built-in groups. apiregistration.k8s.io itself has none, as upstream. Nor has metrics.k8s.io:
-    Helm would refuse to install metrics-server, which brings that object."""
+    """Return the APIServices of the built-in groups.
+
+    apiregistration.k8s.io has none, as upstream. Nor has metrics.k8s.io: Helm would refuse to install
+    metrics-server, which brings that object.
+    """
     served = {
         (each.group, each.version)
         for each in registry
@@ -45,7 +48,7 @@ def builtin(registry: Registry) -> list[Object]:
 
 
 def custom(definition: Object) -> dict[str, Object]:
-    """Those that a CustomResourceDefinition asks for, by name."""
+    """Return the APIServices for the served versions of a CustomResourceDefinition, by name."""
     found: dict[str, Object] = {}
     spec = definition.get("spec") or {}
     for version in spec.get("versions") or ():

@@ -60,12 +60,12 @@ class Remote:
 
     @property
     def path(self) -> str:
-        """What the server must answer to be one."""
+        """Return the discovery path at which the server must respond to count as available."""
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
 
 def parse(api_service: Object) -> Remote | None:
-    """None for one that is served here."""
+    """Parse an APIService into its remote server, or return None if it is served locally."""
     spec = api_service.get("spec") or {}
     service = spec.get("service")
     if not service:
@@ -134,7 +134,10 @@ class RemoteClient:
     async def open(
         self, remote: Remote, method: str, target: str, headers: Mapping[str, str], body: bytes = b""
     ) -> aiohttp.ClientResponse:
-        """The answer's head; the caller reads and closes it. Raises Unusable, aiohttp.ClientError, OSError."""
+        """Send a request to an aggregated server, and return the response for the caller to read and close.
+
+        Raises Unusable, aiohttp.ClientError or OSError.
+        """
         context = self._identity.context(remote)
         if self._session is None:
             self._session = aiohttp.ClientSession(
@@ -154,13 +157,16 @@ class RemoteClient:
         )
 
     async def dial(self, remote: Remote) -> Duplex:
-        """A connection that is to be upgraded. Raises Unusable, OSError, TimeoutError."""
+        """Open a connection to an aggregated server for an upgrade request.
+
+        Raises Unusable, OSError or TimeoutError.
+        """
         context = self._identity.context(remote)
         return await self._egress.dial_service(remote.namespace, remote.service, remote.port, context)
 
 
 def user_headers(user: UserInfo) -> CIMultiDict[str]:
-    """What the other server is told of the user."""
+    """Return the X-Remote headers that tell an aggregated server who the user is."""
     headers: CIMultiDict[str] = CIMultiDict({"X-Remote-User": user.name})
     if user.uid:
         headers["X-Remote-Uid"] = user.uid

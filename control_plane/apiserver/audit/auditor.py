@@ -34,7 +34,7 @@ log = logs.get("apiserver.audit")
 
 class Sink(Protocol):
     async def take(self, event: bytes) -> bool:
-        """Whether it is recorded, or will be."""
+        """Accept an encoded event, and return whether it is or will be recorded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,10 @@ class Auditor:
         self._counted = {level: LEVELS.labels(level.text) for level in Level}
 
     async def open(self, request: Request, info: RequestInfo, asked: Attributes) -> Event | None:
-        """The request's event, if it is recorded. Raises StatusError where it must be and cannot."""
+        """Begin a request's audit event, or return None if the policy omits it.
+
+        Raises StatusError if it must be recorded and cannot be.
+        """
         verdict = self._policy.evaluate(asked)
         self._counted[verdict.level].inc()
         if verdict.level is Level.None_:
@@ -72,7 +75,10 @@ class Auditor:
         return event
 
     async def answered(self, event: Event, request: Request, response: Response, long_running: bool) -> None:
-        """The answer may be sent. Of a request that goes on, the rest follows by itself when it ends."""
+        """Record the response before it is sent.
+
+        A long-running request gets its last stage recorded when it ends.
+        """
         event.answered(response)
         if long_running:
             request.on_end.append(lambda: self._ended(event))
@@ -88,7 +94,7 @@ class Auditor:
         await asyncio.gather(*self._aside, return_exceptions=True)
 
     async def unauthenticated(self, request: Request, info: RequestInfo, response: Response) -> None:
-        """A request that nobody stands behind. Raises StatusError as `open`."""
+        """Record a request that failed authentication. Raises StatusError as `open` does."""
         nobody = UserInfo("")
         path = "" if info.is_resource else info.path
         asked = Attributes(nobody, info.verb, info.group, info.version, info.resource, path=path)
@@ -107,7 +113,7 @@ class Auditor:
         return task
 
     async def _write(self, event: Event, stage: str) -> bool:
-        """False only where a strict sink has failed."""
+        """Write one stage of an event to all sinks. Return False only if a strict sink failed."""
         if stage in event.verdict.omit_stages:
             return True
         EVENTS.inc()

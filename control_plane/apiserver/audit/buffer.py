@@ -83,7 +83,7 @@ class Buffer:
             log.warning("audit events are lost at the end", events=len(self._events))
 
     async def _fill(self) -> None:
-        """Until a batch is full, or the first of it has waited long enough."""
+        """Wait until a batch is full, or its first event has waited long enough."""
         if not self._events:
             self._arrived.clear()
             await self._arrived.wait()
@@ -104,7 +104,7 @@ class Buffer:
         return [self._events.popleft() for _ in range(size)]
 
     async def _deliver(self, batch: Sequence[bytes]) -> None:
-        """A batch that fails in the middle of a stop goes back, for `drain`."""
+        """Send a batch. If shutdown cancels that, the batch is put back for `drain`."""
         try:
             await self._send(batch)
         except asyncio.CancelledError:

@@ -56,7 +56,7 @@ class Event:
             self._fixed["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
     def answered(self, response: Response, message: str = "") -> None:
-        """`message` is for an answer that says nothing itself."""
+        """Record the response's status. `message` is used for a response that has none of its own."""
         self._response = response
         self._status = {"metadata": {}, "code": response.status}
         if message:
@@ -77,7 +77,7 @@ class Event:
             }
 
     def encode(self, stage: str, now_s: float, *, whole: bool = True) -> bytes:
-        """JSON, in the order of kube-apiserver's fields. Not `whole`: without the bodies."""
+        """Encode the event as JSON, in kube-apiserver's field order. Unless `whole`, the bodies are left out."""
         fixed, level = self._fixed, self.verdict.level
         event: Object = {
             "kind": "Event",
@@ -119,14 +119,14 @@ class Event:
         return found
 
     def _parsed(self, raw: bytes, content_type: str) -> Any:
-        """As it is, where nothing has to be taken out of it."""
+        """Parse a body, and remove its managed fields if the policy omits them."""
         parsed = _parsed(raw, content_type)
         if self.verdict.omit_managed_fields and isinstance(parsed, dict):
             without_managed_fields(parsed)
         return parsed
 
     def _object_ref(self) -> Object:
-        """A name that the body gives counts where the URL has none."""
+        """Return the event's objectRef, completed from the request body where the URL names nothing."""
         reference: Object = self._fixed["objectRef"]
         if self._info.verb in ("create", "update") and self.body:
             sent = _parsed(self.body, self._content_type or JSON)
@@ -139,7 +139,7 @@ class Event:
 
 
 def source_addresses(request: Request) -> list[str]:
-    """What proxies claim, and last the address that the connection is from."""
+    """Return the client addresses that proxies report, followed by the address of the connection."""
     claimed = ",".join(request.headers_all("X-Forwarded-For")).split(",")
     found = [each.strip() for each in claimed if each.strip()]
     for each in (request.headers.get("X-Real-Ip", "").strip(), request.connection.remote):

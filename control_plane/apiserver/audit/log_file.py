@@ -43,7 +43,7 @@ class LogFile:
         self._size = self._file.tell() if options.path != "-" else 0
 
     def write(self, line: bytes) -> None:
-        """One event; the newline is added."""
+        """Append one event and a newline, rotating the file first if it would grow too large."""
         limit = self._options.max_size_mib * MIB
         if self._options.path != "-" and limit and self._size and self._size + len(line) + 1 > limit:
             self.rotate()
@@ -52,7 +52,7 @@ class LogFile:
         self._size += len(line) + 1
 
     async def write_all(self, events: Sequence[bytes]) -> None:
-        """As a sink of batches: on local disks, without waiting."""
+        """Write a batch of events. The disk is local, so this does not yield to the event loop."""
         for event in events:
             self.write(event)
 
@@ -71,7 +71,7 @@ class LogFile:
             old.unlink(missing_ok=True)
 
     def surplus(self, now_s: float) -> list[Path]:
-        """What has been put aside and is to be removed."""
+        """Return the rotated files that exceed the limits on number or age."""
         found = sorted(self._backups(), reverse=True)
         kept = found[: self._options.max_backups] if self._options.max_backups else found
         oldest_s = now_s - self._options.max_age_days * DAY_S if self._options.max_age_days else 0.0
@@ -91,7 +91,10 @@ class LogFile:
         return self._path.open("ab")
 
     def _aside(self, now_s: float) -> Path:
-        """A name that is free: the next millisecond's where two files are put aside in one."""
+        """Return a free name for a rotated file.
+
+        If two are rotated in one millisecond, the second gets the next.
+        """
         while True:
             stamp = datetime.fromtimestamp(now_s, UTC).strftime(_STAMP) + f".{int(now_s * 1000) % 1000:03d}"
             path = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")

@@ -55,7 +55,7 @@ class Audit:
         await asyncio.gather(*(buffer.run() for buffer in self.buffers))
 
     async def close(self) -> None:
-        """After `run` has been cancelled."""
+        """Flush pending events and close the sinks. Call this after `run` has been cancelled."""
         with suppress(TimeoutError):
             async with asyncio.timeout(FLUSH_TIMEOUT_S):
                 await self.auditor.settle()
@@ -214,7 +214,10 @@ def _sink(args: argparse.Namespace, name: str) -> SinkOptions:
 
 
 def build(chosen: AuditOptions) -> Audit | None:
-    """None where nothing is to be recorded, or nowhere. Raises AuditError, OSError, certs.errors.Unreadable."""
+    """Build the auditor and its sinks, or return None if there is no policy or no sink.
+
+    Raises AuditError, OSError or certs.errors.Unreadable.
+    """
     if chosen.policy_file is None or (chosen.file is None and chosen.webhook_config_file is None):
         return None
     rules = policy.load(chosen.policy_file)

@@ -115,7 +115,7 @@ def load(path: Path) -> Policy:
 
 
 def parse(document: Any) -> Policy:
-    """Raises BadPolicy, which names everything that is wrong."""
+    """Parse an audit policy. Raises BadPolicy, which names everything that is wrong."""
     if not isinstance(document, dict) or document.get("kind") != "Policy":
         raise BadPolicy("no Policy")
     if document.get("apiVersion") != "audit.k8s.io/v1":

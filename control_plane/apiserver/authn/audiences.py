@@ -31,5 +31,5 @@ class ForAPIAudiences:
 
 
 def common(wanted: Sequence[str], found: Sequence[str]) -> tuple[str, ...]:
-    """Those of the wanted audiences that are among the found ones."""
+    """Return the wanted audiences that are among the found ones."""
     return tuple(audience for audience in wanted if audience in found)

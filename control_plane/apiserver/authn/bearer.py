@@ -31,7 +31,10 @@ class BearerAuthenticator:
         return result.user
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
-        """The first answer; the errors of those who refused it are told only if nobody knows it."""
+        """Return the result of the first authenticator that accepts the token.
+
+        The others' errors are raised only if none does.
+        """
         if len(token) > MAX_TOKEN_SIZE_BYTES:
             raise Unauthenticated("the bearer token is too long")
         return await first_answer(self._authenticators, token, audiences)
@@ -40,7 +43,10 @@ class BearerAuthenticator:
 async def first_answer(
     authenticators: Iterable[TokenAuthenticator], token: str, audiences: Sequence[str]
 ) -> TokenResult | None:
-    """Raises Unauthenticated with the errors of those who refused it, if nobody knows it."""
+    """Return the result of the first authenticator that accepts the token, or None.
+
+    If none does and some rejected it, raise Unauthenticated with their errors.
+    """
     refused: list[str] = []
     for authenticator in authenticators:
         try:
@@ -56,7 +62,7 @@ async def first_answer(
 
 
 def token_of(request: Request) -> str:
-    """The bearer token of the request, "" if it has none."""
+    """Return the request's bearer token, or "" if it has none."""
     scheme, _, token = request.headers.get("Authorization", "").strip().partition(" ")
     if scheme.lower() == "bearer":
         return token.strip()

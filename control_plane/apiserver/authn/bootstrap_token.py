@@ -46,7 +46,7 @@ class BootstrapTokenAuthenticator:
 
 
 def bootstrap_user(secret: Mapping[str, Any], token_id: str, token_secret: str, now_s: float) -> UserInfo:
-    """The user whose token this is. Raises Unauthenticated."""
+    """Check a bootstrap token against its Secret, and return its user. Raises Unauthenticated."""
     if secret.get("type") != SECRET_TYPE or meta.is_deleting(secret):
         raise Unauthenticated(f"bootstrap token {token_id} is of another type or being deleted")
     if not hmac.compare_digest(_value(secret, "token-secret").encode(), token_secret.encode()):
@@ -71,7 +71,7 @@ def _value(secret: Mapping[str, Any], key: str) -> str:
 
 
 def _expired(expiration: str, now_s: float) -> bool:
-    """Without an expiration a token lasts; one that cannot be read has expired."""
+    """Tell whether a token has expired. One without an expiration never does; an unreadable one counts as past."""
     if not expiration:
         return False
     end_s = meta.parse_time(expiration)

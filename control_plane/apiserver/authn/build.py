@@ -82,8 +82,11 @@ def build_authenticator(
     clock: Callable[[], float] = time.time,
     writer: Writer | None = None,
 ) -> Authentication:
-    """Reads the files of the options. Order as in kube-apiserver: front proxy, certificate, tokens,
-    anonymous. `writer`: to note which tokens of Secrets are used."""
+    """Build the authenticator chain from the options and the files that they name.
+
+    The order is kube-apiserver's: front proxy, certificate, tokens, anonymous. `writer` is used to record which
+    tokens in Secrets are in use.
+    """
     keys = _public_keys(options)
     config_file = options.token_webhook_config_file
     webhook = ReviewClient.load(config_file) if config_file is not None else None

@@ -83,7 +83,7 @@ class JWTAuthenticator:
 
 
 def user_of(claims: Claims, mapping: ClaimMapping) -> UserInfo:
-    """Pure. Raises Unauthenticated."""
+    """Map a token's claims to a user, and check the validation rules. This is pure. Raises Unauthenticated."""
     values = {"claims": dict(claims)}
     name = _username(claims, values, mapping.username)
     user = UserInfo(
@@ -156,7 +156,7 @@ def _extra(values: Mapping[str, Any], mapping: ClaimMapping) -> dict[str, tuple[
 
 
 def _strings(value: Any, what: str) -> tuple[str, ...]:
-    """Empty ones are as if they were not there."""
+    """Return an expression's result, a string or a list of strings, as a tuple without the empty ones."""
     if value is None:
         return ()
     listed = [value] if isinstance(value, str) else value

@@ -45,7 +45,7 @@ class AuthenticationConfiguration:
 
 
 def load(raw: bytes, disallowed_issuers: Sequence[str] = ()) -> AuthenticationConfiguration:
-    """`disallowed_issuers` are the server's own. Raises BadAuthentication."""
+    """Parse an AuthenticationConfiguration. `disallowed_issuers` are the server's own. Raises BadAuthentication."""
     try:
         document = yaml_text.load(raw)
     except (yaml.YAMLError, UnicodeDecodeError) as error:
@@ -207,7 +207,10 @@ class _Reading:
         return program
 
     def _check_email(self, config: Object, path: str) -> None:
-        """An address that nobody has verified names nobody."""
+        """Require a check of `email_verified` if the username comes from the email claim.
+
+        An unverified address identifies nobody.
+        """
         mappings = _map(config.get("claimMappings"))
         username = str(_map(mappings.get("username")).get("expression") or "")
         others = [_map(each).get("valueExpression") for each in _list(mappings.get("extra"))]
@@ -276,7 +279,7 @@ def _bad_url(url: str, path: str) -> Iterator[str]:
 
 
 def _bad_key(key: str) -> Iterator[str]:
-    """A key of extra is a domain, a slash, and more."""
+    """Yield what is wrong with a key of `extra`, which must be a lower-case domain, a slash and a path."""
     domain = key.partition("/")[0]
     yield from names.domain_prefixed_path(key)
     if key != key.lower():

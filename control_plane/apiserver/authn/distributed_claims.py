@@ -30,7 +30,10 @@ class DistributedClaim:
         self._issuers: OrderedDict[str, TokenIssuer] = OrderedDict()
 
     async def expanded(self, claims: Claims) -> Claims:
-        """The claims of a verified token with this one among them, if it has a source. Raises Unauthenticated."""
+        """Return a verified token's claims, adding the distributed claim if it has a source.
+
+        Raises Unauthenticated.
+        """
         found = source_of(claims, self._claim)
         if found is None:
             return claims
@@ -69,8 +72,11 @@ class DistributedClaim:
 
 
 def source_of(claims: Claims, claim: str) -> tuple[str, str] | None:
-    """The URL of the claim and the token to ask with; None where the claim is there, or is nowhere. Pure. Raises
-    Unauthenticated."""
+    """Return the URL of a distributed claim and the token to fetch it with, or None if the claim is inline or
+    absent.
+
+    This is pure. Raises Unauthenticated.
+    """
     if not claim or claim in claims or NAMES not in claims:
         return None
     names, sources = claims[NAMES], claims.get(SOURCES)

@@ -54,7 +54,7 @@ class TokenIssuer:
         self._keys = RemoteKeys(self._fetch, clock)
 
     def like(self, url: str) -> TokenIssuer:
-        """Another issuer, trusted and verified like this one."""
+        """Return an issuer at another URL that is trusted and verified like this one."""
         return TokenIssuer(url, self._audiences, self._algorithms, self._ca_pem, "", self._clock, self._wall)
 
     async def fetch(self, url: str, bearer: str = "") -> bytes:
@@ -63,7 +63,10 @@ class TokenIssuer:
             return await _body(session, url, {"Authorization": f"Bearer {bearer}"} if bearer else {})
 
     async def claims(self, token: str) -> Claims | None:
-        """What the token says; None for one of another issuer, or none at all. Raises Unauthenticated."""
+        """Verify a token and return its claims, or None if it is not a JWT of this issuer.
+
+        Raises Unauthenticated.
+        """
         try:
             claims: Claims = jwt.decode(token, options={"verify_signature": False})
         except jwt.PyJWTError:
@@ -99,7 +102,7 @@ def _issuer(claims: Claims) -> Any:
 
 
 def _check(claims: Claims, audiences: Sequence[str], now_s: float) -> None:
-    """Raises Unauthenticated for a token that is for somebody else, or not good now."""
+    """Raise Unauthenticated if a token is for another audience, has expired or is not valid yet."""
     named = claims.get("aud")
     given = named if isinstance(named, list) else [named]
     if not any(audience in given for audience in audiences):

@@ -66,7 +66,9 @@ def first_header(request: Request, names: Sequence[str]) -> str:
 
 
 def extra_headers(request: Request, prefixes: Sequence[str]) -> dict[str, tuple[str, ...]]:
-    """Headers below a prefix: the rest of the name, decoded and in lower case, with all its values."""
+    """Return the values of the headers with one of these prefixes, keyed by the rest of the name, decoded and in
+    lower case.
+    """
     extra: dict[str, tuple[str, ...]] = {}
     for name in dict.fromkeys(header.lower() for header in request.headers):
         for prefix in prefixes:

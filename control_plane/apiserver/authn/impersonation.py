@@ -37,7 +37,7 @@ class Impersonation:
     extra: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
     def questions(self, requestor: UserInfo) -> list[Attributes]:
-        """What the requestor must be allowed."""
+        """Return the permissions that the requestor needs for this impersonation."""
         account = service_accounts.split_username(self.user)
         if account is not None:
             asked = [_question(requestor, "", "serviceaccounts", account[1], namespace=account[0])]
@@ -52,7 +52,7 @@ class Impersonation:
 
     @property
     def node(self) -> str:
-        """The node that this user is, or an empty text."""
+        """Return the name of the node that is impersonated, or "" if the user is no node."""
         name = self.user.removeprefix(_NODE_PREFIX)
         return "" if name == self.user or names.dns_subdomain(name) else name
 
@@ -70,8 +70,10 @@ class Impersonation:
 
 
 def read_headers(request: Request) -> Impersonation | None:
-    """What the headers ask for; None if nothing. Raises StatusError 400 for groups, uid or extra without a
-    user."""
+    """Parse the impersonation headers, or return None if there are none.
+
+    Raises StatusError 400 for groups, uid or extra without a user.
+    """
     if "impersonate-" not in " ".join(request.headers).lower():
         return None
     user, uid = request.headers.get(USER, ""), request.headers.get(UID, "")

@@ -33,5 +33,7 @@ class Authenticator(Protocol):
 
 class TokenAuthenticator(Protocol):
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
-        """Whose token it is; None if it is not of this authenticator's kind, or for none of the audiences (() asks
-        for the API's own). Raises Unauthenticated."""
+        """Authenticate a token, or return None if it is of another kind or for none of the audiences.
+
+        Empty `audiences` means the API's own. Raises Unauthenticated.
+        """

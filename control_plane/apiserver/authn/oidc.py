@@ -41,7 +41,7 @@ class OIDCAuthenticator:
         self._groups = DistributedClaim(options.groups_claim, self._issuer)
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
-        """None for a token of another issuer, or none at all."""
+        """Authenticate an ID token, or return None if it is not a JWT of this issuer."""
         claims = await self._issuer.claims(token)
         if claims is None:
             return None
@@ -49,7 +49,10 @@ class OIDCAuthenticator:
 
 
 def user_of(claims: Claims, options: OIDCOptions) -> UserInfo:
-    """Pure. Raises Unauthenticated for claims that name no user, or lack what is required."""
+    """Map an ID token's claims to a user.
+
+    This is pure. Raises Unauthenticated if they name no user or lack a required claim.
+    """
     name = claims.get(options.username_claim)
     if not isinstance(name, str) or not name:
         raise Unauthenticated(f"oidc: parse username claims {options.username_claim!r}: claim not present")

@@ -51,6 +51,6 @@ def _jwk(key: PublicKey) -> dict[str, Any]:
 
 
 def _number(value: int, size_bits: int = 0) -> str:
-    """In base64url; as long as it needs to be, or as its field is."""
+    """Encode an integer in base64url, using `size_bits` or else as few bytes as possible."""
     length_bytes = ((size_bits or value.bit_length()) + 7) // 8
     return base64.urlsafe_b64encode(value.to_bytes(length_bytes, "big")).rstrip(b"=").decode()

@@ -33,7 +33,10 @@ class RemoteKeys:
         self._fetching = asyncio.Lock()
 
     async def verify(self, token: str, algorithms: Sequence[str]) -> None:
-        """Raises Unauthenticated for a token that none of the issuer's keys has signed in one of these ways."""
+        """Verify a token's signature, fetching the issuer's keys again if needed.
+
+        Raises Unauthenticated if none of them signed it with one of these algorithms.
+        """
         known = self._keys
         if not self._signed(token, algorithms):
             async with self._fetching:
@@ -57,7 +60,10 @@ class RemoteKeys:
             raise Unauthenticated(f"oidc: fetching keys: {error}") from error
 
     def _signed(self, token: str, algorithms: Sequence[str]) -> bool:
-        """The way of signing is the token's to say: keys need not (§4.4 of RFC 7517)."""
+        """Tell whether a known key signed the token.
+
+        The token names the algorithm, since keys need not (RFC 7517 §4.4).
+        """
         wanted = jwt.get_unverified_header(token).get("kid")
         for each in self._keys:
             if wanted and each.key_id != wanted:

@@ -62,7 +62,7 @@ class BoundToken:
 
     @classmethod
     def read(cls, claims: Claims) -> BoundToken:
-        """Raises Unauthenticated for claims that are no bound token's."""
+        """Parse the claims of a bound service account token. Raises Unauthenticated for other claims."""
         private = claims.get("kubernetes.io")
         account = Reference.read(private.get("serviceaccount")) if isinstance(private, Mapping) else None
         if not isinstance(private, Mapping) or account is None or not private.get("namespace"):
@@ -119,7 +119,7 @@ def check_account(account: Object | None, token: BoundToken, now_s: float) -> No
 
 
 def check_bound_object(kind: str, obj: Object | None, reference: Reference, now_s: float) -> None:
-    """The object that the token is bound to must still be there, and be the same one."""
+    """Raise Unauthenticated unless the object that a token is bound to still exists with the same uid."""
     if obj is None or _gone(obj, now_s):
         raise Unauthenticated("service account token has been invalidated")
     if meta.uid_of(obj) != reference.uid:
@@ -129,7 +129,7 @@ def check_bound_object(kind: str, obj: Object | None, reference: Reference, now_
 
 
 def matching_audiences(token_audiences: Sequence[str], wanted: Sequence[str]) -> tuple[str, ...]:
-    """Those of the wanted audiences that the token is for. Raises Unauthenticated if it is for none."""
+    """Return the wanted audiences that the token is for. Raises Unauthenticated if there are none."""
     found = common(wanted, token_audiences)
     if not found:
         raise Unauthenticated(

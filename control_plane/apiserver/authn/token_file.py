@@ -25,7 +25,7 @@ class TokenFileAuthenticator:
 
 
 def parse_token_file(text: str) -> list[tuple[str, UserInfo]]:
-    """The users of the file. Raises MalformedTokenFile."""
+    """Parse a static token file into pairs of token and user. Raises MalformedTokenFile."""
     users: dict[str, UserInfo] = {}
     for number, columns in enumerate(csv.reader(text.splitlines(), skipinitialspace=True), start=1):
         if not columns or columns[0].startswith("#"):

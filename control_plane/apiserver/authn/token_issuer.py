@@ -42,7 +42,7 @@ class TokenIssuer:
     def issue(
         self, token: BoundToken, audiences: Sequence[str], expiration_s: float, warn_after_s: float = 0.0
     ) -> tuple[str, float]:
-        """The signed token and the time of its end (seconds since the epoch)."""
+        """Sign a token, and return it with its expiry in seconds since the epoch."""
         now_s = int(self._clock())
         warn_at_s = now_s + warn_after_s if warn_after_s else 0.0
         bound = BoundToken(token.namespace, token.account, token.pod, token.secret, token.node, warn_at_s)
@@ -79,7 +79,7 @@ class TokenRequests:
         self._extend_expiration = extend_expiration
 
     async def create(self, account: Object, request: Object) -> Object:
-        """The TokenRequest with its status filled in. Raises StatusError."""
+        """Issue a token, and return the TokenRequest with its status filled in. Raises StatusError."""
         spec = dict(request.get("spec") or {})
         audiences = list(spec.get("audiences") or self._api_audiences)
         expiration_s = self._expiration_s(spec.get("expirationSeconds"), account)
@@ -124,7 +124,7 @@ class TokenRequests:
         return min(requested, self._max_expiration_s) if self._max_expiration_s else requested
 
     def _lifetime(self, expiration_s: int, audiences: Sequence[str], token: BoundToken) -> tuple[int, int]:
-        """How long the token lives, and after how long its use is worth a warning."""
+        """Return a token's lifetime, and the age after which its use causes a warning (0 for never), in seconds."""
         extended = (
             self._extend_expiration
             and token.pod is not None

@@ -40,7 +40,7 @@ class TokenSignatures:
         self._max_remembered = max_remembered
 
     def verify(self, token: str) -> Mapping[str, Any] | None:
-        """The claims of the token if one of the keys signed it, else None."""
+        """Return the claims of the token if one of the keys signed it, else None. +"""
         if (known := self.remembered(token)) is not None:
             return known
         claims = self._verify(token)
@@ -71,7 +71,7 @@ class TokenSignatures:
 
 
 def issuer_of(token: str) -> str | None:
-    """The issuer that the token claims, unverified; None if it is no JWT."""
+    """Return the issuer that a token claims, without verifying it, or None if it is not a JWT."""
     if token.count(".") != 2:
         return None
     try:

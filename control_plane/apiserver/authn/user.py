@@ -22,7 +22,7 @@ class UserInfo:
     extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def as_object(self) -> dict[str, Any]:
-        """As authentication.k8s.io/v1 has it."""
+        """Return the user as a UserInfo of authentication.k8s.io/v1."""
         found: dict[str, Any] = {"username": self.name}
         if self.uid:
             found["uid"] = self.uid

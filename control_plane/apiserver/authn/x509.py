@@ -49,7 +49,10 @@ class PeerVerifier:
         self._verified: Memory[Peer] = Memory(_MAX_REMEMBERED, time.monotonic)
 
     def peer(self, connection: Connection, now_s: float) -> Peer | None:
-        """None for a client without a certificate. Raises Untrusted."""
+        """Verify a connection's client certificate and return its peer, or None if there is none.
+
+        Raises Untrusted.
+        """
         known: Peer | None = connection.memo.get(self._name)
         if known is not None and now_s <= known.not_after_s:
             return known

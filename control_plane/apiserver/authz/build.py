@@ -56,7 +56,10 @@ class Authorization:
 
 
 def build_structured(path: Path, reader: Reader) -> Authorization:
-    """The chain of an AuthorizationConfiguration. Raises BadAuthorization, certs.errors.Unreadable."""
+    """Build the authorizer chain from an AuthorizationConfiguration.
+
+    Raises BadAuthorization or certs.errors.Unreadable.
+    """
     # loads the compiler of CEL, which a server without expressions does not need
     from control_plane.apiserver.authz.structured import StructuredAuthorizer
 
@@ -74,7 +77,9 @@ def build_structured(path: Path, reader: Reader) -> Authorization:
 def build_authorizer(
     modes: Sequence[str], reader: Reader, webhook: WebhookOptions | None = None
 ) -> Authorization:
-    """The modes in the order given, after `system:masters`. Raises UnknownMode, certs.errors.Unreadable.
+    """Build the authorizer chain: `system:masters`, then the modes in order.
+
+    Raises UnknownMode or certs.errors.Unreadable.
 
     After start the server calls `authz.bootstrap.reconcile.ensure_default_policy` once if RBAC is among them.
     """

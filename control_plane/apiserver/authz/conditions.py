@@ -61,8 +61,10 @@ class MatchConditions:
         self._programs = tuple(programs)
 
     def hold(self, spec: Object) -> bool:
-        """`spec` is that of a review in version v1. One that is false decides, even when another fails. Raises
-        ConditionsFailed."""
+        """Tell whether all match conditions hold for the spec of a v1 review.
+
+        A false one decides even if another fails; otherwise a failure raises ConditionsFailed.
+        """
         seen: Object = {"user": "", "uid": "", "groups": [], "extra": {}, **spec}
         if "resourceAttributes" in seen:
             seen["resourceAttributes"] = {**_RESOURCE_DEFAULTS, **seen["resourceAttributes"]}

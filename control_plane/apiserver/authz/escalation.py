@@ -35,7 +35,10 @@ class EscalationCheck:
     async def check(
         self, user: UserInfo, resource: str, namespace: str, obj: Object, old: Object | None
     ) -> None:
-        """Raises StatusError Forbidden. `resource` is one of ROLES or BINDINGS."""
+        """Raise StatusError Forbidden if writing a role or binding would escalate the user's privileges.
+
+        `resource` is one of ROLES or BINDINGS.
+        """
         if PRIVILEGED_GROUP in user.groups or (old is not None and _only_collectable(obj, old)):
             return
         if resource in ROLES:
@@ -101,7 +104,9 @@ class EscalationCheck:
 
 
 def _only_collectable(obj: Object, old: Object) -> bool:
-    """Whether only finalizers and owners change: the garbage collector must be able to finish any object."""
+    """Tell whether an update changes only finalizers and owners, as the garbage collector must be able to on any
+    object.
+    """
     return _without_owners(obj) == _without_owners(old)
 
 

@@ -7,7 +7,7 @@ from control_plane.apiserver.authz.interface import Attributes
 
 
 def forbidden_error(attributes: Attributes, reason: str = "") -> errors.StatusError:
-    """403 for a request that no authorizer allowed."""
+    """Return the 403 error for a request that no authorizer allowed."""
     message = _sanitize(_message(attributes))
     why = f"{message}: {reason}" if reason else message
     return errors.forbidden(attributes.group, attributes.resource, attributes.name, why)
@@ -28,5 +28,5 @@ def _message(attributes: Attributes) -> str:
 
 
 def _sanitize(text: str) -> str:
-    """Nothing that a browser would take for HTML."""
+    """Escape the characters that a browser would take for HTML."""
     return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")

@@ -32,4 +32,4 @@ class Decision(Enum):
 
 class Authorizer(Protocol):
     async def authorize(self, attributes: Attributes) -> tuple[Decision, str]:
-        """The decision and its reason, in the words kube-apiserver uses."""
+        """Decide on a request. Return the decision and its reason, worded as in kube-apiserver."""

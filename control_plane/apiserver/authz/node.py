@@ -31,7 +31,7 @@ _UNRELATED = "no relationship found"
 
 
 def node_name_of(user: UserInfo) -> str | None:
-    """The node that the user is, "" for a node without a name; None for anyone else."""
+    """Return the node name of a user that is a node, which may be "", or None for any other user."""
     if NODES_GROUP not in user.groups or not user.name.startswith(USER_PREFIX):
         return None
     return user.name.removeprefix(USER_PREFIX)
@@ -183,7 +183,7 @@ class NodeAuthorizer:
         )
 
     def _secret_of_volume(self, node: str, namespace: str, name: str) -> bool:
-        """Volumes can name secrets, in any namespace, that their pods' node must read."""
+        """Tell whether a PersistentVolume related to the node names this secret, which may be in any namespace."""
         return any(
             (namespace, name) in pod_references.volume_secrets(volume)
             and self._volume_related(node, volume["metadata"]["name"])
@@ -238,7 +238,7 @@ def _node(node: str, a: Attributes) -> Answer:
 
 
 def _selects(field_selector: str, field: str, value: str) -> bool:
-    """Whether the selector demands that the field have exactly this value."""
+    """Tell whether a field selector requires the field to have exactly this value."""
     return _required(field_selector, field) == value
 
 
@@ -256,7 +256,7 @@ def _refuse(reason: str) -> Answer:
 
 
 def _belongs_to(volume: Object, node: str) -> bool:
-    """Its data can be reached from this node alone, whether a pod uses it now or not."""
+    """Tell whether a volume can be reached only from this node, whether or not a pod uses it now."""
     required = meta.nested(volume, "spec", "nodeAffinity", "required", "nodeSelectorTerms", default=())
     here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
     return len(required) == 1 and here in (required[0].get("matchExpressions") or ())

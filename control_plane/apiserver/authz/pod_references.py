@@ -14,7 +14,7 @@ CONTAINER_LISTS = ("initContainers", "containers", "ephemeralContainers")
 
 
 def refers(pod: Object, resource: str, name: str) -> bool:
-    """Whether the pod needs the object of that name in its own namespace. A mirror pod needs nothing."""
+    """Tell whether a pod refers to the object of this name in its namespace. A mirror pod refers to nothing."""
     if MIRROR_ANNOTATION in meta.annotations(pod):
         return False
     spec = pod.get("spec") or {}
@@ -75,7 +75,7 @@ def resource_claims(pod: Object) -> Iterator[str]:
 
 
 def volume_secrets(volume: Object) -> set[tuple[str, str]]:
-    """The secrets (namespace, name) that a PersistentVolume names."""
+    """Return the namespace and name of each secret that a PersistentVolume names."""
     spec = volume.get("spec") or {}
     claim_namespace = (spec.get("claimRef") or {}).get("namespace", "")
     found: set[tuple[str, str]] = set()
@@ -99,7 +99,9 @@ def _from_environment(spec: Object, whole: str, single: str) -> Iterator[str]:
 
 
 def _plugin_secrets(volume: Object) -> Iterator[str]:
-    """`secretRef`, `nodePublishSecretRef` … of volume plugins; Azure files call it secretName."""
+    """Yield the secrets that a volume's plugin names in `secretRef`, `nodePublishSecretRef` and the like, or
+    Azure's `secretName`.
+    """
     for kind, source in volume.items():
         if not isinstance(source, dict):
             continue

@@ -125,7 +125,7 @@ def build_policy(
 
 
 def aggregate(role: Object, cluster_roles: Sequence[Object]) -> list[Rule]:
-    """The role's rules, with those of the roles that its aggregation rule selects; each rule once."""
+    """Return a role's rules and those of the roles that its aggregation rule selects, each rule once."""
     rules = list(role.get("rules") or ())
     wanted = (role.get("aggregationRule") or {}).get("clusterRoleSelectors") or ()
     for selector in (selectors.from_label_selector(each) for each in wanted):
@@ -139,7 +139,7 @@ def aggregate(role: Object, cluster_roles: Sequence[Object]) -> list[Rule]:
 
 
 def _without(roles: Sequence[Object], role: Object) -> list[Object]:
-    """So that roles which select each other end."""
+    """Return the roles without this one, so that the recursion ends for roles that select each other."""
     return [other for other in roles if other is not role]
 
 

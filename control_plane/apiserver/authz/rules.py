@@ -47,7 +47,10 @@ def _url_matches(urls: Sequence[str], path: str) -> bool:
 
 
 def uncovered(owner_rules: Sequence[Rule], wanted_rules: Iterable[Rule]) -> list[Rule]:
-    """Which atoms of the wanted rules no rule of the owner grants; the owner may hand out the rest."""
+    """Return the atomic parts of the wanted rules that no rule of the owner grants.
+
+    The owner may grant the rest.
+    """
     return [
         atom
         for rule in wanted_rules
@@ -57,7 +60,7 @@ def uncovered(owner_rules: Sequence[Rule], wanted_rules: Iterable[Rule]) -> list
 
 
 def break_down(rule: Rule) -> Iterator[Rule]:
-    """The rule as atoms of one verb, one group, one resource, one name; URLs apart."""
+    """Split a rule into atomic rules of one verb, group, resource and name, or of one verb and URL."""
     verbs: Sequence[str] = rule.get("verbs") or ()
     names: Sequence[str] = rule.get("resourceNames") or ()
     limits: list[Rule] = [{"resourceNames": [name]} for name in names] or [{}]
@@ -99,7 +102,7 @@ def _urls_cover(owned: Sequence[str], wanted: str) -> bool:
 
 
 def compacted(rules: Iterable[Rule]) -> list[Rule]:
-    """Rules that differ only in their verbs made one, where each names one group and one resource."""
+    """Merge the rules that name one group and one resource and differ only in their verbs."""
     merged: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
     others: list[Rule] = []
     for rule in rules:
@@ -126,8 +129,9 @@ _SHOWN = (
 
 
 def describe(rule: Rule) -> str:
-    """A rule as an error message shows it: `{APIGroups:["apps"], Resources:["deployments"], Verbs:["get"
-    "list"]}`."""
+    """Format a rule for an error message, as in `{APIGroups:["apps"], Resources:["deployments"], Verbs:["get"
+    "list"]}`.
+    """
     parts = []
     for shown, field in _SHOWN:
         values = rule.get(field)

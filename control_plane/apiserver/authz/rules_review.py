@@ -24,7 +24,7 @@ class RulesResolver:
         self._modes = tuple(modes)
 
     def status(self, user: UserInfo, namespace: str) -> dict[str, Any]:
-        """The `status` of the review."""
+        """Return the status of a SelfSubjectRulesReview: what the user may do in the namespace."""
         rules: list[Rule] = list(_ALL) if "AlwaysAllow" in self._modes else []
         if self._rbac is not None:
             rules += self._rbac.rules_for(user, namespace)

@@ -27,7 +27,7 @@ class ConditionsFailed(Exception):
 
 class Conditions(Protocol):
     def hold(self, spec: Object) -> bool:
-        """Whether the webhook is to be asked about a review of this spec (v1). Raises ConditionsFailed."""
+        """Tell whether to ask the webhook about a v1 review with this spec. Raises ConditionsFailed."""
 
 
 class WebhookAuthorizer:

@@ -24,7 +24,7 @@ def is_protected(group: str) -> bool:
 
 
 def state(definition: Mapping[str, Any]) -> tuple[str, str]:
-    """The reason that the condition has, and its message."""
+    """Return the reason and the message of a definition's API approval condition."""
     annotated = meta.annotations(definition).get(ANNOTATION, "")
     needed = f"protected groups must have approval annotation {quote(ANNOTATION)}"
     if not annotated:

@@ -56,7 +56,7 @@ class _Place:
 
 
 def check(schema: Schema, path: str) -> list[FieldError]:
-    """`schema` is a valid root schema."""
+    """Check the CEL rules of a valid root schema and their total estimated cost, and return the errors."""
     total = _Total()
     found = list(_walk(schema, _Place(path, is_root=True), total))
     if total.cost > TOTAL_COST_LIMIT:

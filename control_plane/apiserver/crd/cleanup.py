@@ -19,7 +19,7 @@ Object = dict[str, Any]
 
 
 def begin(definition: Object, now_s: float) -> None:
-    """The first DELETE of a definition. Changes it."""
+    """Add the clean-up finalizer and the Terminating condition to a definition, in place, at its first DELETE."""
     if meta.is_deleting(definition):
         return
     metadata = meta.ensure_metadata(definition)

@@ -68,7 +68,7 @@ def _definition(column: Mapping[str, Any]) -> Object:
 
 
 def _cell(type_: str, found: list[Any], now_s: float) -> Any:
-    """The first value that was found; what is of another type than the column is not shown."""
+    """Return the table cell for the first value found, or None if its type does not fit the column."""
     value = found[0] if found else None
     if value is None:
         return None

@@ -92,7 +92,7 @@ class Controller:
         return True
 
     async def _notice(self) -> None:
-        """Which definitions are new, changed or gone."""
+        """Find the definitions that are new, changed or gone, and queue the new and changed ones."""
         there, turns = dict(self._cache.entries()), Turns()
         for name in [name for name in self._seen if name not in there]:
             del self._seen[name]

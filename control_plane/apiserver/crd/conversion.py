@@ -36,7 +36,10 @@ class Converter:
         return f"{self._group}/{self._storage_version}"
 
     async def convert(self, objects: Sequence[Object], version: str) -> list[Object]:
-        """The objects (of any version, the caller's own) in `version`, in order. Raises StatusError."""
+        """Convert objects of any version to `version`, keeping their order.
+
+        The inputs may be modified. Raises StatusError.
+        """
         api_version = f"{self._group}/{version}"
         foreign = [each for each in objects if each["apiVersion"] != api_version]
         if not foreign:

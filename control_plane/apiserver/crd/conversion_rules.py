@@ -37,7 +37,10 @@ def validate(conversion: Object) -> Errors:
 
 
 def validate_update(conversion: Object, before: Object) -> Errors:
-    """One that was bad when the definition was made may stay so."""
+    """Yield an error if an update makes a conversion webhook's CA bundle invalid.
+
+    One that was invalid before may stay so.
+    """
     bundle, old = _bundle_of(conversion), _bundle_of(before)
     was_good = not old or _has_certificates(old)
     if conversion.get("strategy") == "Webhook" and bundle and was_good and not _has_certificates(bundle):

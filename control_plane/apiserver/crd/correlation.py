@@ -29,7 +29,7 @@ def element_of(item: Any, index: int, schema: Schema, old: Any) -> Any:
 
 
 def element_key(item: Mapping[str, Any], schema: Schema) -> tuple[Any, ...]:
-    """The keys of an element of a keyed list; one that is unset reads as its default."""
+    """Return the key of an element of a map list. An unset key field counts as its default."""
     properties = (schema.get("items") or {}).get("properties") or {}
     names = schema.get("x-kubernetes-list-map-keys") or ()
     return tuple(_key(item.get(name, (properties.get(name) or {}).get("default"))) for name in names)
@@ -40,7 +40,7 @@ def _key(value: Any) -> Any:
 
 
 def equal(one: Any, other: Any) -> bool:
-    """As JSON: true is not 1, and 1.0 is 1."""
+    """Compare two values as JSON does: true differs from 1, and 1.0 equals 1."""
     if isinstance(one, dict):
         if not isinstance(other, dict) or one.keys() != other.keys():
             return False

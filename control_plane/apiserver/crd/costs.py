@@ -31,7 +31,11 @@ class Sizes:
         self._smallest: dict[int, int | None] = {}
 
     def at(self, path: tuple[str, ...]) -> int | None:
-        """Characters of a string, elements of a list, entries of a map at most. The path begins with a variable."""
+        """Return the maximum size of the value at a path: a string's characters, a list's elements or a map's
+        entries.
+
+        The path begins with a variable.
+        """
         schema: Any = self._root
         has_meta = self._is_root
         for step in path[1:]:
@@ -44,7 +48,7 @@ class Sizes:
         return self._most(schema)
 
     def occurrences(self, schema: Schema) -> int:
-        """How often there may be such a value in one request."""
+        """Return how many values of this schema fit into one request at most."""
         return MAX_REQUEST_BYTES // ((self.smallest(schema) or 0) + 1)
 
     def _most(self, schema: Schema) -> int:
@@ -62,7 +66,7 @@ class Sizes:
         return 0
 
     def smallest(self, schema: Schema) -> int | None:
-        """The fewest bytes that a value takes as JSON; None for what expressions cannot see."""
+        """Return the fewest bytes that a value takes as JSON, or None for a schema that expressions cannot see."""
         known = self._smallest.get(id(schema), self)
         if known is self:
             known = self._smallest[id(schema)] = self._smallest_of(schema)
@@ -93,7 +97,7 @@ class Sizes:
 
 
 def _required(schema: Schema) -> tuple[list[str], list[Schema]]:
-    """Names and schemas of the fields that are always there; defaults are filled in later."""
+    """Return the names and schemas of the fields that a request must have: the required ones without a default."""
     properties = schema.get("properties") or {}
     names = [name for name in dict.fromkeys(schema.get("required") or ()) if name in properties]
     names = [name for name in names if properties[name].get("default") is None]

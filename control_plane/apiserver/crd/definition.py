@@ -102,7 +102,10 @@ def _versions(versions: list[dict[str, Any]]) -> Errors:
 
 
 def _selectable_by_version(versions: list[dict[str, Any]]) -> Errors:
-    """Versions of one schema have the same selectable fields, or Kubernetes knows of no schema to find them in."""
+    """Reject selectable fields that differ between versions with one schema.
+
+    Kubernetes finds no schema for them then.
+    """
     first, *others = versions or [{}]
     if all(each.get("selectableFields") == first.get("selectableFields") for each in others):
         return

@@ -12,7 +12,7 @@ _STEP = re.compile(r"\.([^.\[\]]+)|\['((?:[^'\\]|\\.)*)'\]")
 
 
 def steps(path: str) -> list[str] | None:
-    """The names of a path; None for what is none."""
+    """Split a field path into its names, or return None if it is malformed."""
     found, at = [], 0
     while at < len(path):
         match = _STEP.match(path, at)
@@ -24,7 +24,7 @@ def steps(path: str) -> list[str] | None:
 
 
 def is_valid(path: str, schema: Schema) -> bool:
-    """Whether it leads to a field of the schema."""
+    """Tell whether a path leads to a field of the schema."""
     found = steps(path.strip())
     if not found:
         return False
@@ -41,7 +41,7 @@ def is_valid(path: str, schema: Schema) -> bool:
 
 
 def normalized(path: str) -> str:
-    """As error messages show it, without the first dot."""
+    """Format a field path as error messages show it, without the first dot."""
     found = steps(path.strip()) or []
     shown = ""
     for name in found:

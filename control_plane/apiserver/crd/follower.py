@@ -111,7 +111,7 @@ class Follower:
 
 
 def serves(definition: Object) -> str:
-    """The digest of what decides how a definition is served."""
+    """Return a digest of the fields that decide how a definition is served."""
     status = definition.get("status") or {}
     conditions = {each.get("type"): each.get("status") for each in status.get("conditions") or ()}
     decides = [definition["metadata"]["uid"], definition["spec"], status.get("acceptedNames"), conditions]
@@ -119,7 +119,7 @@ def serves(definition: Object) -> str:
 
 
 def _normalizer(after: Served) -> Callable[[bytes], bytes]:
-    """Objects as the schema of the version they are stored in would have them today."""
+    """Return a function that normalizes a stored object by the current schema of its stored version."""
     by_api_version = {f"{after.storage.group}/{name}": kind for name, kind in after.versions.items()}
 
     def normalize(raw: bytes) -> bytes:

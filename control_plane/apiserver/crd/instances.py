@@ -19,7 +19,7 @@ _SELF = UserInfo("system:apiserver", groups=(PRIVILEGED_GROUP,))
 
 def deleter(core: Core) -> DeleteInstance:
     async def delete(resource: Resource, namespace: str, name: str) -> None:
-        """Raises StatusError, StoreError; an instance that is not there is no error."""
+        """Delete a custom resource, ignoring one that does not exist. Raises StatusError or StoreError."""
         scope = f"/namespaces/{namespace}" if namespace else ""
         path = f"{resource.path}{scope}/{resource.resource}/{name}"
         info = RequestInfo(

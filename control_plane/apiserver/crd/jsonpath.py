@@ -50,7 +50,7 @@ _OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
 
 
 def find(path: str, obj: Any) -> list[Any]:
-    """What stands at the path, in order. Raises JSONPathError."""
+    """Return the values at a JSONPath, in order. Raises JSONPathError."""
     try:
         return list(_walk(compile_path(path), [obj]))
     except _Impossible:
@@ -58,7 +58,7 @@ def find(path: str, obj: Any) -> list[Any]:
 
 
 def simple_path(path: str) -> tuple[str, ...] | None:
-    """The field names of a path that consists of nothing else: `.spec.host`."""
+    """Return the field names of a path that has only those, such as `.spec.host`, or else None."""
     names, at = [], 0
     while at < len(path):
         named = _NAME.match(path, at + 1) if path[at] == "." else None
@@ -86,7 +86,7 @@ def compile_path(path: str) -> tuple[Step, ...]:
 
 
 def _step(path: str, at: int, before: list[Step]) -> tuple[Sequence[Step], int]:
-    """The steps that begin at a place, and where they end."""
+    """Parse the steps that begin at position `at`, and return them with the position where they end."""
     if path.startswith("[?(", at):
         matched = _FILTER.match(path, at)
         if matched is None:
@@ -190,7 +190,7 @@ def _below(value: Any) -> Values:
 
 
 def _everything(values: Values) -> Values:
-    """Every object and list that holds something, from the outside to the inside."""
+    """Return every non-empty object and list by recursive descent, outer ones first."""
     found: list[Any] = []
     for value in values:
         if below := _below(value):
@@ -249,7 +249,7 @@ def _exists(path: Sequence[Step], item: Any) -> bool:
 def _holds(
     compare: Callable[[Any, Any], bool] | None, left: Sequence[Step], right: Sequence[Step], item: Any
 ) -> bool:
-    """Only what is of one kind can be compared, and only one value with one."""
+    """Evaluate a filter's comparison for an item. Only two single values of the same type can be compared."""
     ours, theirs = _walk(left, [item]), _walk(right, [item])
     if not ours or not theirs:
         return False

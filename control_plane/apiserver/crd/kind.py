@@ -65,7 +65,7 @@ class CustomVersion:
         return IN_USE.get(self._source, self.name).schema
 
     def read_schema(self) -> Schema:
-        """A copy for other threads, and for those who need it once."""
+        """Parse a fresh copy of the schema, for other threads and for callers that need it only once."""
         return self._source.schema(self.name)
 
     @property
@@ -88,7 +88,7 @@ class CustomVersion:
         return self._columns.cells(obj, now_s)
 
     def decode(self, obj: Object) -> Decoded:
-        """Changes `obj`, which is the caller's own. Raises DecodeError."""
+        """Coerce and prune an object in place, and report its unknown fields. Raises DecodeError."""
         unknown = [*objectmeta.coerce(obj, self.schema), *prune(obj, self.schema)]
         return Decoded(obj, [f"unknown field {errors.quote(path)}" for path in unknown])
 
@@ -155,7 +155,10 @@ class CustomVersion:
 
 
 def _below_status(error: FieldError) -> FieldError:
-    """A status is validated by itself: only the field of a cause names the whole path, and its message does not."""
+    """Prefix an error's field with `status`.
+
+    A status is validated by itself, so the message keeps the shorter path.
+    """
     return replace(error, field="status" if error.field in ("", "<nil>") else f"status.{error.field}")
 
 

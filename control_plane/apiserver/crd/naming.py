@@ -38,7 +38,7 @@ class Taken:
             self.add(definition, definition.get("status") or {})
 
     def add(self, definition: Mapping[str, Any], status: Mapping[str, Any]) -> None:
-        """What the definition holds by this status, beside what it is known to hold."""
+        """Record the names that a definition holds by this status, in addition to those already recorded."""
         names = status.get("acceptedNames") or {}
         group, holder = definition["spec"].get("group", ""), meta.name_of(definition)
         held = self._names.setdefault(holder, set())
@@ -60,7 +60,7 @@ class Taken:
 
 
 def status_of(definition: Mapping[str, Any], taken: Taken, now: str) -> Object:
-    """The status that the definition should have. `now` is RFC 3339."""
+    """Return the status that a definition should have. `now` is in RFC 3339."""
     status: Object = dict(definition.get("status") or {})
     wanted = definition["spec"]["names"]
     accepted = dict(status.get("acceptedNames") or {})
@@ -119,7 +119,7 @@ def set_condition(
 
 
 def _conflicts(definition: Mapping[str, Any], wanted: Any, accepted: Any, sort: str, taken: Taken) -> str:
-    """Why the name cannot be had; "" when it can. A name that is ours already stays ours."""
+    """Return why a definition cannot have a name, or "" if it can. A name that it already holds stays its own."""
     if isinstance(wanted, list):
         ours = set(accepted or ())
         reported = [_in_use(x) for x in wanted if x not in ours and taken.by_another(definition, sort, x)]

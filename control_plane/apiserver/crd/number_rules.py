@@ -31,7 +31,7 @@ def validate(value: float, schema: Schema, path: str) -> Errors:
 
 
 def _range(value: float, schema: Schema, what: str, path: str) -> Errors:
-    """What type and format can hold."""
+    """Yield an error if a number does not fit the schema's type and format."""
     kind, name = schema.get("type"), schema.get("format") or ""
     if kind == "integer":
         name = name if name in ("int32", "int64") else ""
@@ -90,7 +90,9 @@ def _limit(value: float, limit: float, odd: list[FieldError]) -> float:
 
 
 def number(limit: float, value: float = 0.0) -> str:
-    """A bound as Go prints it: for a whole value a whole number, else a float64."""
+    """Format a bound as Go prints it: as an integer if it is whole and `value` is an integer, or else
+    as a float64.
+    """
     if isinstance(value, int) and float(limit).is_integer():
         return str(int(limit))
     mantissa, found, exponent = f"{Decimal(repr(float(limit))).normalize():e}".partition("e")

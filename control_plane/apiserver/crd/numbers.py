@@ -8,7 +8,7 @@ INT64 = range(-(1 << 63), 1 << 63)
 
 
 def shorten(value: Any) -> None:
-    """`1.0` becomes `1`, in place, everywhere below a dict or a list."""
+    """Turn whole floats such as `1.0` into integers, in place, everywhere inside a dict or a list."""
     pairs = value.items() if isinstance(value, dict) else enumerate(value)
     for key, item in pairs:
         kind = type(item)

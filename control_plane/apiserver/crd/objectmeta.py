@@ -20,13 +20,18 @@ Schema = Mapping[str, Any]
 
 @lru_cache(maxsize=1)
 def _holder() -> Node:
-    """A struct that holds nothing but ObjectMeta, so that findings name its fields."""
+    """Return the schema of a struct that holds only ObjectMeta, so that errors name its fields by
+    their full path.
+    """
     return Node({"t": Type.STRUCT, "f": {"metadata": {"t": Type.STRUCT, "r": OBJECT_META}}}, schemas())
 
 
 def coerce(obj: Object, schema: Schema) -> list[str]:
-    """Type the metadata of the object and of those embedded in it, in place; the unknown fields dropped (as
-    paths). Raises DecodeError."""
+    """Decode the metadata of an object and its embedded objects in place, and return the paths of the dropped
+    unknown fields.
+
+    Raises DecodeError.
+    """
     dropped: list[str] = []
     _coerce_one(obj, "", dropped)
     for embedded, path in list(embedded_in(obj, schema)):
@@ -46,7 +51,7 @@ def _coerce_one(obj: Object, path: str, dropped: list[str]) -> None:
 
 
 def embedded_in(value: Any, schema: Schema, path: str = "") -> Iterator[tuple[Object, str]]:
-    """Every embedded object below `value`, with its path."""
+    """Yield every embedded object below `value`, with its path. +"""
     if isinstance(value, list):
         items = schema.get("items")
         for index, item in enumerate(value if isinstance(items, Mapping) else ()):

@@ -99,7 +99,7 @@ def _key(resource: Resource) -> str:
 
 
 def _added(resource: Resource, v2: bool) -> tuple[Json, Json]:
-    """The paths and definitions of one version."""
+    """Return the OpenAPI paths and definitions of one version of a custom resource."""
     kind = resource.custom_kind
     assert isinstance(kind, CustomVersion)
 
@@ -107,7 +107,7 @@ def _added(resource: Resource, v2: bool) -> tuple[Json, Json]:
         return {"$ref": f"#/definitions/{name}" if v2 else f"#/components/schemas/{name}"}
 
     def beside_others(name: str) -> Json:
-        """In v3 nothing may stand beside a reference."""
+        """Return a reference that may have sibling keys. In v3 that requires wrapping it in `allOf`."""
         return reference(name) if v2 else {"allOf": [reference(name)]}
 
     item = dialects.v2_item if v2 else dialects.v3_item
@@ -136,7 +136,7 @@ def _v3_document(document: _Document) -> bytes:
 
 @lru_cache(maxsize=1)
 def _shared() -> Mapping[str, Json]:
-    """The schemas that every document refers to, as v3 shows them."""
+    """Return the schemas that every document refers to, as v3 shows them. +"""
     directory = build.ensure_built() / "openapi"
     found: Json = {}
     for key in _SOURCES:

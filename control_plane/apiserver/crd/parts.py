@@ -23,14 +23,14 @@ class CustomResources:
     documents: CustomDocuments
 
     async def run(self) -> None:
-        """For the life of the server."""
+        """Run the follower and the controller of definitions for as long as the server runs."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self.follower.run())
             group.create_task(self.controller.run())
 
 
 def custom_resources(core: Core, client: Client) -> CustomResources:
-    """Makes the parts, and `core` know of them. `client` calls webhooks."""
+    """Build the support for custom resources and register it with `core`. `client` calls conversion webhooks."""
     documents = CustomDocuments()
     follower = Follower(core, webhooks(client), documents.change)
     core.custom = follower

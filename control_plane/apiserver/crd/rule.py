@@ -105,20 +105,20 @@ class Rule:
         return self.program is not None and self.program.reads("oldSelf")
 
     def most(self, sizes: Sizes) -> int:
-        """What it costs at most for one value."""
+        """Return the rule's maximum estimated cost for one value."""
         return self.program.most(sizes.at) if self.program is not None else 0
 
     def most_for_message(self, sizes: Sizes) -> int:
         return self.message_program.most(sizes.at) if self.message_program is not None else 0
 
     def shown(self) -> dict[str, Any]:
-        """As messages about it show it."""
+        """Return the rule's fields as error messages show them."""
         fields = ("rule", "message", "messageExpression", "reason", "fieldPath", "optionalOldSelf")
         empty = {"reason": None, "optionalOldSelf": None}
         return {name[0].upper() + name[1:]: self._declared.get(name, empty.get(name, "")) for name in fields}
 
     def judge(self, case: Case, budget: cel.Budget) -> Finding | None:
-        """None where the rule holds."""
+        """Evaluate the rule, and return a finding, or None if it holds."""
         if self.problem:
             return Finding(case.invalid(f"rule compile error: {self.problem}"))
         if self.program is None or (self.uses_old_self and case.is_new and not self.optional):
@@ -188,7 +188,7 @@ class Rule:
         return errors.invalid_value(path, value, detail)
 
     def _told(self, case: Case, budget: cel.Budget) -> str:
-        """What messageExpression says, if it says something that can be shown."""
+        """Evaluate the messageExpression. Return "" if it fails or its result cannot be shown."""
         if self.message_program is None:
             return ""
         try:

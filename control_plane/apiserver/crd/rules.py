@@ -34,7 +34,10 @@ class Rules:
         self.empty = not self._reach(schema)
 
     def validate(self, new: Object, old: Object | None) -> list[FieldError]:
-        """What rules find wrong; of a value that is what it was, a finding may stay."""
+        """Evaluate the CEL rules on an object, and return the errors.
+
+        An error in an unchanged value may be tolerated (ratcheting).
+        """
         from control_plane.cel import Budget  # loads a compiler: only where there are rules
 
         walk = _Walk(self, Budget(RUNTIME_COST_BUDGET))
@@ -54,7 +57,7 @@ class Rules:
         return [replace(each, may_stay=False) for each in walk.found]
 
     def of(self, schema: Schema, is_root: bool) -> Sequence[Rule]:
-        """The compiled rules that stand right at a schema."""
+        """Return the compiled rules that are declared directly on a schema."""
         declared = schema.get(RULES)
         if not declared:
             return ()

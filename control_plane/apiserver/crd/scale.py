@@ -29,7 +29,7 @@ class Scale:
         self._selector_path: str = declared.get("labelSelectorPath") or ""
 
     def get(self, obj: Object) -> Object:
-        """Raises StatusError InternalError where there are no replicas."""
+        """Return an object's Scale. Raises StatusError InternalError if it has no replicas field."""
         try:
             replicas = _integer(obj, self._spec_path)
             current = _integer(obj, self._status_path)

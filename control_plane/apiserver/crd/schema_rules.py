@@ -239,7 +239,10 @@ def _has_newlines(text: str) -> bool:
 
 
 def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
-    """Defaults are valid, and nothing in them would be pruned. Where they are forbidden nobody looks at them."""
+    """Yield an error for each default that is invalid or would be pruned.
+
+    Defaults in forbidden places are not checked.
+    """
     default = schema.get("default")
     if default is not None:
         validated = {**schema, EMBEDDED: True} if is_root else schema
@@ -263,5 +266,5 @@ def _defaults(schema: Schema, path: str, is_root: bool = False) -> Errors:
 
 
 def _below(path: str, found: str) -> str:
-    """Where a finding stands: a default is validated by itself, its place comes before that."""
+    """Join a default's path and the path of an error inside it, since a default is validated by itself."""
     return path if found in ("", "<nil>") else f"{path}.{found}"

@@ -30,7 +30,7 @@ class Source:
     raw: bytes
 
     def schema(self, version: str) -> Schema:
-        """Parsed again."""
+        """Parse a version's schema afresh from the definition's JSON."""
         versions = orjson.loads(self.raw)["spec"]["versions"]
         declared: Mapping[str, Any] = next(each for each in versions if each["name"] == version)
         return (declared.get("schema") or {}).get("openAPIV3Schema") or {}

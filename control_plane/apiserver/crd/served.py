@@ -38,7 +38,7 @@ def is_served(definition: Mapping[str, Any]) -> bool:
 
 
 def served(definition: Mapping[str, Any], raw: bytes, serves: str, webhook_for: WebhookFor) -> Served:
-    """`raw` is the definition's JSON."""
+    """Build the resources, versions and converter that serve a definition. `raw` is the definition's JSON."""
     spec = definition["spec"]
     storage = next(each["name"] for each in spec["versions"] if each.get("storage"))
     name = meta.name_of(definition)
@@ -90,5 +90,7 @@ def _resource(
 
 
 def storage_resource(definition: Mapping[str, Any]) -> Resource:
-    """The resource as objects are stored, whether or not that version is served: for deleting them."""
+    """Return a definition's resource in the storage version, even if that is not served, for deleting
+    its objects.
+    """
     return served(definition, orjson.dumps(definition), "", lambda name, conversion: None).storage

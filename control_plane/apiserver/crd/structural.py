@@ -44,7 +44,7 @@ _FORBIDDEN_WHEN_NESTED = (
 
 
 def validate(schema: Schema, path: str) -> list[FieldError]:
-    """Why the root schema at `path` is not structural."""
+    """Return the errors that keep the root schema at `path` from being structural."""
     found = [*_invariants(schema, _ROOT, path), *_complete(schema, schema, path, path)]
     return sorted(found, key=str)
 
@@ -146,7 +146,7 @@ def _value_validation(
 
 
 def _nested(nested: Schema, path: str, skip_any_of: bool = False) -> Errors:
-    """A schema inside a junctor: it may restrict values, and say nothing of their shape."""
+    """Check a schema inside allOf, anyOf, oneOf or not. It may restrict values, but must not define their shape."""
     yield from _value_validation(nested, path, skip_any_of)
     if isinstance(nested.get("items"), Mapping):
         yield from _nested(nested["items"], f"{path}.items")
@@ -163,7 +163,7 @@ def _nested(nested: Schema, path: str, skip_any_of: bool = False) -> Errors:
 
 
 def _complete(nested: Schema, schema: Schema, path: str, nested_path: str) -> Errors:
-    """What junctors speak of is specified outside of them."""
+    """Check that each field named inside allOf, anyOf, oneOf or not is also specified outside."""
     for keyword in ("allOf", "anyOf", "oneOf"):
         for index, each in enumerate(nested.get(keyword) or ()):
             yield from _complete_nested(each, schema, path, f"{nested_path}.{keyword}[{index}]")

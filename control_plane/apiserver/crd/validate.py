@@ -25,7 +25,10 @@ _NATIVE_FORMATS = {"integer": "int64", "number": "float64"}
 
 
 def findings(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> list[FieldError]:
-    """Everything that is wrong with `value`, which stands at `path`; what several alternatives say is told once."""
+    """Return all validation errors of `value`, which is at `path`.
+
+    An error from several alternatives is reported once.
+    """
     return list({str(each): each for each in validate(value, schema, path, old)}.values())
 
 
@@ -51,8 +54,11 @@ def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Erro
 
 
 def unchanged(value: Any, old: Any, schema: Schema) -> bool:
-    """Whether it is what it was, in all that the schema knows: what it does not know has nothing to be compared
-    with. So a whole object, whose metadata is no schema's, has always changed."""
+    """Tell whether a value equals its old form, for ratcheting.
+
+    A field that the schema does not know cannot be compared, and counts as changed. So a whole object, whose
+    metadata is in no schema, has always changed.
+    """
     if isinstance(value, dict) and isinstance(old, dict):
         properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
         below = additional if isinstance(additional, Mapping) else None
@@ -91,7 +97,10 @@ def json_type(value: Any) -> str:
 
 
 def _type(value: Any, kind: str, schema: Schema, path: str) -> Errors:
-    """A list passes for a string that has a format: so it does with kube-apiserver."""
+    """Yield an error if a value has the wrong type.
+
+    As in kube-apiserver, a list passes for a string that has a format.
+    """
     expected: Sequence[str] = (schema["type"],) if schema.get("type") else ()
     if schema.get(INT_OR_STRING):
         expected = ("integer", "string")
@@ -116,7 +125,7 @@ def _type(value: Any, kind: str, schema: Schema, path: str) -> Errors:
 
 
 def _has_format(schema: Schema) -> bool:
-    """One that says something of the type."""
+    """Tell whether a schema has a format that is known for its type."""
     name, known = schema.get("format") or "", _NUMBER_FORMATS.get(schema.get("type") or "")
     return (
         name in known if known is not None else schema.get("type") in (None, "string") and formats.known(name)
@@ -168,7 +177,7 @@ def _unique_items(value: list[Any], wanted: bool, schema: Schema, path: str) -> 
 
 
 def _string(value: str, schema: Schema, path: str) -> Errors:
-    """One finding is told of a string, and its format's."""
+    """Yield a string's first error of length or pattern, and any error of its format."""
     most, least = schema.get("maxLength"), schema.get("minLength")
     if most is not None and len(value) > most:
         yield errors.too_long(path, most)
@@ -194,7 +203,7 @@ def _enum(value: Any, allowed: Sequence[Any], schema: Schema, path: str) -> Erro
 
 
 def _converts_to(value: Any, allowed: Any) -> bool:
-    """A fraction is compared with whole numbers by its whole part."""
+    """Tell whether a float matches an allowed integer, comparing only its whole part."""
     return isinstance(value, float) and type(allowed) is int and int(value) == allowed
 
 
@@ -239,7 +248,7 @@ def _not(value: Any, schema_not: Schema, schema: Schema, path: str) -> Errors:
 
 
 def _closest(value: Any, schemas: Sequence[Schema], path: str) -> list[FieldError] | None:
-    """The findings of the alternative with the fewest; None where one is valid."""
+    """Return the errors of the alternative that has the fewest, or None if one is valid."""
     found = [list(validate(value, each, path)) for each in schemas]
     return None if not found or not all(found) else min(found, key=len)
 

@@ -34,7 +34,7 @@ Object = dict[str, Any]
 
 class Client(Protocol):
     async def post(self, endpoint: Endpoint, review: dict[str, object], timeout_s: float) -> bytes:
-        """The body of the answer. Raises Unreachable."""
+        """Post a review to a webhook, and return the response body. Raises Unreachable."""
 
 
 class Refused(Exception):
@@ -115,7 +115,7 @@ def _failed(message: str) -> errors.StatusError:
 
 
 def read_answer(raw: bytes, uid: str, version: str) -> list[Any]:
-    """The converted objects of a ConversionReview. Raises Refused."""
+    """Return the converted objects of a ConversionReview. Raises Refused. +"""
     try:
         review = msgspec.json.decode(raw.removeprefix(codecs.BOM_UTF8), type=_Review)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -133,7 +133,10 @@ def read_answer(raw: bytes, uid: str, version: str) -> list[Any]:
 
 
 def checked(old: Object, new: Any, api_version: str) -> Object:
-    """The converted object with the metadata that is not for the webhook to change. Raises Refused."""
+    """Check a converted object, and return it with the metadata restored that a webhook must not change.
+
+    Raises Refused.
+    """
     if not isinstance(new, dict):
         raise Refused("not an object")
     if new.get("apiVersion") != api_version:

@@ -18,7 +18,10 @@ class Wish:
 
 
 def allocate(total: float, wishes: Sequence[Wish]) -> tuple[list[float], float]:
-    """What each gets, and the proportion. The sum is `total` where the bounds allow it."""
+    """Divide `total` among the demands, and return the allocations and the common proportion.
+
+    They add up to `total` if the bounds allow it.
+    """
     assert all(demand.lower <= demand.upper for demand in wishes)
     if total <= sum(demand.lower for demand in wishes):
         return [demand.lower for demand in wishes], min((_lower(demand) for demand in wishes), default=0.0)
@@ -29,7 +32,11 @@ def allocate(total: float, wishes: Sequence[Wish]) -> tuple[list[float], float]:
 
 
 def _proportion(total: float, demands: Sequence[Wish]) -> float:
-    """The sum of what all get is a piecewise linear function of the proportion, and it only grows."""
+    """Find the proportion at which the allocations add up to `total`.
+
+    Their sum is a non-decreasing, piecewise linear function of the proportion, so this interpolates between the two
+    bends around `total`.
+    """
     bends = sorted({0.0, *map(_lower, demands), *map(_upper, demands)})
     before, sum_before = bends[0], _sum(demands, bends[0])
     for bend in bends[1:]:

@@ -75,7 +75,7 @@ class Controller:
                 await asyncio.sleep(STATUS_PERIOD_S)
 
     async def _say_all(self) -> bool:
-        """Whether every schema's status is as it should be now."""
+        """Update the Dangling condition of every FlowSchema, and return whether all are up to date now."""
         self._fairness.refresh()
         names = {meta.name_of(each) for each in self._levels.objects()}
         schemas = self._schemas.objects()
@@ -124,7 +124,7 @@ async def _managed(schema: Object, changed: Object) -> Object:
 
 
 def with_condition(schema: Object, found: bool, now: str) -> Object | None:
-    """The schema with its Dangling condition; None if it has it already."""
+    """Return the FlowSchema with its Dangling condition set, or None if it is unchanged."""
     what = "and it exists" if found else "but there is no such object"
     wanted = {
         "type": "Dangling",

@@ -103,7 +103,7 @@ def _queues(level: Level) -> Iterator[Sequence[Any]]:
 
 
 def _table(rows: Sequence[Sequence[Any]]) -> str:
-    """Columns of equal width, each ended by a comma, as Go's tabwriter pads them."""
+    """Format rows as aligned columns, each ended by a comma, as Go's tabwriter pads them."""
     texts = [[str(cell) for cell in row] for row in rows]
     widths: list[int] = []
     for row in texts:

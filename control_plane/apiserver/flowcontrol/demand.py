@@ -26,7 +26,7 @@ class Integrator:
             self._highest = x
 
     def reset(self, now_s: float) -> tuple[float, float, float, float]:
-        """Maximum, average, standard deviation and length of the period that ends now."""
+        """End the current period, and return its maximum, average, standard deviation and length."""
         self._advance(now_s)
         highest, elapsed_s = self._highest, self._elapsed_s
         average = self._xdt / elapsed_s if elapsed_s > 0 else 0.0

@@ -55,7 +55,7 @@ class Watches:
         return end
 
     def interested(self, info: RequestInfo) -> int:
-        """How many a write of this object wakes."""
+        """Return how many watches a write of this object wakes."""
         count, group, resource = self._count, info.group, info.resource
         if not count:
             return 0
@@ -81,7 +81,7 @@ class Estimator:
         self._watches = watches
 
     def work(self, request: Request, info: RequestInfo, max_seats: int) -> Work:
-        """`max_seats` is the level's own bound (0: none)."""
+        """Estimate the work of a request. `max_seats` is the priority level's own bound, or 0 for none."""
         verb = info.verb
         if not info.is_resource or verb == "get":
             return ONE
@@ -119,7 +119,7 @@ def list_work(
 
 
 def _limit(request: Request) -> int:
-    """0: none, or nothing that would be accepted as one."""
+    """Return a list request's limit, or 0 if it has none or an invalid one."""
     given = request.first("limit")
     return int(given) if given.isascii() and given.isdigit() and len(given) < MAX_LIMIT_DIGITS else 0
 
@@ -132,5 +132,5 @@ def _begins_with_state(request: Request) -> bool:
 
 
 def _from_store(request: Request) -> bool:
-    """Pages after the first, and lists of an exact revision."""
+    """Tell whether a list is read from the store, as later pages and lists of an exact revision are."""
     return bool(request.first("continue")) or request.first("resourceVersionMatch") == "Exact"

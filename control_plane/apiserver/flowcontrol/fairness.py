@@ -71,7 +71,7 @@ class Seat(Admitted):
             self._ends = fairness.watches.add(info)
 
     def begun(self) -> None:
-        """What a watch begins with has been sent: from here on it takes no seat."""
+        """Release a watch's seat once its initial events have been sent."""
         ticket, self._ticket = self._ticket, None
         if ticket is not None:
             self._fairness.in_flight.leave(self._kind)
@@ -111,7 +111,10 @@ class Fairness:
         self.refresh()
 
     async def admit(self, request: Request, info: RequestInfo, user: UserInfo) -> Admitted | None:
-        """None for what takes no seat. Raises StatusError TooManyRequests."""
+        """Wait for a request's seat and return it, or None if the request needs none.
+
+        Raises StatusError TooManyRequests.
+        """
         if info.is_long_running and info.verb != "watch":
             return None
         if self._schema_cache.changed_at != self._seen[0] or self._level_cache.changed_at != self._seen[1]:
@@ -198,7 +201,7 @@ class Fairness:
     async def _wait(
         self, ticket: Ticket, level: Level, info: RequestInfo, flow: _Flow, user: UserInfo
     ) -> None:
-        """Until it is served. Raises StatusError when that takes too long."""
+        """Wait in the queue until the request is dispatched. Raises StatusError if that takes too long."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         ticket.owner = Waiting(future, info, user, flow.distinguisher)
         timed_out = False

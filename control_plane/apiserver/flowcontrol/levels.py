@@ -108,7 +108,7 @@ class Levels:
         return self._apply(now_s)
 
     def rebalance(self, now_s: float) -> list[Ticket]:
-        """At the end of a period: seats go where they were asked for."""
+        """Redistribute the seats by demand at the end of a period, and return the requests that can start now."""
         for name in [name for name, each in self.by_name.items() if each.quiescing and each.queues.is_idle]:
             del self.by_name[name]
         for level in self.by_name.values():
@@ -137,7 +137,7 @@ class Levels:
         return served
 
     def _limits(self) -> dict[str, int]:
-        """What each level may use until the next period."""
+        """Return how many seats each priority level may use until the next period."""
         limits: dict[str, int] = {}
         remaining = sum(level.nominal for level in self.by_name.values())
         limited: list[Level] = []
@@ -166,5 +166,5 @@ class Levels:
 
 
 def _least(level: Level) -> int:
-    """What the level keeps whatever others ask for: of its own seats, those that it has used of late."""
+    """Return the seats that a level keeps whatever others demand: those of its own that it has used recently."""
     return max(level.lower, min(level.nominal, level.stats.high_watermark))

@@ -31,7 +31,10 @@ class Storage(Protocol):
 
 
 async def maintain(storage: Storage, levels: Sequence[Object], schemas: Sequence[Object]) -> None:
-    """`levels` and `schemas` are what there is. Raises StoreError. Safe on several replicas at once."""
+    """Create or update the default priority levels and FlowSchemas, and remove outdated defaults.
+
+    `levels` and `schemas` are the existing ones. Several replicas may do this at once. Raises StoreError.
+    """
     present = {LEVELS: levels, SCHEMAS: schemas}
     wanted = {
         LEVELS: (bootstrap.mandatory_levels(), bootstrap.suggested_levels()),
@@ -49,7 +52,7 @@ async def maintain(storage: Storage, levels: Sequence[Object], schemas: Sequence
 
 
 async def _ensure(storage: Storage, resource: str, wanted: Object, *, mandatory: bool) -> None:
-    """Another replica that was faster has done the same."""
+    """Create or update one default object. A conflict is ignored, since another replica has then done the same."""
     try:
         current = await storage.get(GROUP, resource, "", wanted["metadata"]["name"])
         if current is None:
@@ -70,7 +73,7 @@ async def _remove(storage: Storage, resource: str, name: str) -> None:
 
 
 def updated(current: Object, wanted: Object, *, mandatory: bool) -> Object | None:
-    """`current` as it should be; None if it is."""
+    """Return `current` updated from the default object, or None if it needs no change."""
     annotated = meta.annotations(current).get(AUTO_UPDATE)
     generation = int(current["metadata"].get("generation") or 1)
     if mandatory or annotated == "true":
@@ -89,7 +92,7 @@ def updated(current: Object, wanted: Object, *, mandatory: bool) -> Object | Non
 
 
 def _spec(current: Object, wanted: Object) -> Object:
-    """The exempt level's shares are its administrator's."""
+    """Return the wanted spec, keeping the shares that an administrator has set for the exempt level."""
     spec: Object = wanted["spec"]
     if spec.get("type") != "Exempt":
         return spec

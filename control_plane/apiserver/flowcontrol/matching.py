@@ -16,13 +16,15 @@ _ALL = "*"
 
 
 def matcher(schema: Object) -> Matches:
-    """Whether a request matches one of the rules: a subject, and a rule of its kind (resource or not)."""
+    """Return a function that tells whether a request matches a FlowSchema: a subject, and a resource or
+    non-resource rule.
+    """
     rules = [_Rule(rule) for rule in schema["spec"].get("rules") or ()]
     return lambda user, info: any(rule.matches(user, info) for rule in rules)
 
 
 def distinguisher(schema: Object, user: UserInfo, info: RequestInfo) -> str:
-    """What tells the flows of one schema apart."""
+    """Return the value that tells a FlowSchema's flows apart: the user, the namespace or ""."""
     match (schema["spec"].get("distinguisherMethod") or {}).get("type"):
         case "ByUser":
             return user.name
@@ -85,7 +87,10 @@ def _matches_path(rule: Object, info: RequestInfo) -> bool:
 
 
 def _covers(urls: Iterable[str], path: str) -> bool:
-    """A URL covers what lies below it, with a star at its end or without."""
+    """Tell whether one of the URLs covers a path.
+
+    A URL covers everything below it, with or without a final star.
+    """
     return any(
         url in (_ALL, path) or path.startswith(url.removesuffix(_ALL).rstrip("/") + "/") for url in urls
     )

@@ -102,14 +102,20 @@ class QueueSet:
         return not self.executing and self.waiting == 0 and self.seats_in_use == 0
 
     def configure(self, queues: int, max_length: int, limit: int, now_s: float) -> list[Ticket]:
-        """What waits in a queue that there is no longer is still served."""
+        """Change the queues and the limit, and return the requests that can start now.
+
+        Requests in a removed queue are still served.
+        """
         self._sync(now_s)
         self._wanted, self.limit = queues, limit
         self._max_length = max_length
         return self._dispatch(now_s)
 
     def start(self, ticket: Ticket, hand: Sequence[int], now_s: float) -> State:
-        """`ticket.state` says the same afterwards. Who is dealt no hand has no queue to wait in."""
+        """Start, queue or reject a request, and return its state, which is also in `ticket.state`.
+
+        With an empty hand it has no queue to wait in.
+        """
         ticket.arrived_s = now_s
         if not hand:
             if self._wanted != UNLIMITED and not self._fits(ticket.seats):
@@ -134,7 +140,10 @@ class QueueSet:
         return ticket.state
 
     def finish(self, ticket: Ticket, now_s: float) -> list[Ticket]:
-        """Its service has ended; the seats are free at once, or for `release` when it lingers."""
+        """End a request's execution, and return the requests that can start now.
+
+        If it lingers, its seats stay taken until `release`.
+        """
         assert ticket.state is State.EXECUTING
         ticket.state = State.FINISHED
         del self.executing[ticket]
@@ -150,7 +159,7 @@ class QueueSet:
         return [] if ticket.linger_s > 0 else self.release(ticket, now_s)
 
     def release(self, ticket: Ticket, now_s: float) -> list[Ticket]:
-        """Its seats are free; what can be served now."""
+        """Free a request's seats, and return the requests that can start now."""
         self.seats_in_use -= ticket.seats
         ticket.tally.executing_seats -= ticket.seats
         if ticket.queue is not None:
@@ -159,7 +168,7 @@ class QueueSet:
         return self._dispatch(now_s) if self.waiting else []
 
     def cancel(self, ticket: Ticket, now_s: float, *, timed_out: bool) -> list[Ticket]:
-        """It waits no longer. Who stood behind it may be served now."""
+        """Remove a waiting request from its queue, and return the requests that can start now."""
         if ticket.state is not State.WAITING or ticket.queue is None:
             return []
         self._sync(now_s)
@@ -184,13 +193,16 @@ class QueueSet:
         return State.REJECTED
 
     def _fits(self, seats: int) -> bool:
-        """A request wider than the level is served when nothing else is."""
+        """Tell whether so many seats are free.
+
+        A request wider than the level fits when nothing else is executing.
+        """
         if seats > self.limit:
             return not self.executing
         return self.seats_in_use + seats <= self.limit
 
     def _shortest(self, hand: Sequence[int]) -> Queue:
-        """That with the least work waiting; ties are broken in turn."""
+        """Return the hand's queue with the least work waiting. Ties are broken round-robin."""
         self._enqueued += 1
         size, best = len(hand), None
         for offset in range(size):

@@ -10,7 +10,10 @@ import hashlib
 
 
 def deal(hash_value: int, deck_size: int, hand_size: int) -> tuple[int, ...]:
-    """`hand_size` different cards out of `range(deck_size)`."""
+    """Deal `hand_size` different cards out of `range(deck_size)` from a hash, for shuffle sharding.
+
+    The hash is read as digits of a mixed radix, and each digit picks one of the cards that remain.
+    """
     assert 0 < hand_size <= deck_size
     digits: list[int] = []
     hand: list[int] = []

@@ -32,8 +32,10 @@ Object = dict[str, Any]
 
 
 async def applied(ctx: Context, patch_body: bytes, live: Object | None, options: WriteOptions) -> Object:
-    """The object (of the request's version) with the configuration of the body applied. Raises
-    StatusError."""
+    """Apply the body's configuration to the live object, and return the result in the request's version.
+
+    Raises StatusError.
+    """
     config, has_duplicates = _read(patch_body, ctx.resource.gvk)
     check_manager(options)
     node = patch_schema.node_of(ctx.resource)
@@ -59,7 +61,7 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
 
 
 async def create(ctx: Context, patch_body: bytes, options: WriteOptions) -> Object:
-    """The object that the configuration describes, as it is stored. Raises StatusError."""
+    """Create the object that an apply configuration describes, and return it as stored. Raises StatusError."""
     await _check_may_create(ctx)
     made = await applied(ctx, patch_body, None, options)
     uid = meta.uid_of(made)
@@ -74,7 +76,7 @@ async def create(ctx: Context, patch_body: bytes, options: WriteOptions) -> Obje
 
 
 def is_absent(ctx: Context, error: StatusError) -> bool:
-    """Whether it is the object itself that was not found."""
+    """Tell whether an error says that the request's object itself was not found."""
     details = error.details or {}
     same = (details.get("kind"), details.get("name")) == (ctx.resource.resource, ctx.info.name)
     return errors.is_not_found(error) and same and not ctx.info.subresource
@@ -106,7 +108,7 @@ def _check_declared(ctx: Context, config: Object, node: Node | None) -> None:
 
 
 def _check_duplicates(ctx: Context, patch_body: bytes, options: WriteOptions) -> None:
-    """Raises StatusError BadRequest, or warns, of keys that stand there twice."""
+    """Warn of duplicate keys in the body, or raise StatusError BadRequest under strict field validation."""
     _, duplicates = parse_yaml(patch_body)
     if not duplicates or options.field_validation == IGNORE:
         return
@@ -119,7 +121,7 @@ def _check_duplicates(ctx: Context, patch_body: bytes, options: WriteOptions) ->
 
 
 def read(patch_body: bytes, gvk: GVK) -> Object:
-    """The configuration. Raises StatusError BadRequest for what is none, or one of another kind."""
+    """Parse an apply configuration. Raises StatusError BadRequest if it is malformed or of another kind."""
     return _read(patch_body, gvk)[0]
 
 
@@ -152,7 +154,7 @@ def _parse(patch_body: bytes) -> tuple[Any, list[str]]:
 
 
 def _reset(ctx: Context) -> Paths:
-    """The fields that this endpoint does not write."""
+    """Return the fields that this endpoint does not write. +"""
     if ctx.info.subresource in ("status", "approval"):
         kept = () if ctx.resource.custom else strategy_for(ctx.resource).kept_by_status
         return frozenset({("f:spec",), *(("f:metadata", f"f:{key}") for key in kept)})

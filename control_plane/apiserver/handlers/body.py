@@ -37,14 +37,17 @@ async def read_body(ctx: Context) -> bytes:
 
 
 async def read_object(ctx: Context, gvk: GVK, field_validation: str) -> Object:
-    """The body as an object of `gvk`. Raises StatusError."""
+    """Read and decode the request body as an object of `gvk`. Raises StatusError."""
     body = await read_body(ctx)
     obj, problems = parse(ctx, body, gvk)
     return checked(ctx, obj, gvk, field_validation, problems, body)
 
 
 def parse(ctx: Context, body: bytes, gvk: GVK) -> tuple[Object, list[str]]:
-    """The body as it stands, with apiVersion and kind, and the duplicate fields found."""
+    """Parse the body without applying its schema.
+
+    Return the object, with apiVersion and kind, and its duplicate fields.
+    """
     if (codec := codecs.BY_CONTENT_TYPE.get(ctx.request.content_type())) is None:
         raise errors.unsupported_media_type(codecs.MEDIA_TYPES)
     obj, problems = _decode(codec, body, gvk[2])
@@ -55,7 +58,7 @@ def parse(ctx: Context, body: bytes, gvk: GVK) -> tuple[Object, list[str]]:
 def checked(
     ctx: Context, obj: Object, gvk: GVK, field_validation: str, problems: list[str], body: bytes = b""
 ) -> Object:
-    """The object as Go's decoder would leave it. Raises StatusError BadRequest."""
+    """Normalize an object as Go's decoder would, and apply the field validation. Raises StatusError BadRequest."""
     try:
         obj, unknown = normalized(ctx, obj, gvk)
     except DecodeError as error:
@@ -69,7 +72,7 @@ def checked(
 
 
 def normalized(ctx: Context, obj: Object, gvk: GVK) -> tuple[Object, list[str]]:
-    """The object by its kind's schema, and the fields that the schema does not know. Raises DecodeError."""
+    """Decode an object by its kind's schema, and return it with the unknown fields. Raises DecodeError."""
     custom = ctx.resource.custom_kind
     if custom is not None and gvk == ctx.resource.gvk:
         found = custom.decode(obj)
@@ -153,12 +156,18 @@ def _check_kind(obj: Object, gvk: GVK) -> None:
 
 
 def fill_kind(obj: Object, gvk: GVK) -> None:
-    """A patched object keeps its kind. Raises StatusError BadRequest."""
+    """Check that a patched object keeps its kind, and fill that in if it is missing.
+
+    Raises StatusError BadRequest.
+    """
     _check_kind(obj, gvk)
 
 
 def parse_delete_options(ctx: Context, body: bytes) -> Object:
-    """DeleteOptions, of any group version, with its fields of their types. Raises StatusError BadRequest."""
+    """Decode a body as DeleteOptions of any group version, checking the fields' types.
+
+    Raises StatusError BadRequest.
+    """
     kind = "DeleteOptions"
     obj, _ = _decode(codecs.BY_CONTENT_TYPE.get(ctx.request.content_type(), codecs.DEFAULT), body, kind)
     if obj.get("kind") not in (None, "", kind):

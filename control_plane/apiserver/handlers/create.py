@@ -30,7 +30,7 @@ async def create(ctx: Context) -> Response:
 
 
 async def create_object(ctx: Context, obj: Object, options: WriteOptions) -> Object:
-    """Carry a decoded object of the request's version to the store; the object as it is stored."""
+    """Default, admit, validate and store a decoded object of the request's version, and return it as stored."""
     rules.default(ctx.resource, obj, managers.is_apply(ctx))
     if not obj["metadata"].keys().isdisjoint(lifecycle.DELETION):  # nobody is to own them
         lifecycle.clear_server_fields(obj)

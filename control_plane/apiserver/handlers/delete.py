@@ -82,7 +82,10 @@ async def read_options(ctx: Context) -> DeleteOptions:
 
 
 async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool = False) -> write.Outcome:
-    """`admitted`: nobody is asked, as when the server cleans up after a definition."""
+    """Delete an object, or mark it for deletion.
+
+    `admitted` skips admission, as when the server cleans up after a definition.
+    """
     goes_next = False
 
     async def change(current: Stored) -> write.Plan:
@@ -106,7 +109,10 @@ async def delete_object(ctx: Context, options: DeleteOptions, *, admitted: bool 
 
 
 async def _remove_marked(ctx: Context, marked: Object) -> write.Outcome:
-    """The second write of a pod's immediate deletion. It does not matter who else has removed the pod meanwhile."""
+    """Remove a marked pod, as the second write of its immediate deletion.
+
+    It is no error if somebody else removed it first.
+    """
 
     async def change(current: Stored) -> write.Plan:
         # `balsa restore` may have brought the pod back under its uid.

@@ -21,7 +21,7 @@ async def get(ctx: Context) -> Response:
 
 
 async def read_raw(ctx: Context, resource_version: str = "") -> bytes:
-    """The object's JSON in the storage version. Raises StatusError NotFound."""
+    """Read an object's JSON in the storage version. Raises StatusError NotFound."""
     core, info = ctx.core, ctx.info
     if resource_version:
         wanted = parse_resource_version(resource_version)

@@ -44,7 +44,7 @@ def generated_name(base: str, random_source: random.Random | None = None) -> str
 
 
 def begin(obj: Object, uid: str, now_s: float) -> None:
-    """The metadata of a new object."""
+    """Set the uid and creation time of a new object, and clear the other metadata that only the server sets."""
     metadata = obj["metadata"]
     for field in _SET_BY_SERVER:
         metadata.pop(field, None)
@@ -69,7 +69,7 @@ def carry_over(new: Object, old: Object) -> None:
 
 
 def may_be_removed(obj: Object) -> bool:
-    """Whether an update left nothing that holds a marked object."""
+    """Tell whether an object is marked for deletion and no finalizer or grace period holds it any more."""
     metadata = obj["metadata"]
     if not metadata.get("deletionTimestamp") or metadata.get("finalizers"):
         return False
@@ -88,7 +88,7 @@ class Deletion:
 
 
 def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: float) -> Deletion:
-    """What deleting `obj` (a copy of the caller's own) comes to."""
+    """Decide whether a delete request removes or only marks `obj`, which must be the caller's own copy."""
     metadata = obj["metadata"]
     finalizers = _finalizers(obj, strategy, options)
     was_marked = bool(metadata.get("deletionTimestamp"))
@@ -147,7 +147,7 @@ def _shortens(metadata: Object, options: DeleteOptions, grace_s: int) -> bool:
 
 
 def _finalizers(obj: Object, strategy: Strategy, options: DeleteOptions) -> list[str]:
-    """The finalizers with those of the garbage collector as the propagation policy wants them."""
+    """Return an object's finalizers, with those of the garbage collector set by the propagation policy."""
     current: list[str] = obj["metadata"].get("finalizers") or []
     policy = options.propagation or _default_policy(current, strategy)
     others = [each for each in current if each not in (ORPHAN_FINALIZER, FOREGROUND_FINALIZER)]
@@ -159,7 +159,9 @@ def _finalizers(obj: Object, strategy: Strategy, options: DeleteOptions) -> list
 
 
 def _default_policy(current: list[str], strategy: Strategy) -> str:
-    """Without a policy an earlier one stays, then the kind's own is taken."""
+    """Return the propagation policy for a request without one: that of an earlier request, or else the kind's
+    default.
+    """
     if ORPHAN_FINALIZER in current:
         return ORPHAN
     if FOREGROUND_FINALIZER in current:

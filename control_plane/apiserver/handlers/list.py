@@ -76,7 +76,10 @@ def selection_of(ctx: Context, options: ListOptions) -> Selection:
 
 
 async def page_of(ctx: Context, options: ListOptions, chosen: Selection) -> Page:
-    """In the version that objects are worked on in. Raises StatusError (410 for what is compacted)."""
+    """Read one page of a list, in the version that handlers work on.
+
+    Raises StatusError, with 410 for a compacted revision.
+    """
     core = ctx.core
     if options.continue_token:
         return await _continued(ctx, options, chosen)
@@ -180,7 +183,7 @@ async def _from_store(
 
 
 async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[tuple[str, Entry]]:
-    """What the store holds, in the version that was asked for."""
+    """Convert objects read from the store to the requested version."""
     normal, group, resource = ctx.core.feed.normal, ctx.resource.storage_group, ctx.resource.resource
     entries = [Entry(normal(group, resource, stored), changed_at) for _, stored, changed_at in found]
     shown = await conversion.working_entries(ctx.resource, entries)
@@ -221,7 +224,7 @@ def _of_parts(ctx: Context, parts: Sequence[bytes | memoryview], content_type: s
 
 
 async def _in_turns(raws: Sequence[bytes], make: Callable[[bytes], Object]) -> list[Object]:
-    """What is made of each object: a page may be of a hundred MiB."""
+    """Apply `make` to each object, yielding to the event loop in between, since a page may have a hundred MiB."""
     made, turns = [], Turns()
     for raw in raws:
         made.append(make(raw))

@@ -87,7 +87,7 @@ def _now(ctx: Context) -> str:
 
 
 def _from_user_agent(ctx: Context) -> str:
-    """`kubectl/v1.33.0 (linux/amd64) …` manages as `kubectl`."""
+    """Derive the field manager from the user agent: `kubectl/v1.33.0 (linux/amd64) …` becomes `kubectl`."""
     agent = str(ctx.request.headers.get("User-Agent", ""))
     name = agent.partition("/")[0][:MAX_MANAGER_CHARS]
     return (name if name.isprintable() else "".join(filter(str.isprintable, name))) or "unknown"

@@ -63,7 +63,10 @@ _INTEGER = re.compile(r"[+-]?[0-9]{1,40}", re.ASCII)
 
 
 def write_options(request: Request, kind: str) -> WriteOptions:
-    """`kind`: CreateOptions, UpdateOptions or PatchOptions, for the words of an error."""
+    """Parse a write request's query options.
+
+    `kind` is CreateOptions, UpdateOptions or PatchOptions, and appears in errors.
+    """
     if not request.raw_query:
         return WriteOptions()
     problems = [
@@ -83,7 +86,7 @@ def write_options(request: Request, kind: str) -> WriteOptions:
 
 
 def delete_options(request: Request, body: dict[str, Any] | None) -> DeleteOptions:
-    """From the body when there is one, else from the query. Raises StatusError."""
+    """Parse the delete options from the body if there is one, or else from the query. Raises StatusError."""
     fields = dict(body) if body is not None else _delete_fields(request)
     dry_run = fields.get("dryRun") or []
     problems = _dry_run_problems(dry_run if isinstance(dry_run, list) else [str(dry_run)])
@@ -148,7 +151,9 @@ def list_options(request: Request) -> ListOptions:
 
 
 def check_list(options: ListOptions, watch: bool) -> None:
-    """The combinations that mean nothing (apimachinery's ValidateListOptions). Raises StatusError Invalid."""
+    """Raise StatusError Invalid for meaningless combinations of list options, as apimachinery's ValidateListOptions
+    does.
+    """
     problems: list[FieldError] = []
     match, version = options.resource_version_match, options.resource_version
     forbidden = errors.forbidden_field
@@ -184,7 +189,7 @@ def _match_problems(match: str, version: str, token: str) -> list[FieldError]:
 
 
 def parse_resource_version(text: str) -> int:
-    """0 for an unset one. Raises StatusError."""
+    """Parse a resourceVersion, returning 0 if it is unset. Raises StatusError."""
     if not text:
         return 0
     if not text.isascii() or not text.isdigit() or len(text) > 20:
@@ -223,7 +228,7 @@ def _flag(request: Request, name: str) -> bool:
 
 
 def _integer(name: str, text: str) -> int:
-    """What Go's ParseInt takes for 64 bits."""
+    """Parse an integer as Go's ParseInt does for 64 bits."""
     if not _INTEGER.fullmatch(text):
         raise _bad_integer(name, text)
     number = int(text)

@@ -52,7 +52,7 @@ async def apply(
 
 
 async def patched(ctx: Context, patch_body: bytes, stored: Object, options: WriteOptions) -> Object:
-    """The patched object, in the storage version. Raises StatusError."""
+    """Apply a patch to a stored object, and return the result in the storage version. Raises StatusError."""
     resource = ctx.resource
     served = conversion.to_version(stored, resource)
     if is_apply(ctx):

@@ -36,7 +36,10 @@ class AppArmorProfiles(Plugin):
 
 
 def _take(container: Object, annotation: str, of_pod: Object | None) -> bool:
-    """True where the annotation says what no field says."""
+    """Copy an AppArmor annotation into a container's field.
+
+    Return True if the annotation said something that no field did.
+    """
     context = container.get("securityContext") or {}
     if context.get("appArmorProfile"):
         return False

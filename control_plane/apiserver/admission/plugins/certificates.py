@@ -96,7 +96,7 @@ class CertificateSubjectRestriction(Plugin):
 
 
 def requested_organizations(spec: Object) -> list[str] | None:
-    """The organizations of the request's subject; None if it cannot be read."""
+    """Return the organizations in a signing request's subject, or None if it cannot be parsed."""
     try:
         request = x509.load_pem_x509_csr(base64.b64decode(spec.get("request") or ""))
     except (ValueError, TypeError):
@@ -106,7 +106,7 @@ def requested_organizations(spec: Object) -> list[str] | None:
 
 
 async def _may(authorizer: Authorizer, user: UserInfo, verb: str, signer: str) -> bool:
-    """The signer by its full name, or `<domain>/*`."""
+    """Tell whether the user is authorized for a signer, by its full name or by `<domain>/*`."""
     for name in (signer, signer.partition("/")[0] + "/*"):
         decision, _ = await authorizer.authorize(Attributes(user, verb, GROUP, "*", "signers", name=name))
         if decision is Decision.ALLOW:

@@ -35,5 +35,8 @@ def add_default_tolerations(spec: Object) -> None:
 
 
 def _tolerates(toleration: Object, key: str) -> bool:
-    """Any toleration of the taint counts, whatever its seconds; an empty key or effect means all."""
+    """Tell whether a toleration covers this NoExecute taint, for however long.
+
+    An empty key or effect matches all.
+    """
     return toleration.get("key") in (key, "", None) and toleration.get("effect") in ("NoExecute", "", None)

@@ -39,7 +39,7 @@ class DeviceAdminAccess(Plugin):
 
 
 def asked_at(request: AdmissionRequest) -> str:
-    """The field that newly asks for the access; "" for none."""
+    """Return the path of the field that newly requests admin access, or "" if none does."""
     if request.group != GROUP or request.resource not in _SPECS or request.object is None:
         return ""
     if request.operation is Operation.CREATE and not request.subresource:

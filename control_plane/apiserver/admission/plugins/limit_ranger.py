@@ -49,7 +49,9 @@ def _concerns(request: AdmissionRequest) -> bool:
 
 
 def set_defaults(pod: Object, limit_range: Object) -> None:
-    """What containers leave open is set, and noted in an annotation."""
+    """Fill in a LimitRange's default requests and limits where containers have none, and list them in an
+    annotation.
+    """
     limits: dict[str, str] = {}
     requests: dict[str, str] = {}
     for item in _items(limit_range, "Container"):
@@ -77,7 +79,7 @@ def _fill(container: Object, field: str, defaults: dict[str, str]) -> list[str]:
 
 
 def violations(resource: str, obj: Object, limit_range: Object) -> Iterator[str]:
-    """Every bound that the object breaks, in the words of Kubernetes."""
+    """Yield a message, worded as in Kubernetes, for each bound of the LimitRange that the object violates."""
     spec = obj.get("spec") or {}
     if resource == "persistentvolumeclaims":
         requests = pod_resources.parse((spec.get("resources") or {}).get("requests"))

@@ -31,8 +31,10 @@ class NamespaceLifecycle(Plugin):
             raise _terminating(request)
 
     async def _namespace(self, name: str) -> Object:
-        """From the cache, or from the store if it is too new for that. One that is about to go may still look
-        alive here; the namespace controller deletes what slipped in."""
+        """Get a namespace from the cache, or from the store if it is too new to be cached.
+
+        One that has just begun to terminate may still look active; the namespace controller deletes what slips in.
+        """
         namespace = self._reader.get("", "namespaces", "", name)
         if namespace is None:
             namespace = await self._reader.get_live("", "namespaces", "", name)

@@ -182,7 +182,9 @@ class NodeRestriction(Plugin):
                 raise forbidden(request, f'audience "{audience}" not found in pod spec volume')
 
     def _audiences(self, pod: Object) -> Iterable[str]:
-        """For whom the pod's volumes ask tokens: itself, and CSI drivers on its behalf."""
+        """Yield the audiences of the tokens that a pod's volumes request, and that CSI drivers request on its
+        behalf.
+        """
         for volume in meta.nested(pod, "spec", "volumes", default=None) or ():
             for source in (volume.get("projected") or {}).get("sources") or ():
                 if "serviceAccountToken" in source:
@@ -193,7 +195,7 @@ class NodeRestriction(Plugin):
                 yield requested.get("audience") or ""
 
     def _drivers(self, pod: Object) -> Iterable[str]:
-        """The CSI drivers of its volumes, named by the pod or by what its claims are bound to."""
+        """Yield the CSI drivers of a pod's inline volumes and of the volumes that its claims are bound to."""
         for volume in meta.nested(pod, "spec", "volumes", default=None) or ():
             yield meta.nested(volume, "csi", "driver", default="")
         for name in pod_references.claims(pod):
@@ -257,7 +259,7 @@ def _node_update(node: str, request: AdmissionRequest, new: Object, old: Object)
 
 
 def forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> list[str]:
-    """The labels that differ and that a kubelet must not touch."""
+    """Return the changed labels that a kubelet must not set."""
     changed = (key for key in new.keys() | old.keys() if new.get(key) != old.get(key))
     return sorted(key for key in changed if not _kubelet_may_set(key))
 

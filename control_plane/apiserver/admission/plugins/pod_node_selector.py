@@ -44,7 +44,7 @@ class PodNodeSelector(Plugin):
 
 
 def parse_selector(text: str) -> dict[str, str] | None:
-    """`a=b,c=d`; None if it is something else."""
+    """Parse a selector such as `a=b,c=d`. Return None if it has another form."""
     found: dict[str, str] = {}
     for part in filter(None, (each.strip() for each in text.split(","))):
         key, equals, value = part.partition("=")

@@ -126,8 +126,10 @@ class PodSecurity(Plugin):
 
 
 def policies_of(labels: Mapping[str, str]) -> tuple[dict[str, Policy], list[errors.FieldError]]:
-    """Each mode's policy, and what is wrong with the labels: then `enforce` is strict and the others are
-    open."""
+    """Return each mode's policy from a namespace's labels, and the labels' errors.
+
+    An invalid level means restricted for `enforce`, and privileged for the other modes.
+    """
     found: dict[str, Policy] = {}
     problems: list[errors.FieldError] = []
     for mode in MODES:
@@ -163,7 +165,7 @@ def _is_stricter(new: Policy, old: Policy) -> bool:
 
 
 def _is_significant(request: AdmissionRequest) -> bool:
-    """Whether an update touches what a pod may be refused for."""
+    """Tell whether an update changes something for which a pod may be rejected."""
     new, old = ((o or {}).get("spec") or {} for o in (request.object, request.old_object))
     return [_essence(c) for c in wording.containers(new)] != [_essence(c) for c in wording.containers(old)]
 

@@ -63,7 +63,7 @@ class Priority(Plugin):
         _settle(request, spec, "preemptionPolicy", policy, "string value of PreemptionPolicy")
 
     def _default(self) -> Object | None:
-        """The lowest of the default classes: there can be two for a moment."""
+        """Return the default PriorityClass with the lowest value, since there can briefly be two."""
         defaults = [c for c in self._reader.list(GROUP, "priorityclasses") if c.get("globalDefault")]
         return min(defaults, key=lambda c: int(c.get("value") or 0), default=None)
 

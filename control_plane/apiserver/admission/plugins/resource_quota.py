@@ -56,7 +56,7 @@ class ResourceQuota(Plugin):
         return sorted(map(self._newest, found), key=meta.name_of)
 
     def _newest(self, cached: Object) -> Object:
-        """What this replica wrote last, while the cache has not caught up with it."""
+        """Return the cached quota, or the version that this replica wrote last if the cache has not caught up."""
         written = self._written.get((meta.namespace_of(cached), meta.name_of(cached)))
         if written is None or meta.uid_of(written) != meta.uid_of(cached):
             return cached
@@ -86,7 +86,10 @@ class ResourceQuota(Plugin):
     def _charged(
         self, request: AdmissionRequest, quota: Object, new: Resources, now_s: float
     ) -> Object | None:
-        """The quota after this request; None if it has no part in it. Raises StatusError Forbidden."""
+        """Return the quota charged with this request, or None if it is not affected.
+
+        Raises StatusError Forbidden.
+        """
         group, resource, obj = request.group, request.resource, request.object or {}
         names = (quota.get("spec") or {}).get("hard") or {}
         if not any(ledger.counts_in(name, group, resource) for name in names):
@@ -108,7 +111,10 @@ class ResourceQuota(Plugin):
         return charged
 
     def _delta(self, request: AdmissionRequest, quota: Object, new: Resources, now_s: float) -> Resources:
-        """For an update what it adds, if the object counted before."""
+        """Return the usage to charge.
+
+        For an update of an object that already counted, that is only the increase.
+        """
         old = request.old_object
         if request.operation is not Operation.UPDATE or old is None:
             return new

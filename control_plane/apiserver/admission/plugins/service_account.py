@@ -83,7 +83,10 @@ class ServiceAccount(Plugin):
 
 
 def should_automount(account: Object, spec: Object) -> bool:
-    """The pod decides, else the account, else yes."""
+    """Tell whether to mount the token.
+
+    The pod's setting wins over the account's, and the default is to mount it.
+    """
     for wanted in (spec.get("automountServiceAccountToken"), account.get("automountServiceAccountToken")):
         if wanted is not None:
             return bool(wanted)
@@ -136,7 +139,7 @@ def _check_mirror(request: AdmissionRequest, spec: Object) -> None:
 
 
 def _check_secrets(request: AdmissionRequest, account: Object, spec: Object) -> None:
-    """An account that is limited to its secrets: the pod may use no others."""
+    """Reject a pod that uses a secret which its service account does not list."""
     mountable = {s.get("name") for s in account.get("secrets") or ()}
     pulling = {s.get("name") for s in account.get("imagePullSecrets") or ()}
     who = f"service account {meta.name_of(account)} does not reference that"

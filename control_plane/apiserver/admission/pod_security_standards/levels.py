@@ -28,13 +28,15 @@ class Check:
 
 
 def evaluate(level: str, minor: int, metadata: Object, spec: Object) -> list[tuple[str, str]]:
-    """What the level finds wrong with the pod, as (reason, detail); nothing means allowed."""
+    """Return the pod's violations of a level, each as reason and detail. An empty list means that it is allowed."""
     found = (check.function(metadata, spec) for check in applicable(level, minor))
     return [finding for finding in found if finding is not None]
 
 
 def applicable(level: str, minor: int) -> list[Check]:
-    """The newest form of each check that the level has in that version: baseline first, then by name."""
+    """Return the newest form of each check that a level has in this version, baseline checks first and then by
+    name.
+    """
     if level == PRIVILEGED:
         return []
     chosen: dict[str, Check] = {}
@@ -119,7 +121,7 @@ CHECKS: tuple[Check, ...] = (
 
 
 def pod_of(obj: Object, kind: str) -> tuple[Object, Object] | None:
-    """The metadata and spec of the pod that an object is or makes; None if it makes none."""
+    """Return the metadata and spec of a pod or of a workload's pod template, or None if there is no template."""
     if kind == "pods":
         return meta.metadata(obj), obj.get("spec") or {}
     spec = obj.get("spec") or {}

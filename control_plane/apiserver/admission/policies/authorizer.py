@@ -61,7 +61,7 @@ class Asking:
 
 
 def _now(coroutine: Coroutine[Any, Any, tuple[Decision, str]]) -> tuple[Decision, str]:
-    """The result of a coroutine that does not wait. Raises _Waits."""
+    """Run a coroutine synchronously and return its result. Raises _Waits if it would have to wait."""
     try:
         coroutine.send(None)
     except StopIteration as done:

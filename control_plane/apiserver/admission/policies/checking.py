@@ -22,8 +22,10 @@ Object = dict[str, Any]
 
 
 def check(request: AdmissionRequest) -> None:
-    """Raises StatusError Invalid for an object of this group whose expressions do not compile. What was there
-    before an update may stay."""
+    """Raise StatusError Invalid for a policy or webhook configuration whose expressions do not compile.
+
+    Expressions that were there before an update may stay.
+    """
     obj, old = request.object or {}, request.old_object or {}
     if request.resource.endswith("webhookconfigurations"):
         found = list(_webhooks(obj))

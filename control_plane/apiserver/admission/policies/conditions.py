@@ -30,7 +30,10 @@ class ConditionFailed(Exception):
 
 
 def all_hold(conditions: Sequence[Expression], values: Mapping[str, Any]) -> bool:
-    """One that is false decides, even when another fails. Raises ConditionFailed."""
+    """Tell whether all match conditions hold.
+
+    A false one decides even if another fails; otherwise a failure raises ConditionFailed.
+    """
     budget = cel.Budget(MATCH_CONDITIONS_LIMIT)
     failures: list[str] = []
     for condition in conditions:
@@ -89,7 +92,7 @@ def compile_condition(text: str) -> Expression:
 
 
 async def namespace_for(request: AdmissionRequest, reader: Reader) -> dict[str, Any] | None:
-    """The namespace that expressions see: none for a Namespace itself. Raises StatusError."""
+    """Return the namespace that expressions see, which is None for a Namespace itself. Raises StatusError."""
     if (request.group, request.resource) == ("", "namespaces"):
         return None
     return await scoping.namespace_of(request, reader)

@@ -74,7 +74,7 @@ class Policies(Generic[T]):
         self._policies: tuple[Policy[T], ...] = ()
 
     def current(self) -> tuple[Policy[T], ...]:
-        """Those that are bound."""
+        """Return the policies that have a binding."""
         bindings = self._reader.list(GROUP, self._resources[1])
         policies = self._reader.list(GROUP, self._resources[0]) if bindings else ()
         if policies is not self._seen[0] or bindings is not self._seen[1]:

@@ -41,7 +41,9 @@ class ValidatingPolicies(Plugin):
         self._dependencies = dependencies
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """The plugin also checks the expressions of what is written to its own group."""
+        """Run the plugin if any policy exists, or if the request writes to its own group, whose expressions it
+        checks.
+        """
         if request.group == GROUP or self._dependencies.reader.list(GROUP, "validatingadmissionpolicies"):
             await self._plugin.validate(request)
 

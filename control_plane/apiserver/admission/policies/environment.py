@@ -37,7 +37,7 @@ async def values(
     authorizer: Authorizer,
     params: Object | None = None,
 ) -> dict[str, Any]:
-    """Raises StatusError for an object that cannot be converted."""
+    """Return the variables that a policy's expressions see. Raises StatusError if an object cannot be converted."""
     return {
         "object": await versions.shown(request.object, request, view),
         "oldObject": await versions.shown(request.old_object, request, view),
@@ -68,7 +68,7 @@ def request_value(request: AdmissionRequest, versions: Versions, view: View) -> 
 
 
 def namespace_value(namespace: Object | None) -> Object | None:
-    """What expressions may see of a namespace."""
+    """Return the fields of a namespace that expressions may see."""
     if namespace is None:
         return None
     metadata = namespace["metadata"]

@@ -42,7 +42,10 @@ class Matcher:
     async def invocations(
         self, policy: Policy[Any], request: AdmissionRequest
     ) -> AsyncIterator[Invocation | Misconfigured]:
-        """Each binding is looked at when those before it are done, which may have changed the object."""
+        """Yield an invocation for each matching binding and parameter.
+
+        Each binding is matched only after the earlier ones have run, since they may change the object.
+        """
         try:
             view = await self._view(policy.match, request)
         except StatusError as error:
@@ -64,13 +67,18 @@ class Matcher:
                 yield Invocation(binding, view, param)
 
     async def _view(self, match: Match, request: AdmissionRequest) -> View | None:
-        """How a policy sees the request; None when it is not about it. Raises StatusError."""
+        """Return the version in which a policy sees the request, or None if it does not match.
+
+        Raises StatusError.
+        """
         gvr = await self._match(match, request)
         return self._versions.view(request, gvr) if gvr is not None else None
 
     async def _applies(self, match: Match | None, request: AdmissionRequest) -> bool:
-        """Whether a binding is about the request; one without rules is about what its policy is. Raises
-        StatusError."""
+        """Tell whether a binding matches the request.
+
+        One without rules matches whatever its policy does. Raises StatusError.
+        """
         return match is None or await self._match(match, request, all_without_rules=True) is not None
 
     async def _match(

@@ -88,7 +88,7 @@ class MutatingAdmissionPolicy(Plugin):
             raise denial(request, problems)
 
     async def _apply(self, policy: Policy[Body], request: AdmissionRequest, calls: _Calls) -> list[str]:
-        """What went wrong."""
+        """Apply a policy's mutations to the request, and return the messages of any failures."""
         problems: list[str] = []
         async for each in self._matcher.invocations(policy, request):
             if isinstance(each, Misconfigured):
@@ -173,8 +173,10 @@ def denial(request: AdmissionRequest, problems: list[str]) -> StatusError:
 
 
 def _refuse_unknown_fields(obj: Object, view: View) -> None:
-    """Kubernetes decodes a built-in kind strictly after a JSON patch, whatever the policy's failurePolicy says.
-    Raises StatusError InternalError, DecodeError."""
+    """Reject unknown fields in a built-in kind after a JSON patch, as Kubernetes does whatever the failurePolicy.
+
+    Raises StatusError InternalError or DecodeError.
+    """
     is_custom = view.resource is not None and view.resource.custom
     if not is_custom and (node := lookup(*view.gvk)) and (unknown := decode(node, deepcopy(obj)).unknown):
         raise errors.internal(f"strict decoding error: {', '.join(unknown)}")

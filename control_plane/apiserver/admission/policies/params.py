@@ -30,7 +30,10 @@ async def collect(
     reader: Reader,
     registry: Registry,
 ) -> list[Object | None]:
-    """The policy is evaluated once with each of them; with None when it takes no parameters. Raises BadParams."""
+    """Return the parameter objects of a binding, with each of which the policy is evaluated once.
+
+    The result is [None] if it takes no parameters. Raises BadParams.
+    """
     if kind is None or ref is None:
         return [None]
     resource = registry.by_api_version(kind.get("apiVersion", ""), kind.get("kind", ""))
@@ -55,7 +58,10 @@ async def collect(
 
 
 async def _as_asked(obj: Object, resource: Resource) -> Object:
-    """In the version of the paramKind. A custom resource that a webhook converts is converted once."""
+    """Convert a parameter object to the version of the paramKind.
+
+    A custom resource's conversion is cached, since it may call a webhook.
+    """
     custom = resource.custom_kind
     if custom is None or obj["apiVersion"] == resource.api_version:
         return conversion.to_version(obj, resource)

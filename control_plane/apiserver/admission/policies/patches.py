@@ -55,7 +55,10 @@ _OBJECT = cel.object_of("Object", _AnyField())
 
 
 def _message(name: str) -> cel.Type | None:
-    """`Object` and what is in it, `Object.spec`, take any field."""
+    """Return the CEL type of this name, or None.
+
+    `Object` and the types inside it, such as `Object.spec`, accept any field.
+    """
     if name == _PATCH.name:
         return _PATCH
     return cel.object_of(name, _AnyField()) if name.partition(".")[0] == _OBJECT.name else None
@@ -70,7 +73,7 @@ def compile_mutation(mutation: Mapping[str, Any], names: Mapping[str, cel.Type])
 
 
 def patched(shown: Object, patch_type: str, result: Any, schema: Schema | None) -> Object:
-    """A copy of what the policy was shown, with the mutation made. Raises BadMutation."""
+    """Return a copy of the object that the policy saw, with the mutation applied. Raises BadMutation."""
     if patch_type == JSON_PATCH:
         return _json_patched(shown, result)
     return _applied(shown, result, schema)
@@ -112,7 +115,10 @@ def _applied(shown: Object, configuration: Any, schema: Schema | None) -> Object
 
 
 def _atomics(value: Any, schema: Schema | None, at: tuple[str, ...]) -> list[str]:
-    """Paths of what can only be replaced as a whole; an apply by a policy must not."""
+    """Return the paths of the atomic values, which can only be replaced as a whole.
+
+    A policy's apply must not set them.
+    """
     if isinstance(value, dict | list) and at and is_atomic(schema, value):
         return ["." + ".".join(at)]
     if isinstance(value, dict):
@@ -126,7 +132,7 @@ def _atomics(value: Any, schema: Schema | None, at: tuple[str, ...]) -> list[str
 
 
 def _plain(value: Any) -> Any:
-    """CEL's values as JSON."""
+    """Convert a CEL value to JSON types."""
     if isinstance(value, dict):
         return {str(key): _plain(inner) for key, inner in value.items()}
     if isinstance(value, list):

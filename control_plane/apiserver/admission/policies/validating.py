@@ -94,7 +94,7 @@ class Findings:
 
 
 def evaluate(policy: Policy[Body], values: dict[str, Any]) -> Findings:
-    """Pure, but for what the authorizer is asked."""
+    """Evaluate a policy's conditions and validations. This is pure, except for queries to the authorizer."""
     try:
         if not all_hold(policy.conditions, values):
             return Findings()
@@ -128,7 +128,7 @@ def _validate(
 
 
 def _message(expression: Expression | None, values: dict[str, Any], budget: cel.Budget) -> str:
-    """What a messageExpression says, "" when that is nothing to show."""
+    """Evaluate a messageExpression. Return "" if it fails or its result cannot be shown."""
     if expression is None:
         return ""
     try:
@@ -227,7 +227,7 @@ def _note(
     outcome: _Outcome,
     annotations: dict[str, list[str]],
 ) -> None:
-    """What the binding's validationActions make of the findings."""
+    """Turn a policy's findings into denials, audit entries and warnings, as the binding's validationActions say."""
     for decision in findings.decisions:
         for action in binding.actions:
             if action == "Deny":

@@ -22,8 +22,10 @@ class Asking:
         self._client: WebhookClient | None = dependencies.webhooks
 
     async def ask(self, invocation: Invocation, request: AdmissionRequest, mutating: bool) -> review.Answer:
-        """The answer of a webhook that allows the request; its warnings and annotations are noted. Raises
-        StatusError for a refusal, CallFailed."""
+        """Call a webhook, record its warnings and annotations, and return its response.
+
+        Raises StatusError if it denies the request, and CallFailed if the call fails.
+        """
         webhook = invocation.webhook
         if request.dry_run and not webhook.quiet_on_dry_run:
             raise no_dry_run(webhook.name)

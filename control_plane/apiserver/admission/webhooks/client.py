@@ -66,7 +66,7 @@ class WebhookClient:
                 await session.close()
 
     async def post(self, endpoint: Endpoint, review: Object, timeout_s: float) -> bytes:
-        """The body of the answer. Raises Unreachable."""
+        """Post a review to a webhook, and return the response body. Raises Unreachable."""
         url = url_of(endpoint)
         body = orjson.dumps(review)
         asked = f"{url}{'&' if '?' in url else '?'}timeout={timeout_s:g}s"
@@ -186,7 +186,7 @@ def _context(ca_bundle: str) -> ssl.SSLContext:
 
 
 def describe(error: Exception) -> str:
-    """What went wrong with a connection."""
+    """Describe a connection error as Go's client would."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return f"tls: failed to verify certificate: x509: {_certificate_problem(error.certificate_error)}"
     if isinstance(error, aiohttp.ClientConnectorDNSError):

@@ -69,7 +69,7 @@ class Webhooks:
 
 
 def parse(configurations: Sequence[Object]) -> list[Webhook]:
-    """By the names of the configurations, and in each in the order given."""
+    """Parse the webhooks, ordered by the name of their configuration and then as listed in it."""
     found: list[Webhook] = []
     for configuration in sorted(configurations, key=lambda each: str(each["metadata"]["name"])):
         seen: dict[str, int] = {}

@@ -27,7 +27,9 @@ class CallFailed(WebhookError):
 
 
 def denied(webhook: str, result: dict[str, Any] | None) -> StatusError:
-    """The webhook's own Status with its name before the message; never a code below 400."""
+    """Return the error for a denial: the webhook's own Status, with its name before the message and a code of at
+    least 400.
+    """
     result = result or {}
     code = result.get("code") or 0
     message = f"admission webhook {quote(webhook)} denied the request"

@@ -26,7 +26,10 @@ class Matcher:
         self._conditions = conditions
 
     async def match(self, webhook: Webhook, request: AdmissionRequest) -> Invocation | None:
-        """Raises StatusError when that cannot be told of a webhook whose rules apply."""
+        """Return the invocation of a webhook that matches the request, or None.
+
+        Raises StatusError if its rules apply but the match cannot be decided.
+        """
         problem: StatusError | None = None
         try:
             if not await scoping.namespace_matches(webhook.namespace_selector, request, self._reader):

@@ -73,7 +73,7 @@ class MutatingAdmissionWebhook(Plugin):
         calls.output = _snapshot(request.object)
 
     async def _call(self, invocation: Invocation, request: AdmissionRequest, index: int) -> bool:
-        """Whether the webhook changed the object. Raises StatusError."""
+        """Call a mutating webhook and apply its patch. Return whether the object changed. Raises StatusError."""
         webhook = invocation.webhook
         place = f"round_{int(request.reinvocation.running)}_index_{index}"
         try:
@@ -106,7 +106,10 @@ def _snapshot(obj: Object | None) -> bytes:
 async def _apply(
     asking: Asking, invocation: Invocation, request: AdmissionRequest, patch: Sequence[Any]
 ) -> bool:
-    """Raises StatusError for a patch that cannot be."""
+    """Apply a webhook's JSON patch to the request's object, and return whether it changed.
+
+    Raises StatusError for an invalid patch.
+    """
     if not patch:
         return False
     if request.object is None:

@@ -83,7 +83,7 @@ class _Review(TypeMeta):
 
 
 def review_version(accepted: Sequence[str]) -> str | None:
-    """The first version that the webhook takes and we know."""
+    """Return the first AdmissionReview version that the webhook accepts and we know, or None."""
     return next((version for version in accepted if version in KNOWN_VERSIONS), None)
 
 
@@ -180,7 +180,7 @@ def _check(response: _Response, patch: bytes, uid: str, mutating: bool) -> None:
 
 
 def _bytes_of(patch: str | list[int]) -> bytes:
-    """Go reads bytes from base64, where it skips line breaks, or from a list of numbers."""
+    """Decode a patch as Go decodes bytes: from base64, skipping line breaks, or from a list of numbers."""
     try:
         if isinstance(patch, list):
             return bytes(patch)

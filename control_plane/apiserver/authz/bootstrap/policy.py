@@ -17,7 +17,7 @@ BOOTSTRAPPING = {"kubernetes.io/bootstrapping": "rbac-defaults"}
 
 
 def rule(line: str) -> Object:
-    """One line of the tables as a PolicyRule."""
+    """Parse one line of the role tables into a PolicyRule."""
     head, *rest = (part.split() for part in line.split("|"))
     if head[0] == "urls":
         return {"nonResourceURLs": rest[0], "verbs": head[1:]}
@@ -33,7 +33,7 @@ def node_rules() -> list[Object]:
 
 
 def cluster_roles() -> list[Object]:
-    """Every default ClusterRole; the aggregated ones carry the rules of what they are made of."""
+    """Return every default ClusterRole. The aggregated ones already carry the rules of their parts."""
     plain = [
         _role("ClusterRole", name, lines, labels=_aggregation_label(roles.AGGREGATION_LABELS.get(name, "")))
         for name, lines in roles.CLUSTER_ROLES.items()
@@ -58,7 +58,7 @@ def cluster_role_bindings() -> list[Object]:
 
 
 def namespaced() -> tuple[list[Object], list[Object]]:
-    """The default Roles and RoleBindings."""
+    """Return the default Roles and RoleBindings. +"""
     found_roles = [
         _role("Role", name, lines, namespace)
         for namespace, table in namespaced_roles.ROLES.items()

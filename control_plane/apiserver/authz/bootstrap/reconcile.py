@@ -29,7 +29,7 @@ class Storage(Protocol):
     async def create(self, group: str, resource: str, obj: Object) -> Object: ...
 
     async def update(self, group: str, resource: str, obj: Object) -> Object:
-        """Compare-and-swap on the resourceVersion. Raises StatusError Conflict."""
+        """Write an object if its resourceVersion is still current. Raises StatusError Conflict."""
 
     async def delete(self, group: str, resource: str, namespace: str, name: str) -> None: ...
 
@@ -83,7 +83,7 @@ async def _ensure_once(storage: Storage, resource: str, wanted: Object) -> None:
 
 
 def extended(existing: Object, wanted: Object) -> Object | None:
-    """The existing object with all that is wanted; None if it has it already."""
+    """Return the existing role or binding extended by what `wanted` has, or None if nothing is missing."""
     changed = dict(existing)
     metadata = dict(meta.metadata(existing))
     for field in ("labels", "annotations"):
@@ -102,7 +102,7 @@ def extended(existing: Object, wanted: Object) -> Object | None:
 
 
 def _same(changed: Object, existing: Object) -> bool:
-    """Equal but for empty lists and maps, which storage may leave out."""
+    """Tell whether two objects are equal apart from empty lists and maps, which storage may leave out."""
     keys = changed.keys() | existing.keys()
     return all(
         (changed.get(key) or None) == (existing.get(key) or None) for key in keys - {"metadata"}
