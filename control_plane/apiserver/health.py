@@ -32,7 +32,10 @@ class Health:
         self._failing: dict[str, tuple[str, ...]] = {}
 
     def serve(self, request: Request, parts: Sequence[str]) -> Response:
-        """`parts` of the path: the endpoint, and the name of a check. Raises StatusError NotFound."""
+        """Answer a health request.
+
+        `parts` of the path are the endpoint and, optionally, a check's name. Raises StatusError NotFound.
+        """
         endpoint, name = parts[0], "/".join(parts[1:])
         checks = self._checks[endpoint]
         if name:
@@ -75,7 +78,7 @@ class Health:
         return 200, "\n".join([*lines, f"{endpoint} check passed"]) + "\n"
 
     def _note(self, endpoint: str, failed: Mapping[str, str]) -> None:
-        """Log when it changes, not each time that a probe asks."""
+        """Log an endpoint's failing checks when they change, not on every probe."""
         now = tuple(failed)
         if now and now != self._failing.get(endpoint):
             log.warning("a health check fails", endpoint=endpoint, **_named(failed))

@@ -25,23 +25,26 @@ OnDelete = Callable[[Object], Also | None]
 
 
 def on_create(resource: Resource) -> OnCreate | None:
-    """Takes the core and the new object."""
+    """Return a resource's create hook, if any. It takes the core and the new object."""
     return _create_service if resource.group_resource == "services" else None
 
 
 def on_update(resource: Resource) -> OnUpdate | None:
-    """Takes the core, the new object and the old one."""
+    """Return a resource's update hook, if any. It takes the core, the new object and the old one."""
     return _update_service if resource.group_resource == "services" else None
 
 
 def on_mark(resource: Resource) -> OnMark | None:
-    """Takes the object (a copy) whose deletion begins, and the time in seconds."""
+    """Return a resource's hook for the start of a deletion, if any.
+
+    It takes a copy of the object and the time in seconds.
+    """
     is_definition = resource.group_resource == "customresourcedefinitions.apiextensions.k8s.io"
     return _begin_cleanup if is_definition else None
 
 
 def on_delete(resource: Resource) -> OnDelete | None:
-    """Takes the object that is removed."""
+    """Return a resource's delete hook, if any. It takes the object that is removed."""
     return allocator.release if resource.group_resource == "services" else None
 
 

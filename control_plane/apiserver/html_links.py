@@ -55,7 +55,7 @@ class _Link(NamedTuple):
 
 
 def rewritten(page: bytes, rewrite: Callable[[str], str]) -> bytes:
-    """The page with `rewrite` of each link."""
+    """Return an HTML page with `rewrite` applied to each link."""
     pieces: list[bytes] = []
     written = 0
     for link in _links(page):
@@ -69,7 +69,7 @@ def rewritten(page: bytes, rewrite: Callable[[str], str]) -> bytes:
 
 
 def _links(page: bytes) -> Iterator[_Link]:
-    """A page that ends inside of a tag ends there."""
+    """Yield the links of an HTML page. If it ends inside a tag, the search ends there."""
     at = 0
     while (begun := _BEGIN.search(page, at)) is not None:
         if begun[1] is None:
@@ -85,7 +85,7 @@ def _links(page: bytes) -> Iterator[_Link]:
 
 
 def _read_attributes(page: bytes, at: int, wanted: set[str], found: list[_Link]) -> int:
-    """Where the tag ends."""
+    """Add a tag's `wanted` attributes to `found`, and return the position where the tag ends."""
     while at < len(page):
         attribute = _ATTRIBUTE.match(page, at)
         assert attribute is not None, "it may be empty"

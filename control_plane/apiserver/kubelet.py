@@ -42,7 +42,10 @@ class KubeletClient:
         namespace: str = "",
         local_nodes: LocalNodes | None = None,
     ) -> None:
-        """`namespace` is the cluster's network, through which the nodes of other machines are reached."""
+        """Set up the kubelet client.
+
+        `namespace` is the cluster's network namespace, through which other machines' nodes are reached.
+        """
         self._namespace = namespace
         self._local_nodes = local_nodes or LocalNodes()
         self._context = context
@@ -54,7 +57,7 @@ class KubeletClient:
             await self._session.close()
 
     def base_url(self, node: Object) -> str:
-        """Raises StatusError when the node has no usable address."""
+        """Return the base URL of a node's kubelet API. Raises StatusError if the node has no usable address."""
         for host in filter(None, self._hosts(node)):
             port = _host_port(node) if host == LOOPBACK else announced_port(node)
             return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
@@ -78,7 +81,10 @@ class KubeletClient:
         return [each for each in hosts if remote_nodes.may_have(node, each)]
 
     async def dial(self, node: Object) -> tuple[Duplex, str]:
-        """A connection of our own to the node's kubelet API, and the host and port it has. Raises StatusError."""
+        """Open a dedicated connection to a node's kubelet API, and return it with its `host:port`.
+
+        Raises StatusError.
+        """
         context = self._tls()
         url = urlsplit(self.base_url(node))
         try:
@@ -94,7 +100,10 @@ class KubeletClient:
     async def open(
         self, node: Object, path: Sequence[str], query: Mapping[str, str]
     ) -> aiohttp.ClientResponse:
-        """GET `path` of the node's kubelet API; the caller reads and closes the answer. Raises StatusError."""
+        """Send a GET to a node's kubelet API, and return the response for the caller to read and close.
+
+        Raises StatusError.
+        """
         url = f"{self.base_url(node)}/{'/'.join(quote(part, safe='') for part in path)}"
         if query:
             url += f"?{urlencode(query)}"
@@ -105,7 +114,10 @@ class KubeletClient:
             raise errors.internal(f"Get {errors.quote(url)}: {error}") from error
 
     def session(self) -> aiohttp.ClientSession:
-        """Shows our client certificate: for nodes' kubelet APIs only. Raises StatusError."""
+        """Return the HTTP session that presents our client certificate.
+
+        Use it only for kubelet APIs. Raises StatusError.
+        """
         context = self._tls()
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
@@ -161,7 +173,7 @@ def _host_port(node: Object) -> int:
 
 
 async def copy(response: aiohttp.ClientResponse, write: Write) -> None:
-    """Hand on the answer's body as it comes."""
+    """Forward a response's body as it arrives."""
     try:
         async for piece in response.content.iter_any():
             await write(piece)

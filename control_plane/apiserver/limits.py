@@ -29,16 +29,16 @@ class Admitted(ABC):
 
     @abstractmethod
     def begun(self) -> None:
-        """A watch has sent what it begins with."""
+        """Report that a watch has sent its initial events."""
 
     @abstractmethod
     def release(self) -> None:
-        """It has ended."""
+        """Report that the request has ended."""
 
 
 class Limiter(Protocol):
     async def admit(self, request: Request, info: RequestInfo, user: UserInfo) -> Admitted | None:
-        """None for what is not limited. Raises StatusError TooManyRequests."""
+        """Admit a request, or return None if it is not limited. Raises StatusError TooManyRequests."""
 
 
 class InFlight:
@@ -86,7 +86,7 @@ class _Place(Admitted):
         self._kind = kind
 
     def begun(self) -> None:
-        """Watches are not limited here."""
+        """Do nothing, since watches are not limited here."""
 
     def release(self) -> None:
         self._in_flight.leave(self._kind)

@@ -44,7 +44,7 @@ def main(argv: list[str]) -> int:
 
 
 def preload() -> None:
-    """For the supervisor, whose children share it."""
+    """Load the schemas and the registry in the supervisor, so that its children share them."""
     schema.schemas()
     Registry.builtin()
 
@@ -119,7 +119,10 @@ async def _bootstrap(server: Server) -> None:
 
 
 async def _follow_members(server: Server, file: Path) -> None:
-    """Members come and go with their machines, and a restart for each would disturb clients."""
+    """Keep the store's endpoints in step with a file.
+
+    Members come and go with their machines, and a restart for each would disturb clients.
+    """
     while True:
         with suppress(OSError, ValueError):  # the last list stays in use
             if set(urls := file.read_text().split()) != set(server.client.endpoints):
@@ -151,7 +154,9 @@ def _part(server: Server, http: HTTPServer) -> None:
 
 
 async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:
-    """Not ready; after the delay watches end, requests under way finish, no new ones are taken."""
+    """Shut down gracefully: report not ready, wait the delay, end the watches, and let running requests finish
+    without accepting new ones.
+    """
     server.core.draining.set()
     http.drain()
     if settings.shutdown_delay_s:
@@ -169,7 +174,7 @@ async def _stop(server: Server, http: HTTPServer, settings: Config) -> None:
 
 
 def _sockets(settings: Config) -> list[socket.socket]:
-    """The inherited sockets, or one of our own. Raises FatalError."""
+    """Return the inherited listening sockets, or else bind one. Raises FatalError."""
     if settings.listen_fds:
         return [_inherited(descriptor) for descriptor in settings.listen_fds]
     try:

@@ -46,7 +46,7 @@ class Connection:
     local: str = field(default="", kw_only=True)  # the address that the client has connected to
 
     def certificates(self) -> tuple[bytes, ...]:
-        """What the client has shown, DER, its own certificate first. Nobody has verified them."""
+        """Return the client's certificate chain in DER, its own certificate first. It has not been verified."""
         return shown_by_client(self.tls) if self.tls is not None else ()
 
 
@@ -73,7 +73,7 @@ class Request:
 
     @property
     def query(self) -> Query:
-        """Raises ValueError for a query with too many fields."""
+        """Return the parsed query. Raises ValueError if it has too many fields."""
         if self._query is None:
             self._query = parse_query(self.raw_query)
         return self._query
@@ -83,7 +83,7 @@ class Request:
         return values[0] if values else default
 
     def content_type(self) -> str:
-        """The media type of the body, without its parameters; "" when the client did not say."""
+        """Return the body's media type without parameters, or "" if the client gave none."""
         return self.headers.get("Content-Type", "").partition(";")[0].strip().lower()
 
 
@@ -108,7 +108,10 @@ class Response:
 
 
 def parse_query(raw: str) -> Query:
-    """Shared by equal queries, which clients repeat all the time: it must not be changed."""
+    """Parse a query string.
+
+    The result must not be modified: it is shared between equal queries, which clients repeat often.
+    """
     return _remembered(raw) if len(raw) <= MAX_REMEMBERED_QUERY_CHARS else _parsed(raw)
 
 
@@ -123,5 +126,5 @@ _remembered = lru_cache(REMEMBERED_QUERIES)(_parsed)
 
 
 def parse_flag(value: str) -> bool:
-    """How Kubernetes reads a boolean in a query: present is true, unless it says false or 0."""
+    """Parse a boolean query parameter as Kubernetes does: anything but `false` or `0` is true."""
     return value.lower() not in ("false", "0")

@@ -116,7 +116,10 @@ _USERNAMES = frozenset(
 def observe(
     request: Request, info: RequestInfo, known: bool, status: int, size_bytes: int, duration_s: float
 ) -> None:
-    """`known`: the resource and subresource exist; a path that a client made up must not make a series."""
+    """Record a request in the metrics.
+
+    `known` says that its resource and subresource exist, since a made-up path must not create a series.
+    """
     kind = _kind(request, info, known)
     labels = kind.codes.get(status)
     if labels is None:
@@ -135,14 +138,14 @@ def observe(
 
 
 def observe_events(group: str, version: str, resource: str, events: int, size_bytes: int) -> None:
-    """Events that were sent to one watch at once."""
+    """Record in the metrics the events that were sent to one watch at once."""
     labels = (group, version, resource)
     WATCH_EVENTS.add(labels, events)
     WATCH_EVENT_SIZES.observe(labels, size_bytes / events)
 
 
 def observe_user(name: str) -> None:
-    """Only the names that are the same everywhere are told apart."""
+    """Count a request by user name. Only the names that every cluster has get their own label."""
     USERS.add((name if name in _USERNAMES or name.startswith("system:kube-") else "other",))
 
 

@@ -126,7 +126,7 @@ def _answer(ctx: Context, shown: list[Object]) -> Response:
 
 
 def node_metrics(node: Object, usage: NodeUsage, offset_s: float) -> Object:
-    """`offset_s`: from the loop's time, which readings have, to wall time."""
+    """Build a node's NodeMetrics. `offset_s` converts the readings' event loop time to wall time."""
     return {**_head("NodeMetrics", node, usage, offset_s), "usage": _shown(usage.node)}
 
 

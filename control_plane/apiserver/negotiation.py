@@ -51,7 +51,7 @@ class Clause:
 
 @lru_cache(maxsize=256)
 def parse_accept(header: str) -> tuple[Clause, ...]:
-    """The clauses of an Accept header, best first."""
+    """Return the clauses of an Accept header, best first. +"""
     clauses = [_clause(text) for text in header.split(",") if text.strip()]
     return tuple(sorted(clauses, key=lambda clause: -clause.quality))
 
@@ -72,7 +72,7 @@ def _quality(text: str) -> float:
 
 @lru_cache(maxsize=256)
 def negotiate(header: str, offer_transforms: bool = True) -> Target:
-    """The target for an Accept header ("" accepts all). Raises StatusError NotAcceptable."""
+    """Choose the response's form for an Accept header; "" accepts anything. Raises StatusError NotAcceptable."""
     if not header:
         return Target()
     for clause in parse_accept(header):
@@ -111,7 +111,7 @@ class Packer(Protocol):
 
 
 def gzip_packer() -> Packer:
-    """For what is packed in pieces."""
+    """Return a gzip compressor for a body that is sent in pieces."""
     return zlib.compressobj(GZIP_LEVEL, wbits=GZIP_WBITS)
 
 

@@ -62,7 +62,7 @@ class NodeUsage:
 
 
 def read(summary: Object, at_s: float) -> Reading:
-    """From the agent's answer. Raises KeyError, TypeError for one that is none."""
+    """Parse an agent's stats summary. Raises KeyError or TypeError if it is malformed."""
     used: dict[Key, tuple[int, int]] = {(): _numbers(summary["node"])}
     pods = {}
     for pod in summary.get("pods") or ():
@@ -145,7 +145,7 @@ class NodeUsages:
 
 
 def _with_new_pods(found: NodeUsage, later: NodeUsage) -> NodeUsage:
-    """The others keep their longer window, which says more."""
+    """Add the pods that only `later` has. The others keep their longer window, which is more reliable."""
     names = {(each.namespace, each.name) for each in found.pods}
     new = [each for each in later.pods if (each.namespace, each.name) not in names]
     return replace(found, pods=[*found.pods, *new])

@@ -32,13 +32,16 @@ class NodeSchema:
 
 @lru_cache(maxsize=512)
 def of_kind(gvk: GVK) -> NodeSchema | None:
-    """None for a kind without a built-in schema: a custom resource takes no strategic merge patch."""
+    """Return a kind's patch schema, or None if it has no built-in schema.
+
+    A custom resource takes no strategic merge patch.
+    """
     node = schema.lookup(*gvk)
     return NodeSchema(node) if node is not None else None
 
 
 def node_of(resource: Resource) -> Node | None:
-    """How lists and maps of the kind merge in a server-side apply."""
+    """Return the schema that says how a resource's lists and maps merge in a server-side apply."""
     return resource.custom_kind.node if resource.custom_kind is not None else schema.lookup(*resource.gvk)
 
 

@@ -181,9 +181,12 @@ class Pipeline:
             raise errors.timeout("request did not complete within the allotted timeout") from error
 
     async def _start(self) -> None:
-        """Who asks while the caches are empty, or the default roles are missing, waits a little instead of being
-        refused. A server whose hooks keep failing serves all the same, so that somebody can fix the cause. Raises
-        StatusError ServiceUnavailable."""
+        """Hold a request briefly while the caches are empty or the default roles are missing, instead of refusing
+        it.
+
+        A server whose hooks keep failing still serves, so that somebody can fix the cause. Raises StatusError
+        ServiceUnavailable.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(START_TIMEOUT_S):
                 await self._started.wait()
@@ -254,7 +257,7 @@ def _timeout_s(request: Request, info: RequestInfo) -> float:
 
 
 def audit_id(request: Request) -> str:
-    """The client's own name for the request, or a random UUID. It guards nothing."""
+    """Return the client's own audit ID for the request, or else a random UUID. It is not used for security."""
     given = request.headers.get(AUDIT_ID, "")
     if given and len(given) <= MAX_AUDIT_ID_CHARS and given.isascii() and given.isprintable():
         return given
@@ -280,7 +283,7 @@ def attributes_of(user: UserInfo, info: RequestInfo) -> Attributes:
 
 
 def failure(error: Exception, request: Request) -> Response:
-    """The one place where an exception becomes an answer."""
+    """Turn an exception into a response. This is the only place that does so."""
     status = status_error(error)
     if status.code >= 500 and not isinstance(error, StatusError | StoreError):
         log.exception("request failed", method=request.method, path=request.path)

@@ -19,7 +19,7 @@ _URL = re.compile(r"(?:(?:[a-zA-Z][a-zA-Z0-9+.-]*:)?//([^/?#]*))?(/.*)", re.DOTA
 
 
 def is_page(status: int, headers: Mapping[str, str]) -> bool:
-    """Whether the links of an answer can be changed."""
+    """Tell whether a response is an HTML page whose links can be rewritten."""
     kind = headers.get("Content-Type", "").partition(";")[0].strip().lower()
     encoding = headers.get("Content-Encoding", "")
     return kind == "text/html" and status != _PARTIAL and (not encoding or encoding in _WINDOWS)
@@ -42,8 +42,10 @@ def rewritten_page(body: bytes, encoding: str, rewrite: Callable[[str], str]) ->
 
 
 def rewritten_link(link: str, prefix: str, own_hosts: tuple[str, ...], asked_host: str) -> str:
-    """A link to the backend itself, as a path below `prefix`; others are left alone, and so are relative ones.
-    `own_hosts` are the backend's; `asked_host` is ours, by which the backend may call itself."""
+    """Rewrite a link to the backend as a path below `prefix`.
+
+    Relative links and links to other hosts are left alone.
+    """
     found = _URL.fullmatch(link)
     if found is None:
         return link

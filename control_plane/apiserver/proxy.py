@@ -70,7 +70,7 @@ class Proxy:
         return self._session
 
     async def dial(self, backend: Backend) -> Duplex:
-        """For what is upgraded. Raises StatusError."""
+        """Connect to a backend for an upgrade request. Raises StatusError."""
         try:
             return await self._egress.dial(backend.host, backend.port, backend.scheme == "https")
         except OSError as error:
@@ -142,7 +142,7 @@ def _answered(request: Request, answer: aiohttp.ClientResponse, target: Target) 
 
 
 async def _page(answer: aiohttp.ClientResponse, rewrite: Callable[[str], str]) -> bytes:
-    """The whole page, or the beginning of one that is too long to be changed."""
+    """Read a page and rewrite its links. For a page that is too long, return its beginning unchanged."""
     held = bytearray()
     async for piece in answer.content.iter_any():
         held += piece
@@ -153,7 +153,7 @@ async def _page(answer: aiohttp.ClientResponse, rewrite: Callable[[str], str]) -
 
 
 def rewritten(link: str, target: Target, asked_host: str = "") -> str:
-    """A link or a redirect within the backend, as a path of ours."""
+    """Rewrite a link or a redirect within the backend as a path through this proxy."""
     hosts = (target.backend.authority, target.backend.host)
     return rewritten_link(link, target.prefix, hosts, asked_host)
 

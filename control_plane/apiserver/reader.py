@@ -51,7 +51,10 @@ class CacheReader:
             await self._freshness.caught_up()
 
     async def update_status(self, group: str, resource: str, obj: Object) -> Object:
-        """Compare-and-swap on the object's resourceVersion. Raises StatusError Conflict, StoreError."""
+        """Write an object's status if its resourceVersion is still current.
+
+        Raises StatusError Conflict or StoreError.
+        """
         metadata = obj["metadata"]
         name, namespace = metadata["name"], metadata.get("namespace", "")
         expected = int(metadata["resourceVersion"])

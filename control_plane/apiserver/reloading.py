@@ -48,7 +48,7 @@ class Reloading:
         self._seen = b""
 
     def start(self, raw: bytes) -> None:
-        """These contents are in use."""
+        """Record the file contents that are in use at the start."""
         self._seen = raw
         self._note(raw)
 
@@ -58,7 +58,7 @@ class Reloading:
             self.check()
 
     def check(self) -> bool:
-        """Whether there was another configuration, which is now in use."""
+        """Reload the file if it has changed, and return whether a new configuration is now in use."""
         try:
             raw = self._path.read_bytes()
         except OSError:

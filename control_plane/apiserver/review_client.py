@@ -53,7 +53,7 @@ class ReviewClient:
             await self._session.close()
 
     async def ask(self, review: Object) -> Object:
-        """The review with its status. Raises ReviewFailed."""
+        """Send a review to the webhook, with retries, and return it with its status. Raises ReviewFailed."""
         body = orjson.dumps(review)
         pause_s, why = FIRST_PAUSE_S, ""
         for attempt in range(ATTEMPTS):
@@ -73,7 +73,7 @@ class ReviewClient:
         raise ReviewFailed(why)
 
     async def post(self, body: bytes) -> int:
-        """The status of the answer, asked once. Raises aiohttp.ClientError, OSError, TimeoutError."""
+        """Post a body once, and return the HTTP status. Raises aiohttp.ClientError, OSError or TimeoutError."""
         return (await self._post(body))[0]
 
     async def _post(self, body: bytes) -> tuple[int, bytes]:

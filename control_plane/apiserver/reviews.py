@@ -116,7 +116,7 @@ async def self_subject(ctx: Context) -> Response:
 
 
 async def token_review(ctx: Context) -> Response:
-    """The user is the one whom a request with this token would have, in the same groups."""
+    """Answer a TokenReview with the user and the groups that a request with this token would have."""
     review = await _read(ctx)
     spec = review.get("spec") or {}
     token = spec.get("token", "")
@@ -142,14 +142,17 @@ async def token_review(ctx: Context) -> Response:
 
 
 async def pod_binding(ctx: Context) -> Response:
-    """POST of a Binding to the collection: the older form of `pods/binding`."""
+    """Handle the POST of a Binding to its collection, which is the older form of `pods/binding`."""
     pods = ctx.core.registry.get("", "v1", "pods")
     assert pods is not None
     return await binding.create(replace(ctx, resource=pods))
 
 
 async def component_statuses(ctx: Context) -> Response:
-    """Deprecated, but `kubectl get componentstatuses` asks for it: the one component this server can see."""
+    """Serve the deprecated `componentstatuses` for kubectl.
+
+    The store is the only component that this server can see.
+    """
     why = ctx.core.freshness.failure
     condition = {"type": "Healthy", "status": "True" if why is None else "False", "message": why or "ok"}
     store = {

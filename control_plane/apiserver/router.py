@@ -35,7 +35,10 @@ _VERBS: Mapping[str, Handler] = {
 
 
 def resource_handler(ctx: Context) -> Handler:
-    """Raises StatusError: 404 for a path that is not there, 405 for a verb that its resource lacks."""
+    """Return the handler for a resource request.
+
+    Raises StatusError: 404 for an unknown path, and 405 for an unsupported verb.
+    """
     info, resource = ctx.info, ctx.resource
     _check_scope(ctx)
     if info.subresource:
@@ -53,7 +56,7 @@ def _unstored(resource: Resource) -> Handler | None:
 
 
 def _check_scope(ctx: Context) -> None:
-    """A namespaced object needs its namespace in the path; a cluster-scoped one must not have one."""
+    """Check that the path has a namespace if the request needs one, and has none for a cluster-scoped resource."""
     info, resource = ctx.info, ctx.resource
     if resource.namespaced and not info.namespace:
         if info.verb == "create":
@@ -65,5 +68,5 @@ def _check_scope(ctx: Context) -> None:
 
 
 def _names_one(info: RequestInfo) -> bool:
-    """Whether the verb is about one object; a list by `metadata.name` may have a name or not."""
+    """Tell whether a request's verb is about one object. A list or watch is if it selects by `metadata.name`."""
     return bool(info.name) if info.verb in ("list", "watch") else info.verb not in _OF_COLLECTIONS

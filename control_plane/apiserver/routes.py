@@ -66,7 +66,7 @@ def request_info(method: str, path: str, query: Query) -> RequestInfo:
 
 
 def group_version_of(path: str) -> tuple[str, str] | None:
-    """The group and version that a path of a named group is about."""
+    """Return the group and version of a path below /apis, or None for other paths."""
     parts = path.split("/", 4)
     return (parts[2], parts[3]) if len(parts) > 3 and parts[1] == "apis" and parts[3] else None
 

@@ -39,7 +39,7 @@ def strategy(ctx: Context) -> Strategy:
 
 
 def prepare_for_create(resource: Resource, obj: Object, user: UserInfo | None = None) -> None:
-    """`resource` is the storage version."""
+    """Let the kind's strategy prepare a new object. `resource` is the storage version."""
     strategy_for(resource).prepare_for_create(obj, _user_object(user) if user is not None else None)
 
 
@@ -82,7 +82,10 @@ def _field_references(policy: Object) -> Iterator[FieldError]:
 
 
 async def _checked(ctx: Context, validate: Callable[[], Sequence[FieldError]]) -> Sequence[FieldError]:
-    """The schemas of a large definition take long, and in a thread nobody else waits for them."""
+    """Run a validation.
+
+    That of a definition runs in a thread, so that its large schemas hold up no other request.
+    """
     if ctx.resource.group_resource == DEFINITIONS:
         return await asyncio.to_thread(validate)
     return validate()
@@ -95,7 +98,7 @@ def warnings(ctx: Context, obj: Object, old: Object | None = None) -> Sequence[s
 
 
 def check(ctx: Context, problems: Sequence[FieldError], name: str) -> None:
-    """Raises StatusError Invalid; warns of what may stay."""
+    """Raise StatusError Invalid for validation errors, and turn those that may stay into warnings."""
     for each in problems:
         if each.may_stay:
             ctx.warn(str(each))

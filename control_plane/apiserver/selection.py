@@ -25,7 +25,10 @@ _HOST = "spec.host"  # what early clients call a pod's node
 
 
 def fields_of(stored: Resource) -> FieldsOf:
-    """The function from an object, as stored, to its selectable fields; the same one each time."""
+    """Return the function that extracts a stored object's selectable fields.
+
+    It is the same one until the resource changes.
+    """
     known = _extractors.get(stored.gvr)
     if known is None or known.resource is not stored:  # a definition has changed
         known = _extractors[stored.gvr] = Fields(stored)
@@ -45,7 +48,7 @@ class Selection:
 
     @property
     def all(self) -> bool:
-        """Whether there is nothing to look at inside the objects."""
+        """Tell whether there is no label or field selector, so that the objects need not be examined."""
         return self.labels.empty and self.fields.empty
 
     def candidates(
@@ -70,7 +73,7 @@ class Selection:
 
 
 def selection(ctx: Context, label_selector: str, field_selector: str) -> Selection:
-    """Raises StatusError BadRequest for a selector that cannot be parsed or names an unknown field."""
+    """Parse a request's selectors. Raises StatusError BadRequest if one is malformed or names an unknown field."""
     resource, namespace, name = ctx.resource, ctx.namespace, ctx.info.name
     try:
         labels = selectors.parse_labels(label_selector)

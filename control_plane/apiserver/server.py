@@ -32,7 +32,10 @@ class HTTPServer:
         context: ssl.SSLContext,
         bind_own: Callable[[], socket.socket] | None = None,
     ) -> None:
-        """`bind_own` makes a socket that no other server shares. It exists only while this one wants clients."""
+        """Set up the server.
+
+        `bind_own` makes a socket that no other server shares, and that exists only while this one accepts clients.
+        """
         self._bind_own = bind_own
         self._serving = Serving(handler)
         self._sockets = sockets
@@ -84,7 +87,7 @@ class HTTPServer:
             self._listeners.pop().close()
 
     def drain(self) -> None:
-        """From now on a response ends its connection, so that clients move to another replica."""
+        """Close each connection after its next response from now on, so that clients move to another replica."""
         self._serving.draining = self._is_ending = True
 
     def part(self, has_time: bool = False) -> None:

@@ -58,7 +58,10 @@ class StoreMonitor:
         on_store: Callable[[bool], None],
         troubled: asyncio.Event | None = None,
     ) -> None:
-        """With `troubled`, which the store's client sets, it looks less often while nothing goes wrong."""
+        """Set up the checks of the store.
+
+        With `troubled`, which the store's client sets, they are less frequent while nothing goes wrong.
+        """
         self._troubled = troubled
         self._siblings = siblings
         self._http = http
@@ -90,7 +93,10 @@ class StoreMonitor:
         return not store_answers.done()
 
     async def _until_store(self, answers: bool) -> None:
-        """Each look asks again, and a failure only counts when it lasts: this process may have been frozen."""
+        """Poll the store until its availability equals `answers` several times in a row.
+
+        One failure is not enough, since this process may have been frozen.
+        """
         in_a_row = 0
         while in_a_row < STORE_LOOKS:
             if not in_a_row:

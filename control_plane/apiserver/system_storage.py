@@ -26,7 +26,7 @@ class SystemStorage:
         self._core = core
 
     async def get(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
-        """A copy of the caller's own."""
+        """Return a copy of an object that the caller may modify, or None."""
         described = self._resource(group, resource)
         cache, item = self._core.cache(described), keys.item(namespace, name)
         if (founding := self._core.founding) is not None:

@@ -17,7 +17,10 @@ Object = dict[str, Any]
 def table(
     resource: Resource, items: Sequence[Object], metadata: Object, version: str, include: str, now_s: float
 ) -> Object:
-    """A Table of `items` (in the version of `resource`). `include` is the request's `includeObject`."""
+    """Build a Table of `items`, which are in the version of `resource`.
+
+    `include` is the request's `includeObject`.
+    """
     rows = [shown_row(resource, item, version, include, now_s) for item in items]
     return of_rows(resource, rows, metadata, version)
 
@@ -80,5 +83,5 @@ _MEMBERS = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
 
 def partial_of(raw: bytes, version: str) -> Object:
-    """The same from an object's JSON, of which nothing else is made."""
+    """Build PartialObjectMetadata from an object's JSON, decoding nothing but its metadata."""
     return partial({"metadata": _HEAD.decode(raw).metadata}, version)

@@ -109,7 +109,7 @@ async def _drained(stopping: asyncio.Event) -> None:
 
 
 def passed_on(headers: Mapping[str, str]) -> Iterable[tuple[str, str]]:
-    """The client's headers without those of its connection to us, and without what it proves itself by."""
+    """Yield the client's headers to forward, without hop-by-hop headers and credentials."""
     for name, value in headers.items():
         lower = name.lower()
         if lower in HOP_BY_HOP or lower in _CREDENTIALS or lower.startswith(_IDENTITIES):
@@ -148,7 +148,7 @@ async def read_head(backend: Duplex) -> Head:
 
 
 async def _refusal(head: Head, backend: Duplex) -> Response:
-    """The backend's own answer."""
+    """Read the response of a backend that refused an upgrade, and return it for the client."""
     try:
         if head.status < 400:
             raise errors.internal(f"invalid upgrade response: status code {head.status}")

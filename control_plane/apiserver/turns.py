@@ -12,7 +12,7 @@ class Turns:
         self._spent_bytes = 0
 
     async def spend(self, size_bytes: int) -> None:
-        """So much has been worked on."""
+        """Count processed bytes, and yield to the event loop after every TURN_BYTES."""
         self._spent_bytes += size_bytes
         if self._spent_bytes >= TURN_BYTES:
             self._spent_bytes = 0

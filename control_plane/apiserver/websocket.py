@@ -32,7 +32,10 @@ def is_asked_for(request: Request) -> bool:
 
 
 def answer(request: Request, produce: Callable[[Write], Awaitable[None]]) -> Response:
-    """Raises StatusError BadRequest for a handshake that is none."""
+    """Return a WebSocket upgrade that streams what `produce` writes.
+
+    Raises StatusError BadRequest for an invalid handshake.
+    """
     protocol = _chosen(request)
     return _upgraded(request, protocol, produce, lambda piece: frame(piece, in_text=protocol == _BASE64))
 

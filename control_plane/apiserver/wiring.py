@@ -104,7 +104,10 @@ class Server:
 
 
 def build(config: Config) -> Server:
-    """Raises certs.errors.Unreadable for a file that cannot be used."""
+    """Build the API server's parts from its configuration.
+
+    Raises certs.errors.Unreadable for a file that cannot be used.
+    """
     store_tls = _store_context(config)
     kubelet_tls = _kubelet_context(config)
     encryption, client = _store(config, store_tls)
@@ -279,13 +282,16 @@ def _audit(config: Config) -> Audit | None:
 
 
 def new_uid() -> str:
-    """A random UUID, in a third of the time that the `uuid` module takes."""
+    """Return a random UUID, in a third of the time that the `uuid` module takes. +"""
     digits = os.urandom(16).hex()
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-a{digits[17:20]}-{digits[20:]}"
 
 
 def _tls_context(config: Config) -> ssl.SSLContext:
-    """Client certificates are optional, and verified in authentication, each authority for its own purpose."""
+    """Build the serving TLS context.
+
+    Client certificates are optional; authentication verifies them, with each CA for its own purpose.
+    """
     authentication = config.authentication
     authorities = [authentication.client_ca_file, authentication.requestheader_client_ca_file]
     known = [path for path in authorities if path is not None]
@@ -304,7 +310,7 @@ def _kubelet_context(config: Config) -> ssl.SSLContext | None:
 def _hooks(
     config: Config, kubernetes_service: KubernetesService, aggregation: Aggregator, custom: CustomResources
 ) -> Mapping[str, bootstrap.Hook]:
-    """Every post-start hook of the server."""
+    """Return the server's post-start hooks by name."""
     client_ca = config.authentication.client_ca_file
     client_ca_pem = client_ca.read_text() if client_ca is not None else ""
     return {
@@ -323,7 +329,7 @@ def _hooks(
 
 
 def _debug(config: Config, flow: FlowControl | None) -> Mapping[str, Page]:
-    """Pages for people."""
+    """Return the debug pages by path."""
     version = str(VERSION["gitVersion"]).lstrip("v")
     pages: dict[str, Page] = {
         "/statusz": zpages.statusz(version, time.time(), time.time),
@@ -337,7 +343,7 @@ def _debug(config: Config, flow: FlowControl | None) -> Mapping[str, Page]:
 
 
 def _issuer(authentication: Authentication) -> Mapping[str, Callable[[], bytes]]:
-    """The documents by which others check our tokens; made when first asked for."""
+    """Return, by path, the functions that make the OIDC discovery documents with which others verify our tokens."""
     keys, issuer = authentication.public_keys, authentication.issuer
     if not keys:
         return {}

@@ -72,7 +72,10 @@ async def patched(ctx: Context, patch_body: bytes, stored: Object, options: Writ
 def checked(
     ctx: Context, result: Object, gvk: body.GVK, untouched: Object, patch_body: bytes, options: WriteOptions
 ) -> Object:
-    """The patched object by its schema. Raises StatusError Invalid, in the words kept for patches."""
+    """Decode a patched object by its schema.
+
+    Raises StatusError Invalid, worded as Kubernetes words it for patches.
+    """
     sent, problems = parse_json(patch_body)  # for its duplicate fields; it has been parsed before
     is_strategic = ctx.request.content_type() == STRATEGIC_MERGE_PATCH
     decode = body.converted if is_strategic or is_apply(ctx) else body.normalized
@@ -102,8 +105,10 @@ def _check_kind(result: Object, gvk: body.GVK) -> None:
 
 
 def _untouched(ctx: Context, result: Object, served: Object) -> Object:
-    """What the patch has left as it was went by the schema when it was written: a new status is read without its
-    spec. Only what is stored in this version is known to have."""
+    """Return the top-level fields that the patch left unchanged, which need no decoding again.
+
+    They passed the schema when they were written, but that is known only for built-in kinds in the storage version.
+    """
     if not ctx.resource.is_storage_version or ctx.resource.custom:
         return {}
     return {

@@ -20,7 +20,7 @@ Object = dict[str, Any]
 
 
 def target_of(ctx: Context, lists: bool = False) -> Target:
-    """What the client wants of objects, or of a list of them. Raises StatusError NotAcceptable."""
+    """Negotiate the form in which the client wants an object or a list. Raises StatusError NotAcceptable."""
     target = negotiate(ctx.request.headers.get("Accept", ""))
     if target.transform == ("PartialObjectMetadata" if lists else "PartialObjectMetadataList"):
         what = "a list" if lists else "not a list"
@@ -72,7 +72,7 @@ def encode(ctx: Context, target: Target, obj: Object) -> tuple[bytes, str]:
 
 
 def transform(ctx: Context, target: Target, obj: Object) -> Object:
-    """One object as a Table or as PartialObjectMetadata."""
+    """Convert one object to a Table or to PartialObjectMetadata."""
     if target.transform == "Table":
         version = obj["metadata"].get("resourceVersion", "")
         include = ctx.request.first("includeObject") or "Metadata"

@@ -64,7 +64,10 @@ async def replace(
 async def plan(
     ctx: Context, new: Object, current: Stored, options: WriteOptions, prepare: Prepare | None = None
 ) -> write.Plan:
-    """From the old object and the new one (both of the storage version) to what is written. Raises StatusError."""
+    """Admit and validate an update, and return what to write.
+
+    Both objects are in the storage version. Raises StatusError.
+    """
     resource, old = ctx.resource, current.object
     other_uid = _check_preconditions(ctx, new, current)
     options_object: Object = {"kind": "UpdateOptions", "apiVersion": "meta.k8s.io/v1"}

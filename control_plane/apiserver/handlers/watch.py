@@ -93,13 +93,19 @@ def _streamed(ctx: Context, encoder: Encoder, stream: Stream, headers: dict[str,
 
 
 def _preferred_interval_s(ctx: Context) -> int:
-    """`Prefer: bookmarks=10` (RFC 7240): who hears of a server so often notices when it is frozen. 0: none."""
+    """Return the bookmark interval from a header such as `Prefer: bookmarks=10` (RFC 7240), or 0 for none.
+
+    A client that gets frequent bookmarks notices a frozen server.
+    """
     found = PREFERENCE.search(ctx.request.headers.get("Prefer", ""))
     return min(max(int(found[1]), MIN_BOOKMARK_INTERVAL_S), int(BOOKMARK_INTERVAL_S)) if found else 0
 
 
 async def _start(ctx: Context, options: ListOptions, version: int, chosen: Selection) -> Start:
-    """Raises StoreError, and StatusError, which in a watch becomes an ERROR event."""
+    """Find a watch's starting position and initial objects.
+
+    Raises StoreError, and StatusError, which the watch sends as an ERROR event.
+    """
     core, cache = ctx.core, ctx.cache
     wants_state = options.send_initial_events or (version == 0 and options.send_initial_events is None)
     if not options.resource_version:
@@ -229,7 +235,9 @@ class Session:
         return True
 
     async def _frames(self, changes: list[Change]) -> list[bytes]:
-        """What the changes are to this client, who sees its selection in the version it asked for."""
+        """Encode changes as watch events for this client, filtered by its selection and in the version that it
+        asked for.
+        """
         new = [each for each in changes if self._concerns(each)]
         frames = []
         for change in await conversion.working_changes(self._ctx.resource, new):
@@ -242,7 +250,7 @@ class Session:
         return change.revision > self._start.revision and self._chosen.covers(change.item)
 
     async def _send_bookmark(self, write: Write) -> None:
-        """All changes up to the feed's revision have been sent: say so."""
+        """Send a bookmark, which says that all changes up to the feed's revision have been sent."""
         self._sent_revision = max(self._sent_revision, self._ctx.core.feed.revision)
         await write(self._encoder.bookmark(self._sent_revision, None))
 
@@ -262,7 +270,7 @@ def _on_a_tick(now: float, after_s: float) -> float:
 
 
 def _topic(ctx: Context, chosen: Selection) -> Hashable:
-    """The narrowest one that holds the selection."""
+    """Return the narrowest topic that covers the selection."""
     if chosen.item or ctx.resource.custom:  # a conversion may change labels
         return chosen.item or chosen.prefix
     if node := chosen.fields.required_value(NODE_NAME):
@@ -271,7 +279,7 @@ def _topic(ctx: Context, chosen: Selection) -> Hashable:
 
 
 def _seen_as(chosen: Selection, change: Change) -> str:
-    """What the change is to someone who sees only the selection; "" for nothing."""
+    """Return a change's event type for a watcher that sees only the selection, or "" if it sees nothing."""
     now = change.entry is not None and chosen.matches(change.entry)
     before = change.previous is not None and chosen.matches(change.previous)
     if now:
@@ -325,7 +333,7 @@ class Encoder:
         return self._codec.encode_event(event_type, obj)
 
     def _table(self, items: list[Object], metadata: Object) -> Object:
-        """Only the first event carries the column definitions."""
+        """Build the Table for a watch event. Only the first event carries the column definitions."""
         include = self._options.include_object
         now_s = self._ctx.core.clock()
         whole = tables.table(self._ctx.resource, items, metadata, self._target.version, include, now_s)

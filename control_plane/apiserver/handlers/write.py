@@ -50,7 +50,10 @@ Change = Callable[[Stored], Awaitable[Plan]]
 
 
 def check_identity(ctx: Context, obj: Object) -> None:
-    """The body's name and namespace are the URL's, or are filled in from it. Raises StatusError BadRequest."""
+    """Check the body's name and namespace against the URL, and fill in missing ones.
+
+    Raises StatusError BadRequest.
+    """
     metadata = obj["metadata"]
     name = metadata.get("name", "")
     if ctx.info.name:
@@ -77,7 +80,7 @@ def check_namespace(ctx: Context, obj: Object) -> None:
 
 
 def check_admitted_namespace(ctx: Context, obj: Object) -> None:
-    """A webhook or a policy may have changed it. Raises StatusError BadRequest."""
+    """Check the namespace again, since a webhook or a policy may have changed it. Raises StatusError BadRequest."""
     check_namespace(ctx, obj)
 
 
@@ -123,7 +126,7 @@ def admission_request(
 
 
 async def current_object(ctx: Context, name: str = "", live: bool = False) -> tuple[Stored | None, bool]:
-    """The object, and whether it is certain that this is what the store has now."""
+    """Return the current object or None, and whether it was read from the store and not from the cache."""
     name = name or ctx.info.name
     if not live:
         entry = ctx.cache.get(keys.item(ctx.namespace, name))
@@ -190,7 +193,7 @@ async def _carry_out(ctx: Context, name: str, plan: Plan, expected_revision: int
 
 
 def _unchanged(new: Object, current: Stored) -> bool:
-    """Whether nothing changes but the order in which fields stand."""
+    """Tell whether an update changes nothing but the order of fields."""
     old = current.object
     if current.stale or meta.is_deleting(new) != meta.is_deleting(old):
         return False

@@ -101,7 +101,7 @@ class HttpConnection(asyncio.Protocol):
                 self.wire.close()
 
     async def _answer(self, incoming: Incoming) -> None:
-        """What is no HTTP, and what our own code did not foresee, gets a Status all the same."""
+        """Handle one request and send its response. Malformed HTTP and unexpected exceptions get a Status too."""
         if incoming.fault:
             await self._refuse(incoming, errors.bad_request(f"malformed request: {incoming.fault}"))
             return
@@ -165,7 +165,7 @@ class HttpConnection(asyncio.Protocol):
             await self.wire.write(b"".join(rest[start : start + count]))
 
     async def _stream(self, incoming: Incoming, response: Response, stream: Stream) -> None:
-        """The stream runs for HEAD too, because it owns what it reads from."""
+        """Send a streaming response. The stream runs for HEAD too, because it owns what it reads from."""
         if incoming.is_http_10 or incoming.method == "HEAD":
             incoming.keep_alive = False
             await self.wire.write(self._head(incoming, response))

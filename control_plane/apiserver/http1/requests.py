@@ -67,7 +67,7 @@ class RequestReader:
                 self._fail("the head of the request is too long")
 
     def close(self) -> None:
-        """Nothing more is parsed."""
+        """Stop parsing requests."""
         self._parser = None
 
     def _fail(self, why: str) -> None:

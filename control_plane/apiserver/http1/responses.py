@@ -15,7 +15,10 @@ WITHOUT_BODY = (204, 304)
 
 
 def head(response: Response, now_s: float) -> bytes:
-    """Raises ValueError for a header with a line break, which could forge other headers."""
+    """Encode a response's status line and headers.
+
+    Raises ValueError for a header with a line break, which could forge others.
+    """
     headers = {
         "Cache-Control": "no-cache, private",
         "Content-Type": response.content_type,

@@ -37,7 +37,7 @@ class Wire:
         self.received(b"")
 
     def regulate(self) -> None:
-        """Nothing is read while a further request waits for its turn, or much of a body for its reader."""
+        """Pause reading while a pipelined request waits or much of a body is unread, and resume it otherwise."""
         wanted = not self.requests.waiting and self.requests.latest.size_bytes <= HIGH_WATER_BYTES
         if wanted is self._is_reading or self._is_lost:
             return
@@ -94,7 +94,7 @@ class Wire:
     # -- writing --
 
     async def write(self, data: bytes) -> None:
-        """Waits while the client is slow. Raises ConnectionError."""
+        """Write bytes, waiting while the client is slow. Raises ConnectionError."""
         if self._is_lost or self.transport.is_closing():
             raise ConnectionResetError("the client went away")
         self.transport.write(data)

@@ -45,5 +45,5 @@ class PastClient(StoreClient):
         await asyncio.sleep(0)
 
     def _refuse(self) -> NoReturn:
-        """The second wall: `gate` lets no change come so far."""
+        """Refuse a write. This is a second line of defence, since `gate` lets no change get this far."""
         raise InvalidArgument("the past cannot be changed")

@@ -34,7 +34,7 @@ class PastEntry(Entry):
 
 
 def read(state: State, key: bytes, revision: int) -> bytes:
-    """The object's JSON with its resourceVersion. Raises Undecodable."""
+    """Return the object's JSON with its resourceVersion. Raises Undecodable. +"""
     found = state.get(key)
     value = found.value if found is not None else b""
     if value.startswith(ENCRYPTED):
@@ -75,7 +75,7 @@ class PastFeed(Feed):
         return entries
 
     def set_normal(self, group: str, resource: str, normalize: Callable[[bytes], bytes]) -> None:
-        """As in a `Feed`, but nothing is read for it."""
+        """Set a resource's normalizer as `Feed` does, but without loading its objects."""
         prefix = keys.collection(group, resource)
         known = self._normals.setdefault(prefix, Normal(normalize))
         known.normalize = normalize

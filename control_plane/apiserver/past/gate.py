@@ -26,7 +26,10 @@ RUNNING: Mapping[str, str] = {
 
 
 async def refusal(request: Request, info: RequestInfo, what: str) -> StatusError | None:
-    """`what` names the state for the user. Raises BodyTooLarge."""
+    """Return the error for a request that a past state cannot serve, or None.
+
+    `what` names the state in the message. Raises BodyTooLarge.
+    """
     if info.subresource in RUNNING or info.verb == "proxy":
         kept = RUNNING.get(info.subresource, "servers")
         return _refused(f"{what} is a state that was kept: it has objects, but no {kept}")
@@ -44,7 +47,10 @@ def _is_review(info: RequestInfo) -> bool:
 
 
 async def _is_dry_run(request: Request) -> bool:
-    """A deletion says so in its body, which its handler will read again."""
+    """Tell whether a request is a dry run.
+
+    A DELETE may say so in its body, which is kept for the handler to read again.
+    """
     if "All" in request.query.get("dryRun", []):
         return True
     if request.method != "DELETE":

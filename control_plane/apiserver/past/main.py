@@ -103,7 +103,7 @@ def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
 
 
 def _certificates(directory: Path) -> CertificateAuthority:
-    """The authority's key is written nowhere."""
+    """Create a CA, and write its certificate and a serving certificate. The CA's key is never written."""
     authority = CertificateAuthority.create("balsa-past-ca")  # OpenSSL takes its own name for self-signed
     (directory / "ca.crt").write_bytes(authority.cert_pem)
     authority.issue_server("balsa-past", (ADDRESS,)).write(directory / "server.crt", directory / "server.key")

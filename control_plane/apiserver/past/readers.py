@@ -30,8 +30,11 @@ class Reader:
 
 
 def reader(paths: str, administrator: Path | None) -> Reader:
-    """`paths` is like $KUBECONFIG. Whoever has no context for the cluster reads as its administrator. Raises
-    UnreadableState."""
+    """Return the identity with which the user's kubeconfig reads a past state.
+
+    `paths` is like $KUBECONFIG. A user without a context for the cluster reads as its administrator. Raises
+    UnreadableState.
+    """
     config = context(paths, administrator)
     if config is None:
         return Reader()
@@ -45,7 +48,7 @@ def reader(paths: str, administrator: Path | None) -> Reader:
 
 
 def context(paths: str, administrator: Path | None) -> KubeConfig | None:
-    """The current context, if it leads to the same cluster as the kubeconfig `administrator`."""
+    """Return the current context, if it leads to the same cluster as the kubeconfig `administrator`. +"""
     own = _load(str(administrator or ""))
     config = next(filter(None, map(_load, paths.split(os.pathsep))), None)
     if own is None or config is None:

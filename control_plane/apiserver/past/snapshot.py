@@ -75,7 +75,7 @@ class SnapshotState:
         return [(key, self._revision(self._entries[key])) for key in self._keys[begin:end]]
 
     def get(self, key: bytes) -> KeyValue | None:
-        """Raises Undecodable for an entry that is damaged."""
+        """Return the entry of a key, or None. Raises Undecodable if it is damaged."""
         at = self._entries.get(key)
         if at is None:
             return None
@@ -152,7 +152,7 @@ def _latest(reader: Reader) -> tuple[dict[bytes, int], int]:
 
 
 def _place(key: bytes) -> bytes:
-    """Where an object of formats 1 and 2 of the state directory is kept today."""
+    """Map a key of formats 1 and 2 of the state directory to the current layout."""
     end = key.find(b"/", key.find(b"/", len(keys.ROOT)) + 1) + 1
     legacy = keys.FORMER.get(key[:end]) if end else None
     return legacy + key[end:] if legacy is not None else key

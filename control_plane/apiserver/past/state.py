@@ -19,7 +19,7 @@ class State(Protocol):
     def revision(self) -> int: ...
 
     def under(self, prefix: bytes) -> Sequence[tuple[bytes, int]]:
-        """Keys and the revisions at which they were last written, in key order."""
+        """Return the keys under a prefix in order, each with the revision of its last write."""
 
     def get(self, key: bytes) -> KeyValue | None:
-        """As it is stored, decrypted where there is a key for it."""
+        """Return a key's entry as stored, or None. It is decrypted if its encryption key is known."""

@@ -128,7 +128,9 @@ def _new_uid() -> str:
 
 
 def _admission(core: Core, reader: CacheReader, authorization: Authorization) -> AdmissionChain:
-    """For dry runs: what `kubectl diff` shows is what the server would have made of the change."""
+    """Build the admission chain for dry runs, so that `kubectl diff` shows what the server would have made of a
+    change.
+    """
 
     def resource_of_kind(group: str, kind: str) -> str | None:
         return next((each.resource for each in core.registry.of_group(group) if each.kind == kind), None)

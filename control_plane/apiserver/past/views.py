@@ -54,7 +54,7 @@ class Views:
         self._opening = asyncio.Lock()
 
     async def get(self, wanted: Mapping[str, Any]) -> Opened:
-        """It stays for as long as the process `pid` runs. Raises UnreadableState."""
+        """Open a view, or reuse it. It stays open for as long as the process `pid` runs. Raises UnreadableState."""
         async with self._opening:
             name = await self._source.name(wanted)
             if name not in self._open:
@@ -68,7 +68,7 @@ class Views:
         return self._open[name]
 
     def held(self) -> set[str]:
-        """The views whose commands still run, such as a shell."""
+        """Return the views whose commands still run, such as a shell. +"""
         self._holders = {pid: name for pid, name in self._holders.items() if Path(f"/proc/{pid}").exists()}
         return set(self._holders.values())
 

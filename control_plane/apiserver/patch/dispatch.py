@@ -27,13 +27,14 @@ Object = dict[str, Any]
 
 
 def media_type(content_type: str) -> str:
-    """The type without its parameters (`; charset=utf-8`)."""
+    """Return a media type without its parameters, such as `; charset=utf-8`."""
     return content_type.partition(";")[0].strip()
 
 
 def apply_patch(content_type: str, body: bytes, current: Object, schema: PatchSchema | None) -> Object:
-    """The current object with the patch applied; `current` stays as it was, and the result shares nothing
-    with it.
+    """Return the current object with the patch applied.
+
+    `current` is not modified, and shares nothing with the result.
 
     `schema` is the object's, or None for a custom resource, which takes no strategic merge patch. Raises
     StatusError: 415 for a type that is not served, 400 for a malformed patch, 422 for one that does not

@@ -30,7 +30,10 @@ Operation = dict[str, Any]
 
 
 def apply_json_patch(document: Any, patch: Any) -> Any:
-    """The document after all operations in order; raises PatchDoesNotApply at the first that fails."""
+    """Apply a JSON patch's operations in order to a copy of the document.
+
+    Raises PatchDoesNotApply at the first that fails.
+    """
     if not isinstance(patch, list):
         raise MalformedPatch("json: cannot unmarshal object into Go value of type jsonpatch.Patch")
     if len(patch) > MAX_OPERATIONS:
@@ -171,8 +174,7 @@ def _text(operation: Operation, name: str, kind: str) -> str:
 
 
 def _locate(document: Any, path: str) -> tuple[Container | None, str]:
-    """The container that holds the last token of the path, and that token; None when there is no such
-    container."""
+    """Return the container that holds a JSON pointer's last token, or None if there is none, and that token."""
     tokens = [token.replace("~1", "/").replace("~0", "~") for token in path.split("/")]
     if len(tokens) < 2:
         return None, ""
@@ -189,7 +191,7 @@ def _locate(document: Any, path: str) -> tuple[Container | None, str]:
 
 
 def _index(items: list[Any], token: str, end: int) -> int | None:
-    """The position that the token names, or None; `end` is one past the greatest that is allowed."""
+    """Return the list index that a token names, or None. `end` is one past the greatest index allowed."""
     digits = token[1:] if token[:1] in ("-", "+") else token
     if not (digits.isascii() and digits.isdigit() and len(digits) < 10):
         return None
@@ -231,7 +233,7 @@ def _must_index(items: list[Any], key: str, end: int, where: str) -> int:
 
 
 def _size(value: Any) -> int:
-    """How many JSON nodes a value has."""
+    """Count the JSON nodes of a value."""
     if isinstance(value, dict):
         return 1 + sum(map(_size, value.values()))
     if isinstance(value, list):

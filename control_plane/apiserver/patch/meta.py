@@ -28,7 +28,7 @@ class PatchSchema(Protocol):
     """An object's schema as far as patching is concerned."""
 
     def field(self, name: str) -> FieldMeta | None:
-        """How the field is patched; None if there is no such field."""
+        """Return how a field is patched, or None if there is no such field."""
 
 
 class OpenAPIPatchSchema:

@@ -41,7 +41,7 @@ _ABSENT = object()  # removing a directive leaves nothing, which is not null
 
 
 def apply_strategic_merge_patch(original: Map, patch: Map, schema: PatchSchema | None) -> Map:
-    """The original with the patch merged into it, lists by their strategy in the schema."""
+    """Return the original with the patch merged into it. Lists merge by their strategy in the schema."""
     return merge_map(original, patch, schema)
 
 
@@ -83,7 +83,9 @@ def _merge_field(result: Map, key: str, value: Any, schema: PatchSchema | None) 
 
 
 def _merge_list(original: list[Any], patch: list[Any], meta: FieldMeta) -> list[Any]:
-    """By the field's strategy: merged by key (or as a set of primitives), else replaced."""
+    """Merge two lists by the field's strategy: by key, as a set of primitives, or else by replacing
+    the original.
+    """
     if meta.strategy != MERGE:
         return patch
     if not original and not patch:
@@ -101,7 +103,7 @@ def _merge_list(original: list[Any], patch: list[Any], meta: FieldMeta) -> list[
 def _split_list_directives(
     original: list[Any], patch: list[Any], merge_key: str
 ) -> tuple[list[Any], list[Any]]:
-    """Carries out the `$patch` elements; returns what is left of both lists."""
+    """Carry out the `$patch` elements of a list, and return what is left of both lists."""
     plain: list[Any] = []
     replace = False
     for element in patch:
@@ -121,8 +123,11 @@ def _split_list_directives(
 
 
 def _merge_keyed(original: list[Any], patch: list[Any], meta: FieldMeta) -> list[Any]:
-    """Elements with the same key are merged, others appended. The first match wins, as in Kubernetes:
-    strategic merge with one key cannot tell two Service ports 53/TCP and 53/UDP apart."""
+    """Merge elements with the same key, and append the others.
+
+    As in Kubernetes, the first match wins: with one merge key, the Service ports 53/TCP and 53/UDP cannot be told
+    apart.
+    """
     merged = list(original)
     for element in patch:
         value = lists.key_of(element, meta.merge_key)
@@ -135,7 +140,7 @@ def _merge_keyed(original: list[Any], patch: list[Any], meta: FieldMeta) -> list
 
 
 def _merge_ordered_lists(result: Map, patch: Map, schema: PatchSchema | None) -> None:
-    """Merges every list that has a `$setElementOrder`, and takes both out of the patch."""
+    """Merge every list that has a `$setElementOrder`, and remove both the list and the directive from the patch."""
     for directive in [key for key in patch if key.startswith(SET_ELEMENT_ORDER_PREFIX)]:
         order = patch.pop(directive)
         key = _directive_target(directive, BAD_ELEMENT_ORDER)
@@ -161,7 +166,7 @@ def _merge_in_order(original: list[Any], patch: list[Any], order: list[Any], met
 
 
 def _retain_keys(original: Map, patch: Map) -> Map:
-    """A copy of the original, without the fields that a `$retainKeys` of the patch does not name."""
+    """Return a copy of the original, without the fields that a `$retainKeys` of the patch does not name. +"""
     if RETAIN_KEYS_DIRECTIVE not in patch:
         return dict(original)
     retained = patch[RETAIN_KEYS_DIRECTIVE]

@@ -16,7 +16,7 @@ DIRECTIVE = "$patch"
 
 
 def are_maps(*sequences: Sequence[Any]) -> bool:
-    """Whether the elements are objects; raises unless all are of one type and none is a list."""
+    """Tell whether the elements are objects. Raises a PatchError unless all have one type and none is a list."""
     kinds = {type_name(element) for sequence in sequences for element in sequence}
     if "array" in kinds:
         raise PatchDoesNotApply("lists of lists are not supported")
@@ -30,7 +30,9 @@ def merge_primitives(original: list[Any], patch: list[Any]) -> list[Any]:
 
 
 def key_of(element: Any, merge_key: str) -> Any:
-    """What identifies the element: the value of its merge key, or itself in a list of primitives."""
+    """Return what identifies a list element: the value of its merge key, or the element itself in a list of
+    primitives.
+    """
     if not merge_key:
         return element
     if not isinstance(element, dict):
@@ -45,12 +47,12 @@ def has_key(element: Any, merge_key: str, value: Any) -> bool:
 
 
 def find(items: Sequence[Any], merge_key: str, value: Any) -> int | None:
-    """The position of the first element with that key."""
+    """Return the position of the first element with that key, or None."""
     return next((at for at, item in enumerate(items) if has_key(item, merge_key, value)), None)
 
 
 def check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
-    """Items of the patch list must occur in `$setElementOrder` and in the same relative order."""
+    """Raise MalformedPatch unless the patch's items occur in `$setElementOrder`, in the same relative order."""
     if not order or not patch:
         return
     wanted = [item for item in patch if not (isinstance(item, dict) and DIRECTIVE in item)]
@@ -64,8 +66,11 @@ def check_order(patch: list[Any], order: list[Any], merge_key: str) -> None:
 
 
 def places_after_deletion(original: list[Any], patch: list[Any], merge_key: str) -> list[Any]:
-    """The server's order for `in_order`: elements that the patch adds take the places, at the end, of as many
-    that it deletes. Kubernetes does so by an accident of slices sharing memory; clients see the order."""
+    """Return the server's order for `in_order`, in which added elements take the places that deleted ones free at
+    the end.
+
+    Kubernetes does so by an accident of slices that share memory, and clients see the order.
+    """
     if not merge_key:
         return original
     deleted = [item.get(merge_key) for item in patch if item.get(DIRECTIVE) == "delete"]
@@ -79,7 +84,7 @@ def places_after_deletion(original: list[Any], patch: list[Any], merge_key: str)
 
 
 def in_order(merged: list[Any], order: list[Any], server_order: list[Any], merge_key: str) -> list[Any]:
-    """The merged list arranged: items named by `order` in that order, the others as the server had them."""
+    """Order a merged list: the items named by `order` in that order, and the others as the server had them."""
     ranks = [key_of(item, merge_key) for item in order]
     server = [key_of(item, merge_key) for item in server_order]
     named: list[tuple[int, Any]] = []
@@ -95,8 +100,10 @@ def in_order(merged: list[Any], order: list[Any], server_order: list[Any], merge
 
 
 def _interleave(left: list[Any], right: list[Any], server: list[Any], merge_key: str) -> list[Any]:
-    """Both lists keep their order; an item of `left` goes before the next of `right` if it did on the
-    server."""
+    """Interleave two lists, keeping the order of each.
+
+    An item of `left` goes before the next of `right` if it did on the server.
+    """
     result: list[Any] = []
     right_at = 0
     positions = [_position(server, key_of(item, merge_key)) for item in right]

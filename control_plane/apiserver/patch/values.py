@@ -11,7 +11,7 @@ from typing import Any
 
 
 def same(left: Any, right: Any) -> bool:
-    """Deep equality of two JSON values, by type and value."""
+    """Tell whether two JSON values are deeply equal, in both type and value."""
     if type(left) is not type(right):
         return False
     if isinstance(left, dict):
@@ -26,7 +26,7 @@ def contains(items: Sequence[Any], value: Any) -> bool:
 
 
 def distinct(items: Sequence[Any]) -> list[Any]:
-    """The items without repetitions; the first of each kind stays."""
+    """Return the items without duplicates, keeping the first of each."""
     result: list[Any] = []
     for item in items:
         if not contains(result, item):
@@ -35,7 +35,7 @@ def distinct(items: Sequence[Any]) -> list[Any]:
 
 
 def type_name(value: Any) -> str:
-    """The JSON type's name, for messages."""
+    """Return the name of a value's JSON type, for messages."""
     if value is None:
         return "null"
     if isinstance(value, bool):

@@ -33,8 +33,10 @@ class Authors:
         self._clock = clock
 
     def wrote(self, key: bytes, revision: int, is_update: bool) -> None:
-        """Called for every write that has succeeded. Renewals of leases, which are most of an idle cluster's
-        writes, say themselves who it was."""
+        """Record who made a successful write.
+
+        Lease renewals are skipped: they are most of an idle cluster's writes, and name their author themselves.
+        """
         if not (is_update and key.startswith(LEASES)):
             self._notes.write(note(WORKING.get(), revision, int(self._clock() * 1000)))
 
@@ -60,6 +62,9 @@ def note(working: tuple[Request, RequestInfo, UserInfo] | None, revision: int, t
 
 @lru_cache(maxsize=128)
 def _how(verb: str, subresource: str, content_type: str, user_agent: str) -> tuple[str, str]:
-    """The verb, and the program without its version. A header may hold any bytes, and a note only text."""
+    """Return a request's verb and its client program without the version.
+
+    Header bytes that are not text are replaced.
+    """
     agent = _VERSION.sub("", user_agent)[:MAX_AGENT_CHARS].encode(errors="replace").decode()
     return f"{'apply' if content_type == APPLY else verb} {subresource}".rstrip(), agent

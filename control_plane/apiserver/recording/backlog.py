@@ -54,18 +54,24 @@ class Backlog:
         return min((note.time_ms for note in self._notes.values()), default=default)
 
     def complete(self, revision: int, patient_since_ms: int) -> int:
-        """How far, up to `revision`, the changes can be written. One seen since then waits for its note."""
+        """Return the revision, at most `revision`, up to which changes can be written.
+
+        A change seen after `patient_since_ms` waits for the note of its author.
+        """
         for key, each, time_ms, _, _ in self._waiting:
             if time_ms > patient_since_ms and each not in self._notes and not key.startswith(LEASES):
                 return min(revision, each - 1)
         return revision
 
     def has(self, revision: int) -> bool:
-        """Whether a change up to this revision waits."""
+        """Tell whether a change up to this revision is waiting."""
         return bool(self._waiting) and self._waiting[0][1] <= revision
 
     def take(self, revision: int) -> list[Recorded]:
-        """The next batch up to this revision. The changes of one transaction stay together."""
+        """Remove and return the next batch of changes up to this revision.
+
+        Those of one transaction stay together.
+        """
         last = min(revision, self._waiting[:BATCH][-1][1])
         size = bisect_right(self._waiting, last, key=lambda each: each[1])
         taken = []

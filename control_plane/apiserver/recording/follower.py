@@ -23,7 +23,7 @@ Encrypt = Callable[[bytes, bytes], bytes]  # key, value → as it is in the stor
 
 @lru_cache(maxsize=4096)
 def _start_of_names(parent: bytes) -> str:
-    """The "group/resource/namespace/" for the keys below `parent`; empty if they are no objects."""
+    """Return the "group/resource/namespace/" prefix for the keys below `parent`, or "" if they are not objects."""
     prefix = keys.prefix_of(parent + b"/")
     if not prefix or keys.resource_at(prefix) == keys.NODE_PORTS:
         return ""
@@ -31,14 +31,14 @@ def _start_of_names(parent: bytes) -> str:
 
 
 def name_of(key: bytes) -> str:
-    """An object as the journal names it; empty for what is none."""
+    """Return the journal's name for the object at a store key, or "" if the key holds no object."""
     parent, _, name = key.rpartition(b"/")
     start = _start_of_names(parent)
     return start + name.decode("utf-8", "replace") if start and name else ""
 
 
 def key_of(name: str) -> bytes:
-    """Where the store keeps it."""
+    """Return the store key of the object with this name in the journal."""
     group, resource, namespace, own = name.split("/", 3)
     return keys.collection(group, resource) + keys.item(namespace, own).encode("utf-8", "surrogateescape")
 
@@ -64,7 +64,10 @@ class Heartbeats:
 def recorded(
     key: bytes, revision: int, time_ms: int, kind: Kind, value: bytes, encrypt: Encrypt | None
 ) -> Recorded | None:
-    """None for what is no object. `encrypt` None: nothing is encrypted in the store."""
+    """Build the journal's record of a change, or return None if the key holds no object.
+
+    `encrypt` is None if the store encrypts nothing.
+    """
     name = name_of(key)
     if not name:
         return None

@@ -23,7 +23,7 @@ class Past(NamedTuple):
 
 
 def begins(caches: Caches) -> int:
-    """The revision since which nothing was forgotten."""
+    """Return the revision since which all caches have their complete history."""
     return max((cache.floor for cache in caches.values()), default=0)
 
 
@@ -38,7 +38,7 @@ def since(caches: Caches, revision: int) -> list[Past]:
 
 
 def at(caches: Caches, revision: int) -> list[tuple[bytes, Entry]]:
-    """What was there then. Raises TooOld."""
+    """Return the keys and entries that existed at a revision. Raises TooOld."""
     found: list[tuple[bytes, Entry]] = []
     for prefix, cache in caches.items():
         there = dict(cache.entries())
@@ -52,5 +52,5 @@ def at(caches: Caches, revision: int) -> list[tuple[bytes, Entry]]:
 
 
 def value_of(entry: Entry) -> bytes:
-    """As the store has it."""
+    """Return an entry's bytes as the store has them."""
     return codec.without_revision(entry.stored)

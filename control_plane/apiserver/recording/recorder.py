@@ -96,7 +96,7 @@ class Recorder:
             os.close(lock)
 
     async def _record(self) -> None:
-        """Until it is cancelled. Raises OSError, BadJournal, NoKey, StoreError."""
+        """Write changes to the journal until cancelled. Raises OSError, BadJournal, NoKey or StoreError."""
         writer = JournalWriter(self._directory, self._bounds, Seal.load(self._key_file, create=True))
         notes = NoteReader(self._directory)
         try:
@@ -141,8 +141,11 @@ class Recorder:
             reader.write(b"%d\n" % revision)
 
     async def _start(self, writer: JournalWriter, notes: NoteReader, last: int) -> None:
-        """Go on after `last`, if the cache remembers what came then; else begin as early as it remembers. After a
-        damaged file, and with a store that was restored from a backup, the journal goes on with the present."""
+        """Resume the journal after revision `last` if the cache's history reaches back that far, or else from its
+        oldest revision.
+
+        After a damaged file or a restore from a backup, the journal resumes at the present.
+        """
         backlog, caches, present = self._backlog, self._feed.caches, self._feed.revision
         since = min(max(last, history.begins(caches)), present)
         self._feed.observer = self._saw
@@ -158,7 +161,7 @@ class Recorder:
         log.info("writing the journal", directory=self._directory, since=since, goes_on=last == since)
 
     async def _begin(self, writer: JournalWriter, revision: int, time_ms: int) -> None:
-        """The next file, with all that was there then; what comes after it waits meanwhile."""
+        """Begin the next journal file with all objects as of `revision`. Later changes wait meanwhile."""
         time_ms = self._backlog.last_ms = max(self._backlog.last_ms, time_ms)
         there = history.at(self._feed.caches, revision)
         with closing(writer.begin(revision, time_ms)) as new:
@@ -204,7 +207,10 @@ class Recorder:
 
 
 def _last(writer: JournalWriter) -> int:
-    """A damaged journal is left as it is, and goes on in another file."""
+    """Return the journal's last revision, or END if its last file is damaged.
+
+    That file is left alone, and a new one begun.
+    """
     try:
         return writer.last()
     except BadJournal as error:

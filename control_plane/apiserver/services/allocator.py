@@ -57,7 +57,10 @@ class ServiceAllocator:
         self._ports = feed.cache(*keys.NODE_PORTS)
 
     async def allocate(self, service: Object, old: Object | None) -> Also | None:
-        """Complete `service` and say what must be written with it. Raises StatusError Invalid."""
+        """Allocate a service's cluster IPs and node ports, and return what must be written with it.
+
+        Raises StatusError Invalid.
+        """
         settled = families.is_settled(service, old)  # also what the cluster no longer has a range for
         if not settled:
             families.complete(service, old, [f"IPv{network.version}" for network in self.networks])
@@ -69,11 +72,11 @@ class ServiceAllocator:
         return self._difference(service, held_addresses, held_ports)
 
     def held(self, service: Object) -> set[str]:
-        """The addresses and ports that a service has, by the names under which they are noted down."""
+        """Return a service's addresses and node ports, by the names of their allocation records."""
         return {*_held_addresses(service), *map(str, _held_ports(service))}
 
     def missing(self, service: Object) -> Also | None:
-        """What notes down the rest of them."""
+        """Return the writes that create a service's missing allocation records, or None."""
         addresses = {each for each in _held_addresses(service) if each in self._addresses}
         ports = {each for each in _held_ports(service) if str(each) in self._ports}
         return self._difference(service, addresses, ports)
@@ -149,7 +152,10 @@ class ServiceAllocator:
             spec["healthCheckNodePort"] = wanted or self._choose_port(held | set(chosen.values()))
 
     def _shared_port(self, port: Object, chosen: dict[tuple[int, str], int]) -> int:
-        """One port number over TCP and UDP gets one node port."""
+        """Return the node port already chosen for the same port number with another protocol, or 0.
+
+        TCP and UDP share one.
+        """
         protocol = port.get("protocol", "TCP")
         same = (
             node
@@ -178,7 +184,7 @@ class ServiceAllocator:
         raise _invalid(service, [errors.invalid_value(field, port, why)])
 
     def _difference(self, service: Object, addresses: set[str], ports: set[int]) -> Also | None:
-        """What the service holds now and did not before is taken; what it held and no longer does is released."""
+        """Return the writes that allocate what a service has newly taken, and release what it no longer holds."""
         now_addresses, now_ports = set(_held_addresses(service)), set(_held_ports(service))
         compares: list[Compare] = []
         operations: list[Operation] = []
@@ -219,7 +225,7 @@ class ServiceAllocator:
 
 
 def release(service: Object) -> Also | None:
-    """What goes with a service that is removed."""
+    """Return the writes that release a deleted service's addresses and node ports, or None."""
     operations = _released(set(_held_addresses(service)), set(_held_ports(service)))
     return Also((), operations) if operations else None
 
@@ -241,7 +247,10 @@ def _listed(networks: Sequence[Network]) -> str:
 
 
 def _canonical(address: str) -> str:
-    """Under this name it is noted down. One IPv6 address has many spellings."""
+    """Return the canonical spelling of an address, which names its allocation record.
+
+    An IPv6 address has many spellings.
+    """
     return str(ipaddress.IPv6Address(address)) if ":" in address else address
 
 

@@ -36,7 +36,7 @@ async def ensure_dns_service(core: Core) -> None:
 
 
 async def _holder(storage: SystemStorage, network: Network, offset: int) -> Object | None:
-    """The service that has the address."""
+    """Return the service that holds the address at this offset, or None."""
     address = await storage.get("networking.k8s.io", "ipaddresses", "", str(network[offset]))
     if address is None:
         return None
@@ -50,7 +50,7 @@ def _serves_dns(service: Object) -> bool:
 
 
 def service(address: str) -> Object:
-    """As kubeadm makes it. With an empty `address` it gets any."""
+    """Build the DNS service as kubeadm does. With an empty `address`, it is allocated any."""
     ports = [
         {"name": "dns", "port": PORT, "protocol": "UDP", "targetPort": PORT},
         {"name": "dns-tcp", "port": PORT, "protocol": "TCP", "targetPort": PORT},

@@ -31,12 +31,15 @@ def family_of(address: str) -> str:
 
 
 def is_settled(service: Object, old: Object | None) -> bool:
-    """Nothing in an update touches the families and addresses that the service has."""
+    """Tell whether an update leaves a service's IP families and addresses as they are."""
     return old is not None and bool(_choices(old)[-1]) and _choices(service) == _choices(old)
 
 
 def complete(service: Object, old: Object | None, available: Sequence[str]) -> None:
-    """Default both fields of a valid service. Raises StatusError Invalid for what cannot be had here."""
+    """Default a valid service's `ipFamilies` and `ipFamilyPolicy`.
+
+    Raises StatusError Invalid for what this cluster cannot provide.
+    """
     spec, before = service["spec"], (old or {}).get("spec") or {}
     if is_external(spec):
         for field in ("ipFamilies", "ipFamilyPolicy", "clusterIPs"):
@@ -67,7 +70,7 @@ def _choices(service: Object) -> tuple[Any, ...]:
 
 
 def _release_second(spec: Object, before: Object) -> None:
-    """Who changes nothing but the policy means what follows from it."""
+    """Drop the second address and family if an update changed only the policy to SingleStack."""
     for field in ("clusterIPs", "ipFamilies"):
         if before and spec.get(field) == before.get(field) and len(spec.get(field) or ()) > 1:
             spec[field] = spec[field][:1]
@@ -83,7 +86,7 @@ def _too_many(spec: Object, policy: str) -> list[FieldError]:
 
 
 def _of_no_range(ips: Sequence[str], families: Sequence[str], available: Sequence[str]) -> list[FieldError]:
-    """Addresses whose family is not named, and which the cluster does not have."""
+    """Return an error for each address without a listed family whose own family the cluster lacks."""
     return [
         errors.invalid_value(
             f"spec.clusterIPs[{index}]", list(ips), f"{family_of(ip)} is not configured on this cluster"

@@ -31,6 +31,6 @@ def needs_health_check_port(spec: Object) -> bool:
 
 
 def cluster_ips(spec: Object) -> list[str]:
-    """`clusterIPs`, or what the older `clusterIP` says."""
+    """Return a service's `clusterIPs`, falling back to the older `clusterIP`."""
     found: list[str] = spec.get("clusterIPs") or ([spec["clusterIP"]] if spec.get("clusterIP") else [])
     return found

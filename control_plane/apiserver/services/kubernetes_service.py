@@ -72,7 +72,10 @@ class KubernetesService:
         await self._write_endpoints(core)
 
     async def _write_endpoints(self, core: Core) -> None:
-        """The address of the last server stays, for its successor."""
+        """Write the addresses of the running API servers as the service's endpoints.
+
+        The last server's address stays, for its successor.
+        """
         for _ in range(_WRITE_ATTEMPTS):  # a server that was faster may not have seen our lease
             found = await self._client.range(LEASES, prefix_end(LEASES), keys_only=True)
             addresses = sorted({kv.key[len(LEASES) :].decode().partition("/")[0] for kv in found.kvs})
@@ -93,13 +96,13 @@ class KubernetesService:
 
 
 def _holder(address: str) -> Object:
-    """What a kube-apiserver on the same store reads the address from."""
+    """Build the Endpoints object from which a kube-apiserver on the same store reads a server's address."""
     subsets = [{"addresses": [{"ip": address}]}]
     return {"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": address}, "subsets": subsets}
 
 
 async def _ensure_range(storage: SystemStorage, cidrs: list[str]) -> None:
-    """A cluster that has got a second family keeps its first range."""
+    """Create the default ServiceCIDR, or add the second IP family to it while keeping its first range."""
     if await storage.ensure(service_cidr(cidrs)):
         return
     stored = await storage.get("networking.k8s.io", "servicecidrs", "", "kubernetes")

@@ -28,7 +28,7 @@ class PortRange:
 
     @classmethod
     def parse(cls, text: str) -> PortRange:
-        """`30000-32767`, or `30000+2767`. Raises ValueError."""
+        """Parse a range such as `30000-32767` or `30000+2767`. Raises ValueError."""
         if "+" in text:
             base, _, size = text.partition("+")
             return cls(int(base), int(base) + int(size))
@@ -49,7 +49,7 @@ class PortRange:
 
 
 def choose_address(network: Network, taken: Callable[[str], bool], random: Random) -> str:
-    """Not the network's own address, nor (IPv4) its broadcast address. Raises Exhausted."""
+    """Choose a free address, other than the network's own or IPv4's broadcast address. Raises Exhausted."""
     size = network.num_addresses - (2 if network.version == 4 else 1)
     first = int(network.network_address) + 1
     make = ipaddress.IPv4Address if network.version == 4 else ipaddress.IPv6Address

@@ -56,7 +56,10 @@ class Repair:
                 log.info("brought an address or node port in line with the services")
 
     async def _tell_others(self, core: Core) -> None:
-        """A kube-apiserver asks that number which ports are free. If it writes it meanwhile, the next look does."""
+        """Mark our node ports in the bitmap from which a kube-apiserver allocates.
+
+        If it writes that meanwhile, the next pass tries again.
+        """
         found = await self._client.range(OTHERS_PORTS)
         for kv in found.kvs:
             noted = codec.decode_stored(kv.value, kv.mod_revision)
@@ -68,7 +71,7 @@ class Repair:
 
 
 def with_ports(allocation: Object, ports: Iterable[int]) -> Object:
-    """A RangeAllocation in which these ports are taken, too."""
+    """Return a RangeAllocation with these ports marked as taken too."""
     first, last = map(int, allocation["range"].split("-"))
     bits = int.from_bytes(b64decode(allocation.get("data", "")), "big")
     for port in ports:
@@ -79,7 +82,7 @@ def with_ports(allocation: Object, ports: Iterable[int]) -> Object:
 
 
 def missing(core: Core, since: int) -> Iterator[Also]:
-    """A transaction for each service changed after the revision `since` of which not everything is noted down."""
+    """Yield a repair transaction for each service changed after revision `since` that lacks allocation records."""
     for item, entry in core.feed.cache("", "services").entries():
         also = core.services.missing(entry.object()) if entry.revision > since else None
         if also is not None:
@@ -89,7 +92,7 @@ def missing(core: Core, since: int) -> Iterator[Also]:
 
 
 def left_behind(core: Core) -> Iterator[Also]:
-    """A transaction for each address and port that no service has."""
+    """Yield a transaction that releases each allocated address and node port that no service has."""
     held = {
         (item, each)
         for item, entry in core.feed.cache("", "services").entries()
@@ -104,7 +107,10 @@ def left_behind(core: Core) -> Iterator[Also]:
 
 
 def _owner(obj: Object, now_s: float) -> str | None:
-    """The service of an address or a port; None where it is somebody else's, or the service may yet come."""
+    """Return the service that an allocation record names.
+
+    Return None if somebody else manages the record, or its service may still come.
+    """
     if obj["kind"] != "IPAddress":
         return keys.item(obj["spec"]["namespace"], obj["spec"]["name"])
     created_s = meta.parse_time(obj["metadata"].get("creationTimestamp")) or 0.0

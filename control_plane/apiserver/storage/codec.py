@@ -31,7 +31,7 @@ class Undecodable(ValueError):
 
 
 def encode(obj: Object) -> bytes:
-    """What is stored for `obj`, whatever resourceVersion it carries."""
+    """Encode an object for the store, without its resourceVersion."""
     metadata = obj["metadata"]
     if "resourceVersion" in metadata or "selfLink" in metadata:
         metadata = {
@@ -42,14 +42,14 @@ def encode(obj: Object) -> bytes:
 
 
 def content(obj: Object) -> bytes:
-    """What two objects have in common when they say the same: no resourceVersion, fields in order."""
+    """Encode an object for comparison: without its resourceVersion, and with sorted fields."""
     ignored = ("resourceVersion", "selfLink")
     metadata = {key: value for key, value in obj["metadata"].items() if key not in ignored}
     return orjson.dumps({**obj, "metadata": metadata}, option=orjson.OPT_SORT_KEYS)
 
 
 def with_revision(stored: bytes, revision: int) -> bytes:
-    """The object's JSON with its resourceVersion. Raises Undecodable."""
+    """Return a stored object's JSON with its resourceVersion added. Raises Undecodable."""
     at = stored.find(_METADATA, 0, _HEAD_SIZE_BYTES)
     if at > 0 and _is_ours(stored[:at]):
         return _spliced(stored, at, revision)
@@ -92,7 +92,9 @@ def encode_with_revision(obj: Object, revision: int) -> bytes:
 
 @lru_cache(maxsize=1024)
 def _is_ours(head: bytes) -> bool:
-    """Whether nothing but apiVersion and kind comes before the metadata, and no older version than we write."""
+    """Tell whether only apiVersion and kind precede the metadata, and the version is not older than the one we
+    write.
+    """
     try:
         begun = orjson.loads(head.removesuffix(b",") + b"}")
     except ValueError:
@@ -109,27 +111,27 @@ def _spliced(stored: bytes, at: int, revision: int) -> bytes:
 
 
 def replace_revision(raw: bytes, revision: int) -> bytes:
-    """`raw` (as `with_revision` made it) with another resourceVersion: what a DELETED event carries."""
+    """Replace the resourceVersion in JSON made by `with_revision`, as a DELETED event needs."""
     start = raw.index(_METADATA) + len(_METADATA)
     end = raw.index(b'"', start + len(b'"resourceVersion":"'))
     return b'%b"resourceVersion":"%d%b' % (raw[:start], revision, raw[end:])
 
 
 def without_revision(raw: bytes) -> bytes:
-    """What is stored for `raw` (as `with_revision` made it)."""
+    """Remove the resourceVersion from JSON made by `with_revision`, which gives the stored bytes."""
     start = raw.index(_METADATA) + len(_METADATA)
     end = raw.index(b'"', start + len(b'"resourceVersion":"')) + 1
     return raw[:start] + raw[end + (raw[end : end + 1] == b",") :]
 
 
 def decode(raw: bytes) -> Object:
-    """A fresh object of bytes that hold their resourceVersion."""
+    """Decode JSON that already has its resourceVersion into a new object."""
     obj: Object = orjson.loads(raw)
     return obj
 
 
 def decode_stored(stored: bytes, revision: int) -> Object:
-    """A fresh object, with its resourceVersion, of the store's bytes. Raises Undecodable."""
+    """Decode the store's bytes into a new object with its resourceVersion. Raises Undecodable."""
     obj = _parse(stored)
     field_order.put_in_order(obj)
     obj["metadata"]["resourceVersion"] = str(revision)

@@ -31,7 +31,7 @@ class Horizon:
         self.revision = 0
 
     async def follow(self, client: StoreClient) -> None:
-        """For the life of the process."""
+        """Follow the store's compactions for as long as the process runs."""
         while True:
             try:
                 found = await client.range(KEY)
@@ -68,7 +68,7 @@ class Compactor:
         self._sleep = sleep
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Compact the store periodically until cancelled."""
         seen = Seen()
         while True:
             await self._sleep(self._interval_s)

@@ -62,12 +62,12 @@ FORMER: Mapping[bytes, bytes] = {
 
 @lru_cache(maxsize=1024)  # every request looks into a dozen caches
 def collection(group: str, resource: str) -> bytes:
-    """The prefix of all objects of a resource."""
+    """Return the key prefix of all objects of a resource."""
     return _PLACES.get((group, resource)) or f"/registry/{group}/{resource}/".encode()
 
 
 def prefix_of(key: bytes) -> bytes:
-    """The prefix of the resource that `key` belongs to; empty for what is no object."""
+    """Return the prefix of the resource that `key` belongs to, or b"" if the key holds no object."""
     end = key.find(b"/", len(ROOT)) + 1
     if key[:end] in _RESOURCES:
         return key[:end]
@@ -77,7 +77,7 @@ def prefix_of(key: bytes) -> bytes:
 
 
 def split(key: bytes) -> tuple[bytes, str] | None:
-    """The resource's prefix and the item of a key; None for what is no object."""
+    """Split a key into its resource's prefix and its item, or return None if it holds no object."""
     prefix = prefix_of(key)
     if not prefix or len(prefix) == len(key):
         return None

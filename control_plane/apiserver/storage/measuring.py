@@ -44,7 +44,7 @@ async def _traced(request: Awaitable[T]) -> T:
 
 
 def _labels(operation: str, key: bytes) -> Labels:
-    """`key` is one of the resource's, or the prefix of all."""
+    """Return the metric labels for an operation on `key`, which is an object's key or a resource's prefix."""
     prefix = keys.prefix_of(key)
     found = _known.get((operation, prefix))
     if found is None:

@@ -41,8 +41,12 @@ log = logs.get("apiserver.migration")
 
 
 async def migrate(client: StoreClient) -> int:
-    """The revision since which every object is where it is kept today: there is nothing to be read before it.
-    0 while values that no key decrypts stay behind; call again when there are other keys. Raises StoreError."""
+    """Move the objects of earlier formats to their current keys, and return the revision before which nothing can
+    be read.
+
+    The result is 0 while values that no key decrypts stay behind; call again when there are other keys. Raises
+    StoreError.
+    """
     marker = await client.range(MARKER)
     if marker.kvs:
         return marker.kvs[0].mod_revision
@@ -68,7 +72,7 @@ async def _mark(client: StoreClient) -> int:
 
 
 async def _be_alone(client: StoreClient) -> None:
-    """Until no server of an earlier version is left. Those that were killed have a lease for some seconds more."""
+    """Wait until no server of an earlier version is left. One that was killed keeps its lease for some seconds."""
     is_logged = False
     while (await client.range(_FORMER_SERVERS, prefix_end(_FORMER_SERVERS), limit=1, keys_only=True)).kvs:
         if not is_logged:
@@ -78,7 +82,7 @@ async def _be_alone(client: StoreClient) -> None:
 
 
 async def _occupied(client: StoreClient, left: set[bytes]) -> list[bytes]:
-    """Former places where there is anything to move."""
+    """Return the legacy prefixes that still hold keys to move."""
     places = list(keys.FORMER)
     looks = [Op.range(prefix, prefix_end(prefix), limit=len(left) + 1, keys_only=True) for prefix in places]
     answer = await client.txn(success=looks)
@@ -90,7 +94,10 @@ async def _occupied(client: StoreClient, left: set[bytes]) -> list[bytes]:
 
 
 async def _move_all(client: StoreClient, prefix: bytes, left: set[bytes]) -> int:
-    """What one former place holds; `left` takes the keys of what cannot be moved."""
+    """Move the objects under one legacy prefix, and return how many.
+
+    Keys that cannot be moved are added to `left`.
+    """
     moved, start, more = 0, prefix, True
     while more:
         page = await client.range(start, prefix_end(prefix), limit=BATCH_OBJECTS)
@@ -104,7 +111,7 @@ async def _move_all(client: StoreClient, prefix: bytes, left: set[bytes]) -> int
 
 
 def batches(kvs: Sequence[KeyValue]) -> Iterator[list[KeyValue]]:
-    """As many as fit into a transaction at a time."""
+    """Yield the entries in batches that each fit into one transaction."""
     batch: list[KeyValue] = []
     size_bytes = 0
     for kv in kvs:
@@ -118,7 +125,10 @@ def batches(kvs: Sequence[KeyValue]) -> Iterator[list[KeyValue]]:
 
 
 async def _move(client: StoreClient, batch: Sequence[KeyValue]) -> int:
-    """How many have moved. What somebody else has changed meanwhile is found by the next look."""
+    """Move a batch to its current keys, and return how many moved.
+
+    The next pass finds what somebody else changed meanwhile.
+    """
     try:
         answer = await _try(client, batch)
     except LeaseNotFound:  # an event that expires just now
@@ -141,8 +151,11 @@ async def _try(client: StoreClient, batch: Sequence[KeyValue]) -> TxnResponse:
 
 
 def _rewritten(kv: KeyValue) -> bytes:
-    """The first release wrote revisions in other bytes than kube-controller-manager, which would take the same
-    template for a new one and replace all pods of a daemon set."""
+    """Return the value to migrate, with a ControllerRevision's data encoded as kube-controller-manager does.
+
+    The first release wrote other bytes, so it would take the same template for a new one and replace all pods of a
+    daemon set.
+    """
     if not kv.key.startswith(_REVISIONS):
         return kv.value
     try:
@@ -154,7 +167,7 @@ def _rewritten(kv: KeyValue) -> bytes:
 
 
 async def _give_way(client: StoreClient, kv: KeyValue) -> int:
-    """An object that was written at today's place already is the newer one."""
+    """Delete a legacy object if its current key is already taken, since the object there is newer."""
     there = Compare.mod_revision(_place(kv.key), ">", 0)
     answer = await client.txn([_unchanged(kv), there], [Op.delete(kv.key)])
     if answer.succeeded:
@@ -167,6 +180,6 @@ def _unchanged(kv: KeyValue) -> Compare:
 
 
 def _place(key: bytes, places: Mapping[bytes, bytes] = keys.FORMER) -> bytes:
-    """Today's key for one of formats 1 and 2."""
+    """Map a key of formats 1 and 2 to the current layout."""
     end = key.index(b"/", key.index(b"/", len(keys.ROOT)) + 1) + 1
     return places[key[:end]] + key[end:]

@@ -68,19 +68,21 @@ class Objects:
         return prefix + keys.item(namespace, name).encode()
 
     async def read(self, resource: Resource, namespace: str, name: str) -> Stored | None:
-        """The object now: a linearizable read."""
+        """Read an object from the store linearizably, or return None."""
         key = self.key(resource, namespace, name)
         found = await measured("get", key, self._client.range(key))
         return self._stored(found.kvs)
 
     async def is_stale(self, resource: Resource, namespace: str, name: str) -> bool:
-        """Whether the stored bytes should be others though the object is the same: written with an old key."""
+        """Tell whether an object should be rewritten even if unchanged, because it was encrypted with
+        an old key.
+        """
         return self._stale is not None and await self._stale(self.key(resource, namespace, name))
 
     async def create(
         self, resource: Resource, namespace: str, name: str, obj: Object, also: Also | None = None
     ) -> int:
-        """The new object's revision. Raises Changed when there is one already, AlsoFailed."""
+        """Store a new object and return its revision. Raises Changed if it exists already, or AlsoFailed."""
         lease = (
             await self._leases.lease() if (resource.storage_group, resource.resource) == ("", "events") else 0
         )
@@ -121,8 +123,11 @@ class Objects:
     async def list_at(
         self, prefix: bytes, start: bytes, end: bytes, limit: int, revision: int
     ) -> tuple[list[tuple[str, bytes, int]], int, bool, int]:
-        """Items of the resource at `prefix` from the store itself, at a revision (0: now): (item, JSON, revision)
-        each, then the revision of the list, whether there is more, and how many there are in all."""
+        """List a resource's items from the store itself at a revision, where 0 means now.
+
+        Return the items, each as item, JSON and revision; the list's revision; whether there are more; and the
+        total count.
+        """
         page = await measured("list", prefix, self._client.range(start, end, limit=limit, revision=revision))
         found = [
             (

@@ -20,7 +20,10 @@ def checked(text: str) -> str:
 
 
 def renaming(prefix: str) -> Renaming | None:
-    """The key of compactions keeps its name: all API servers on one etcd have to agree on those."""
+    """Return the renaming of keys for a custom prefix, or None for the usual one.
+
+    The compaction key keeps its name, since all API servers on one etcd must agree on it.
+    """
     if prefix == USUAL:
         return None
     return Renaming({USUAL.encode(): prefix.encode(), FORMAT_KEY: b"%s.%s" % (prefix.encode(), FORMAT_KEY)})

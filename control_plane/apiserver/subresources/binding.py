@@ -55,7 +55,7 @@ def _check_target(ctx: Context, binding: Object) -> None:
 
 
 def bound(ctx: Context, pod: Object, binding: Object) -> Object:
-    """The pod on its node. Raises StatusError Conflict."""
+    """Return the pod assigned to the binding's node. Raises StatusError Conflict."""
     metadata, spec = pod["metadata"], pod["spec"]
     target = binding["target"]["name"]
     wanted = binding["metadata"]

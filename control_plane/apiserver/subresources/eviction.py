@@ -80,7 +80,10 @@ async def _evict(ctx: Context, options: DeleteOptions) -> bool:
 
 
 async def _pass_budget(ctx: Context, pod: Object, dry_run: bool) -> bool:
-    """Spend of the pod's budget if that is needed. Tell whether it passes only because it is not ready yet."""
+    """Charge an eviction to the pod's disruption budget if needed.
+
+    Return whether it passes only because the pod is not ready.
+    """
     if _ignores_budget(pod):
         return meta.nested(pod, "status", "phase") == "Pending" and not meta.is_deleting(pod)
     budget = await _budget(ctx, pod)
@@ -93,8 +96,10 @@ async def _pass_budget(ctx: Context, pod: Object, dry_run: bool) -> bool:
 
 
 async def _mark(ctx: Context, options: DeleteOptions) -> DeleteOptions:
-    """The pod says why it goes, for whoever counts its failures. A version that the client named is that before the
-    mark: the options returned name the one after it."""
+    """Add the DisruptionTarget condition, for whoever counts the pod's failures, and return the delete options.
+
+    If the client named a resourceVersion, the options name the one after this write.
+    """
     condition = {
         "type": "DisruptionTarget",
         "status": "True",
@@ -129,7 +134,7 @@ def _ignores_budget(pod: Object) -> bool:
 
 
 async def _budget(ctx: Context, pod: Object) -> Object | None:
-    """The one budget that selects the pod. Raises StatusError when several do."""
+    """Return the disruption budget that selects the pod, or None. Raises StatusError if several do."""
     labels = meta.labels(pod)
     cache = ctx.core.feed.cache("policy", "poddisruptionbudgets")
     matching = [
@@ -147,7 +152,9 @@ async def _budget(ctx: Context, pod: Object) -> Object | None:
 
 
 def _unready_may_go(pod: Object, budget: Object) -> bool:
-    """An unready pod disrupts nothing: by policy always, or when enough are healthy without it."""
+    """Tell whether an unready pod may be evicted for free: always by the budget's policy, or if enough others are
+    healthy.
+    """
     if meta.condition_is_true(pod, "Ready"):
         return False
     spec, status = budget.get("spec") or {}, budget.get("status") or {}

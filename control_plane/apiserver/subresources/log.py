@@ -46,7 +46,7 @@ async def get(ctx: Context) -> Response:
 
 
 def log_query(request: Request, pod: str) -> dict[str, str]:
-    """The options of the request as the node agent takes them. Raises StatusError."""
+    """Convert a log request's options to the query that the node agent takes. Raises StatusError."""
     query: dict[str, str] = {}
     for name in _PASSED_ON:
         value = request.first(name)
@@ -79,7 +79,10 @@ def log_query(request: Request, pod: str) -> dict[str, str]:
 
 
 def chosen_container(pod: Object, name: str) -> str:
-    """The container asked for; the only one, or the annotated one, when none was. Raises StatusError."""
+    """Return the requested container's name or, if none was given, that of the only or the annotated one.
+
+    Raises StatusError.
+    """
     spec = pod.get("spec") or {}
     known = {kind: [each["name"] for each in spec.get(kind) or []] for kind in _KINDS}
     pod_name = pod["metadata"]["name"]
@@ -106,7 +109,7 @@ def _shown(names: list[str]) -> str:
 
 
 def _refused(status: int, text: str) -> errors.StatusError:
-    """The node agent's words; a Status of its own is handed on."""
+    """Turn the node agent's error response into a StatusError, keeping its text or its own Status."""
     try:
         parsed = orjson.loads(text)
         if isinstance(parsed, dict) and parsed.get("kind") == "Status":

@@ -61,7 +61,7 @@ async def _pass(ctx: Context, target: Target) -> Response:
 
 
 def split_path(ctx: Context) -> tuple[str, str]:
-    """The request's path up to /proxy, and what follows it, as it was sent."""
+    """Split the request's raw path after `/proxy`."""
     raw = ctx.request.raw_path or ctx.request.path
     marker = f"/{ctx.resource.resource}/"
     start = raw.index(marker) + len(marker)
@@ -70,7 +70,7 @@ def split_path(ctx: Context) -> tuple[str, str]:
 
 
 def split_name(text: str, kind: str) -> tuple[str, str, str]:
-    """`name`, `name:port` or `scheme:name:port`. Raises StatusError."""
+    """Split `name`, `name:port` or `scheme:name:port` into scheme, name and port. Raises StatusError."""
     words = text.split(":")
     scheme, name, port = "", words[0], ""
     if len(words) == 2:
@@ -83,7 +83,9 @@ def split_name(text: str, kind: str) -> tuple[str, str, str]:
 
 
 def _to_root(ctx: Context, prefix: str) -> Response:
-    """Relative links of the page at the root would otherwise lead elsewhere."""
+    """Redirect to the path with a trailing slash, since the root page's relative links would otherwise lead
+    elsewhere.
+    """
     query = f"?{ctx.request.raw_query}" if ctx.request.raw_query else ""
     return Response(301, content_type="text/plain", headers={"Location": f"{prefix}/{query}"})
 
@@ -130,8 +132,10 @@ def _of_service(ctx: Context, service: Object, scheme: str, port: str) -> Backen
 
 
 def _check_address(text: str) -> None:
-    """Nobody's pod may claim the server's own addresses; 127/8 has pods only where the network is the host's
-    loopback, and there not below 127.1. Raises StatusError."""
+    """Raise StatusError for an address that no pod may claim, such as the server's own.
+
+    Pods are in 127/8 only where the network is the host's loopback, and never below 127.1.
+    """
     try:
         address = ipaddress.ip_address(text)
     except ValueError:

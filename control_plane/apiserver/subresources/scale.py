@@ -37,7 +37,7 @@ def to_scale(resource: Resource, obj: Object) -> Object:
 
 
 def from_scale(resource: Resource, obj: Object, scale: Object) -> Object:
-    """The object with the replicas of the Scale. Raises StatusError."""
+    """Return the object with the replicas of the Scale. Raises StatusError. +"""
     custom = resource.custom_kind
     return custom.scaled(obj, scale) if custom is not None else strategy.from_scale(resource, obj, scale)
 
@@ -105,7 +105,10 @@ async def _apply(ctx: Context, patch_body: bytes, options: WriteOptions) -> Resp
 
 
 def _with_replicas(resource: Resource, obj: Object) -> Object:
-    """A custom object may lack its replicas. Its Scale cannot be read then, but a patch may give it some."""
+    """Return the object with a placeholder for replicas if it has none.
+
+    Such a custom object has no readable Scale, but a patch may set one.
+    """
     try:
         to_scale(resource, obj)
     except errors.StatusError:
@@ -114,7 +117,7 @@ def _with_replicas(resource: Resource, obj: Object) -> Object:
 
 
 def _replicas_of(resource: Resource, obj: Object) -> trees.Tree:
-    """Where the object has its replicas, as a set of fields: what another number changes."""
+    """Return the field set of an object's replicas, found by changing the number and comparing."""
     other = {"spec": {"replicas": to_scale(resource, obj)["spec"].get("replicas", 0) + 1}}
     return trees.difference(obj, from_scale(resource, obj, other), patch_schema.node_of(resource))[0]
 

@@ -17,7 +17,7 @@ class Span(Protocol):
     def child(self, name: str, attributes: Mapping[str, str]) -> AbstractContextManager[Span]: ...
 
     def headers(self) -> Mapping[str, str]:
-        """What tells another server of this span."""
+        """Return the headers that propagate this span to another server."""
 
 
 CURRENT: ContextVar[Span | None] = ContextVar("span", default=None)
@@ -25,7 +25,7 @@ CURRENT: ContextVar[Span | None] = ContextVar("span", default=None)
 
 @contextmanager
 def child(name: str, attributes: Mapping[str, str]) -> Iterator[None]:
-    """Something that is done for the present request."""
+    """Trace the block as a child span of the current request, if that is traced."""
     parent = CURRENT.get()
     if parent is None:
         yield
@@ -44,6 +44,6 @@ def entered(span: Span) -> Iterator[None]:
 
 
 def outgoing() -> Mapping[str, str]:
-    """Headers for a request to another server."""
+    """Return the trace headers for a request to another server."""
     span = CURRENT.get()
     return span.headers() if span is not None else {}

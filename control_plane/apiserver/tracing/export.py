@@ -63,7 +63,7 @@ class Tracing:
 
     @contextmanager
     def request(self, request: Request, info: RequestInfo, user: UserInfo) -> Iterator[None]:
-        """The span of a request, from its authentication on."""
+        """Trace a request in a span that begins after its authentication."""
         parent = None
         if TRACEPARENT in request.headers and _trusted(user):
             carrier = {key: request.headers.get(key, "") for key in (TRACEPARENT, TRACESTATE)}
@@ -107,7 +107,9 @@ def _trusted(user: UserInfo) -> bool:
 
 
 def span_name(method: str, info: RequestInfo) -> str:
-    """`GET /api/v1/namespaces/{:namespace}/pods/{:name}`: the same for all objects of a resource."""
+    """Return a span name that all objects of a resource share, such as `GET
+    /api/v1/namespaces/{:namespace}/pods/{:name}`.
+    """
     if not info.is_resource:
         return method
     parts = ["/apis", info.group, info.version] if info.group else ["/api", info.version]

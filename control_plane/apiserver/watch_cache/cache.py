@@ -83,7 +83,7 @@ class ResourceCache:
         return found
 
     def entries(self, prefix: str = "", start: str = "") -> Iterator[tuple[str, Entry]]:
-        """Items and entries in key order, those under `prefix` ("" for all), from `start` on."""
+        """Yield the items and entries under `prefix` ("" for all) in key order, from `start` on."""
         entries = self._entries
         if not prefix and not start:
             yield from entries.items()
@@ -99,13 +99,16 @@ class ResourceCache:
         return [(item, self._entries[item]) for item in items if item.startswith(prefix) and item >= start]
 
     def count(self, prefix: str = "", start: str = "") -> int:
-        """How many items there are under `prefix` from `start` on."""
+        """Count the items under `prefix` from `start` on."""
         entries = self._entries
         end = entries.bisect_left(prefix[:-1] + chr(ord(prefix[-1]) + 1)) if prefix else len(entries)
         return int(end - entries.bisect_left(max(prefix, start)))
 
     def object(self, item: str) -> Object | None:
-        """A shared object, not to be changed; decoded once per revision."""
+        """Return an item's decoded object, or None.
+
+        It is decoded once per revision and shared, so it must not be modified.
+        """
         entry = self.get(item)
         if entry is None:
             return None
@@ -126,8 +129,11 @@ class ResourceCache:
         return self._messages.of(item, raw, entry is not None and entry.raw is raw)
 
     def objects(self, prefix: str = "") -> tuple[Object, ...]:
-        """Shared objects in key order. Without a prefix the same tuple is returned until something changes; a
-        large one only as long as somebody asks for it between two calls of `tidy`."""
+        """Return the shared objects under `prefix` in key order.
+
+        Without a prefix, the same tuple is returned until something changes. A large one is kept only while
+        somebody asks for it between two calls of `tidy`.
+        """
         if not self._entries:
             return ()
         if prefix:
@@ -142,25 +148,26 @@ class ResourceCache:
 
     @property
     def end(self) -> int:
-        """The position after the last change."""
+        """Return the position in the history after the last change."""
         return self._first + len(self._history)
 
     def position_after(self, revision: int) -> int:
-        """Where the changes after `revision` begin. Raises TooOld."""
+        """Return the position of the first change after `revision`. Raises TooOld."""
         if revision < self.floor:
             raise TooOld(self.floor)
         return self._first + bisect_right(self._history, revision, key=_revision)
 
     def read(self, position: int, limit: int) -> list[Change]:
-        """Changes from `position` on. Raises Lagged."""
+        """Return at most `limit` changes from `position` on. Raises Lagged if they have been dropped."""
         at = position - self._first
         if at < 0:
             raise Lagged
         return self._history[at : at + limit]
 
     def wait(self, timeout_s: float, topic: Hashable = EVERYTHING) -> Coroutine[None, None, int]:
-        """Until there are new changes of a topic, or the time is up. Returns the position at which a reader of
-        that topic goes on."""
+        """Wait for a change of a topic or the timeout, and return the position at which a reader of that topic
+        continues.
+        """
         self.topics.expect(topic)
         return self._waiters.wait(timeout_s, topic)
 
@@ -250,7 +257,7 @@ class ResourceCache:
         self._drop(len(self._history) - keep)
 
     def _forget_old(self) -> None:
-        """Heartbeats alone would fill the history in some hours."""
+        """Drop old changes from the history, which heartbeats alone would fill within hours."""
         now = self._now()
         if not self._ages or now - self._ages[-1][0] >= AGE_STEP_S:
             self._ages.append((now, self.end))

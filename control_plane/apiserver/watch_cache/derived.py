@@ -22,7 +22,7 @@ class Derived(Generic[T]):
         self._made: dict[str, tuple[int, T]] = {}
 
     async def current(self) -> list[T]:
-        """In key order."""
+        """Return the value derived from each object, in key order, recomputing those whose object changed."""
         made, turns = dict[str, tuple[int, T]](), Turns()
         for item, entry in list(self._cache.entries()):
             known = self._made.get(item)

@@ -32,23 +32,29 @@ class Entry:
 
     @property
     def stored(self) -> bytes:
-        """As it was written, with its resourceVersion."""
+        """Return the JSON as it was written, with its resourceVersion."""
         return self.raw
 
     def object(self) -> Object:
-        """A fresh copy that the caller may change."""
+        """Return a fresh copy that the caller may change. +"""
         return codec.decode(self.raw)
 
     def selectable(self, fields_of: FieldsOf) -> tuple[Mapping[str, str], Mapping[str, str]]:
-        """Labels and selectable fields. `fields_of` is the resource's: the same until its definition changes."""
+        """Return the object's labels and selectable fields.
+
+        They are cached for `fields_of`, which changes only with the resource's definition.
+        """
         if self._selectable is None or self._selectable[0] is not fields_of:
             obj = shared(fields_of.read(self.raw)) if isinstance(fields_of, Fields) else self.object()
             self._selectable = (fields_of, obj["metadata"].get("labels") or {}, fields_of(obj))
         return self._selectable[1:]
 
     def pack(self, packed: bytes, unpack: Callable[[bytes], bytes]) -> None:
-        """Hold the bytes compressed from now on. Two changes and any running list may refer to this entry, so it
-        changes in place; and by its class, so that `raw` stays a plain attribute of all other entries."""
+        """Keep the bytes compressed from now on.
+
+        The entry changes in place, since two changes and any running list may refer to it. It changes its class, so
+        that `raw` stays a plain attribute of all other entries.
+        """
         del self.raw
         self._packed, self._selectable, self.__class__ = (packed, unpack), None, _PackedEntry
 
@@ -106,7 +112,7 @@ class NormalizedEntry(Entry):
         return self._stored
 
     def in_version(self, api_version: str) -> Entry | None:
-        """As it was converted before, for another client, by the definition of today."""
+        """Return the cached conversion to this version, or None if there is none for the current definition."""
         return self._versions.get(api_version) if self._by is self._normal.normalize else None
 
     def keep(self, api_version: str, converted: Entry) -> None:
@@ -134,7 +140,10 @@ class Change:
         return ADDED if self.previous is None else MODIFIED
 
     def raw(self, as_type: str) -> bytes:
-        """The object of an event of this type: for DELETED the last state, at this revision."""
+        """Return the object's JSON for an event of this type.
+
+        For DELETED, that is the last state with this change's revision.
+        """
         if as_type != DELETED and self.entry is not None:
             return self.entry.raw
         state = self.previous or self.entry
@@ -157,7 +166,7 @@ class Change:
         return found
 
     def size_bytes(self) -> int:
-        """What keeping this change costs, roughly, before it is compressed."""
+        """Return roughly how much memory this change takes before it is compressed."""
         self._size_bytes = self._size_bytes or len((self.entry or self.previous).raw)  # type: ignore[union-attr]
         return self._size_bytes
 

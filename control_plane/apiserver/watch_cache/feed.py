@@ -60,12 +60,12 @@ class Feed:
 
     @property
     def loaded_at(self) -> int:
-        """Since this revision all changes have been seen."""
+        """Return the revision since which the feed has seen all changes."""
         return self._floor
 
     @property
     def caches(self) -> Mapping[bytes, ResourceCache]:
-        """By the prefix of their keys."""
+        """Return the resource caches by key prefix."""
         return self._caches
 
     def cache(self, group: str, resource: str) -> ResourceCache:
@@ -81,7 +81,7 @@ class Feed:
         return found
 
     def set_normal(self, group: str, resource: str, normalize: Callable[[bytes], bytes]) -> None:
-        """From now on the objects of this resource are shown as `normalize` makes them."""
+        """Set the function that normalizes this resource's objects before they are served."""
         prefix = keys.collection(group, resource)
         known = self._normals.get(prefix)
         if known is None:
@@ -90,7 +90,7 @@ class Feed:
         self._cache(prefix).wrap(known)
 
     def normal(self, group: str, resource: str, stored: bytes) -> bytes:
-        """Bytes that did not come from the cache, as they are shown."""
+        """Normalize stored bytes that did not come from the cache."""
         known = self._normals.get(keys.collection(group, resource))
         return known.normalize(stored) if known is not None else stored
 
@@ -98,7 +98,7 @@ class Feed:
         self._normals.pop(keys.collection(group, resource), None)
 
     def sizes(self) -> dict[tuple[str, str], int]:
-        """Objects by group and resource, for the metrics."""
+        """Return the number of objects by group and resource, for the metrics."""
         return {keys.resource_at(prefix): len(cache) for prefix, cache in self._caches.items()}
 
     def wake_watchers(self) -> None:
@@ -113,7 +113,7 @@ class Feed:
             await self._stream.close()
 
     async def wait_for(self, revision: int, timeout_s: float) -> bool:
-        """Whether the caches hold `revision` within the time."""
+        """Wait until the caches have reached `revision`. Return False if the timeout comes first."""
         if self.revision >= revision:
             return True
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -128,7 +128,9 @@ class Feed:
         return True
 
     async def _ask_for_progress(self) -> None:
-        """No event tells of a revision that changed only keys outside the registry."""
+        """Request progress notifications while anybody waits, since no event reports a revision that changed only
+        keys outside the registry.
+        """
         await asyncio.sleep(PROGRESS_DELAY_S)
         while any(not future.done() for _, _, future in self._waiters):
             if self._stream is not None:
@@ -169,7 +171,10 @@ class Feed:
         self._advance(revision)
 
     async def _read_backlog(self) -> tuple[dict[bytes, dict[str, Entry]], int]:
-        """As it was some revisions ago. What there is now is reached when the last change of it has been seen."""
+        """Read all objects as of some revisions ago.
+
+        The present is reached once the watch has delivered the latest change.
+        """
         end = prefix_end(keys.ROOT)
         last = await self._client.range(
             keys.ROOT, end, limit=1, sort_order="DESCEND", sort_target="MOD", keys_only=True
@@ -183,7 +188,10 @@ class Feed:
         return await self._read(0)
 
     async def _read(self, revision: int) -> tuple[dict[bytes, dict[str, Entry]], int]:
-        """All objects at a revision (0: now), and the revision. Raises Compacted."""
+        """Read all objects at a revision, where 0 means now, and return them with the revision.
+
+        Raises Compacted.
+        """
         end = prefix_end(keys.ROOT)
         found: dict[bytes, dict[str, Entry]] = defaultdict(dict)
         start, more = keys.ROOT, True
@@ -265,8 +273,9 @@ class Feed:
 
 
 def honest_progress(version: str) -> bool:
-    """Whether a store of this version sends progress only for what it has delivered. etcd before 3.4.31 and
-    3.5.13 could announce a revision before its events; with those only events say how far the caches are."""
+    """Tell whether a store of this version reports progress only for events that it has delivered. etcd before
+    3.4.31 and 3.5.13 could announce a revision before its events, so there only events show how far the caches are.
+    """
     numbers = [int(part) for part in version.split("-")[0].split("+")[0].split(".") if part.isdigit()]
     release = (*numbers, 0, 0, 0)[:3]
     return release >= (3, 5, 13) or (3, 4, 31) <= release < (3, 5, 0)

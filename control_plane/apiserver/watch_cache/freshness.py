@@ -27,7 +27,7 @@ class Freshness:
         self._waiting: list[asyncio.Future[int]] = []  # for the next read
 
     async def store_revision(self) -> int:
-        """The store's revision now. Raises StoreError."""
+        """Fetch the store's current revision. Raises StoreError."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[int] = loop.create_future()
         self._waiting.append(answer)
@@ -36,7 +36,10 @@ class Freshness:
         return await answer
 
     async def caught_up(self) -> bool:
-        """Whether the cache holds all that was written before the call. Raises StoreError."""
+        """Wait for the cache to hold all that was written before the call.
+
+        Return False on a timeout. Raises StoreError.
+        """
         return await self._feed.wait_for(await self.store_revision(), FRESH_TIMEOUT_S)
 
     async def not_older_than(self, revision: int) -> None:

@@ -19,10 +19,10 @@ class PageSize:
         self._most = MAX_OBJECTS
 
     def seen(self, size_bytes: int, objects: int) -> None:
-        """A page has come."""
+        """Adapt the page size to the size of the objects in a page that has arrived."""
         fitting = PAGE_BYTES * objects // max(size_bytes, 1)
         self.limit = max(1, min(fitting, self.limit * GROWTH, self._most))
 
     def too_large(self) -> None:
-        """A page has not come in time."""
+        """Shrink the page size after a page did not arrive in time."""
         self._most = self.limit = max(1, self.limit // GROWTH)

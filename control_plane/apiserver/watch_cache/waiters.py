@@ -29,7 +29,7 @@ _Waiter = asyncio.Future[int]
 
 class Waiters:
     def __init__(self, end: Callable[[], int]) -> None:
-        """`end` tells the position after the last change."""
+        """Start without waiters. `end` returns the position after the last change."""
         self._end = end
         self.by_topic: dict[Hashable, dict[_Waiter, float]] = {}  # each with its deadline
         self._due: list[tuple[int, Iterable[_Waiter]]] = []
@@ -37,8 +37,10 @@ class Waiters:
         self._is_resting = False
 
     async def wait(self, timeout_s: float, topic: Hashable = EVERYTHING) -> int:
-        """Until a change of the topic, or the time is up. Nothing between the call and the position that it returns
-        is of that topic."""
+        """Wait for a change of the topic or the timeout, and return a position.
+
+        No change between the call and that position is of the topic.
+        """
         loop = asyncio.get_running_loop()
         waiter: _Waiter = loop.create_future()
         group = self.by_topic.setdefault(topic, {})
@@ -57,7 +59,7 @@ class Waiters:
                 self._due.append((position, self.by_topic.pop(topic)))
 
     def wake(self) -> None:
-        """Those whose topic has changed."""
+        """Wake the waiters whose topic has changed."""
         if self._is_resting or not self._due:
             return
         due, self._due = self._due, []
@@ -85,7 +87,7 @@ class Waiters:
 
 
 def _wake(waiters: Iterable[_Waiter], position: int) -> int:
-    """Says how many there were."""
+    """Wake these waiters with a position, and return how many were still waiting."""
     asleep = [waiter for waiter in waiters if not waiter.done()]
     for waiter in asleep:
         waiter.set_result(position)

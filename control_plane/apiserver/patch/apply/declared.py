@@ -74,7 +74,7 @@ def mistyped(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
 
 
 def twice(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
-    """Elements of lists that have the same key, and values that are twice in a set."""
+    """Yield a message for each duplicate key in a keyed list, and each duplicate value in a set."""
     for at, key in _twice(value, node, ()):
         yield f"{path}{show(at)}: duplicate entries for key {show((key,))}"
 
@@ -107,7 +107,7 @@ def message(config: Object, problems: Sequence[str], namespace: str) -> str:
 
 
 def _shown(value: Any, node: Node | None, path: str) -> str:
-    """The path with its elements named by their keys."""
+    """Format a path with its list elements named by their keys."""
     shown: list[str] = []
     for index, name in _STEP.findall(path):
         if name:

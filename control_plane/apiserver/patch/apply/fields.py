@@ -32,8 +32,7 @@ _PRESENT = object()  # the "value" of a list element or map entry as such
 
 
 def is_atomic(node: Node | None, value: Any) -> bool:
-    """Whether the value has one owner as a whole. What the schema does not know: maps are open, lists are
-    atomic."""
+    """Tell whether a value is owned as a whole. Without a schema, maps are granular and lists are atomic."""
     if isinstance(value, dict):
         return node is not None and node.is_atomic
     return not (isinstance(value, list) and node is not None and node.is_keyed)
@@ -45,7 +44,7 @@ def is_container(flattened: Any) -> bool:
 
 
 def flatten(value: Any, node: Node | None, path: Path = ()) -> dict[Path, Any]:
-    """Every path of the value, with what stands there."""
+    """Map every path in a value to what is stored there."""
     found: dict[Path, Any] = {}
     _flatten(value, node, path, found)
     return found
@@ -122,7 +121,7 @@ def child(node: Node | None, name: str) -> Node | None:
 
 
 def element_key(element: Any, node: Node) -> str:
-    """How an element of a keyed list or a set is named in a path. Raises MalformedPatch."""
+    """Return the path element that names an item of a keyed list or a set. Raises MalformedPatch."""
     if node.list_type == "set":
         return "v:" + orjson.dumps(element).decode()
     if not isinstance(element, dict):
@@ -166,7 +165,7 @@ def is_in(value: Any, path: Path, node: Node | None) -> bool:
 
 
 def with_containers(paths: Iterable[Path]) -> set[Path]:
-    """The paths and every field above them."""
+    """Return the paths together with all their ancestors."""
     found: set[Path] = set()
     for path in paths:
         while path and path not in found:
@@ -207,7 +206,7 @@ def _read(node: Object, path: Path, found: list[Path]) -> None:
 
 
 def show(path: Path) -> str:
-    """`.spec.containers[name="c"].image`, as conflicts name it."""
+    """Format a path as conflict messages do, such as `.spec.containers[name="c"].image`."""
     return "".join(map(_show_element, path))
 
 

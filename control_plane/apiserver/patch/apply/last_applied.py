@@ -23,7 +23,7 @@ MAX_ANNOTATION_BYTES = 256 * 1024  # of all annotations; a longer configuration 
 
 
 def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
-    """The fields that kubectl applied by the annotation; none for other managers."""
+    """Return the fields in kubectl's last-applied annotation, or none if the manager is not kubectl."""
     if manager != KUBECTL:
         return NOTHING
     try:
@@ -34,7 +34,9 @@ def applied_before(live: Object, manager: str, node: Node | None) -> Paths:
 
 
 def keep(new: Object, config: Object, manager: str) -> Object:
-    """The object with its annotation, if it has one, brought up to the configuration that kubectl applies."""
+    """Return the object with its last-applied annotation, if it has one, updated to the configuration that kubectl
+    applies.
+    """
     if manager != KUBECTL or ANNOTATION not in meta.annotations(new):
         return new
     annotations = {key: value for key, value in meta.annotations(new).items() if key != ANNOTATION}

@@ -49,7 +49,7 @@ async def apply(
     schema_changes: bool = False,
     unowned: Paths = NOTHING,
 ) -> Object:
-    """The object after the configuration is applied, with its managedFields.
+    """Apply a configuration on the server side, and return the new object with its managedFields.
 
     `live` is None for an object that is not there yet. Both are of the version of the request; without `show`
     all versions look the same. `reset` are the fields that this endpoint does not write (`("f:status",)`, or
@@ -142,7 +142,7 @@ def _without(conflicts: Mapping[Manager, Paths], allowed: Paths) -> dict[Manager
 
 
 def _changed(live: Object, new: Object, node: Node | None) -> Paths:
-    """The paths that the write adds or gives another value."""
+    """Return the paths that the write adds or gives another value. +"""
     before, after = fields.flatten_differences(live, new, node)
     changed = (p for p, value in after.items() if p not in before or not _equal(before[p], value))
     added = frozenset(changed) - UNMANAGED
@@ -160,7 +160,7 @@ def _equal(one: Any, other: Any) -> bool:
 
 
 def _forget_missing(managers: Managers, pairs: Mapping[str, Pair]) -> None:
-    """Nobody owns what the write has removed, or anything of a version that is gone."""
+    """Drop the ownership of fields that the write removed, and of all fields in a version that is gone."""
     gone = {version: _gone(*pair) for version, pair in pairs.items()}
     for manager, owned in managers.owned.items():
         managers.owned[manager] = replace(owned, paths=owned.paths - gone.get(owned.api_version, owned.paths))

@@ -23,7 +23,7 @@ Object = dict[str, Any]
 
 
 def merge(live: Any, applied: Any, node: Node | None) -> Any:
-    """The live value with everything that is applied."""
+    """Return the live value with the applied value merged into it."""
     if isinstance(live, dict) and isinstance(applied, dict) and not is_atomic(node, applied):
         merged = dict(live)
         for key, value in applied.items():
@@ -82,7 +82,7 @@ def with_nulls(value: Any, applied: Any, node: Node | None) -> Any:
 
 
 def remove(value: Any, paths: set[Path], node: Node | None, at: Path = ()) -> Any:
-    """The value without what stands at these paths."""
+    """Return the value without the fields at these paths."""
     return _remove(value, paths, with_containers(paths), node, at)
 
 

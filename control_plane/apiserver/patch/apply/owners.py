@@ -60,14 +60,14 @@ class Managers:
         return {each: owned for each, owned in self.owned.items() if each != manager}
 
     def by_version(self) -> dict[str, Paths]:
-        """What is owned by anybody, in the words of each version that somebody used."""
+        """Return all owned paths, grouped by the API version that their manager used."""
         found: dict[str, Paths] = {}
         for owned in self.owned.values():
             found[owned.api_version] = found.get(owned.api_version, NOTHING) | owned.paths
         return found
 
     def take(self, manager: Manager, paths: Paths, api_version: str, now: str) -> None:
-        """The manager's paths are these from now on; the time moves only if they changed."""
+        """Set the paths that a manager owns. Its time changes only if they or its version changed."""
         before = self.owned.get(manager)
         if before is None or (before.paths, before.api_version) != (paths, api_version):
             self.owned[manager] = Owned(paths, api_version, now)

@@ -20,7 +20,9 @@ Object = dict[str, Any]
 
 
 async def prune(merged: Object, last: Owned, managers: Managers, versions: Versions) -> Object:
-    """`merged` (of the request's version) without what only the manager's last configuration had."""
+    """Remove from `merged`, which is in the request's version, the fields that only the manager's last
+    configuration had.
+    """
     owned = managers.by_version()
     if owned.keys() == {last.api_version} and last.paths <= owned[last.api_version]:
         return merged
@@ -44,7 +46,7 @@ async def prune(merged: Object, last: Owned, managers: Managers, versions: Versi
 async def _with_owned(
     merged: Object, pruned: Object, owned: Iterable[tuple[str, Paths]], versions: Versions
 ) -> Object:
-    """`pruned`, with what others own in the words of other versions."""
+    """Return `pruned` with the fields restored that others own through other API versions."""
     for api_version, paths in sorted(owned):
         whole = await versions.one(merged, api_version)
         rest = await versions.one(pruned, api_version)

@@ -22,7 +22,7 @@ SUBRESOURCE = "scale"
 
 
 def shown(entries: Entries, replicas: Tree) -> Entries:
-    """The managedFields of the Scale; `replicas` is where the object has them."""
+    """Return the managedFields of an object's Scale. `replicas` is the object's replicas field."""
     return [
         {**entry, "apiVersion": API_VERSION, "fieldsV1": REPLICAS}
         for entry in entries
@@ -31,7 +31,7 @@ def shown(entries: Entries, replicas: Tree) -> Entries:
 
 
 def carried_over(entries: Entries, scale_entries: Entries, replicas: Tree, api_version: str) -> Entries:
-    """The managedFields of the object after the Scale has been applied."""
+    """Return an object's managedFields after an apply to its Scale."""
     owners = {_key(each): each for each in scale_entries if trees.holds(each["fieldsV1"], REPLICAS)}
     found: Entries = []
     for entry in entries:

@@ -74,7 +74,11 @@ def track_create(
 
 
 def _fields_of_new(obj: Object, node: Node | None) -> Tree:
-    """Replicas share the set of their spec, which is most of a pod. `obj` is a copy, and loses its spec."""
+    """Return the field set of a new object.
+
+    Replica pods share the cached set of their spec, which is most of a pod. `obj` must be a copy, since it may lose
+    its spec.
+    """
     if (
         obj.get("kind") != "Pod"
         or len(spec := orjson.dumps(obj.get("spec"))) > _MAX_SPEC_BYTES
@@ -136,7 +140,7 @@ def _as_declared(entry: Object, live: Object, node: Node | None) -> Object:
 async def _changes(
     live: Object, new: Object, node: Node | None, change: Change, entries: list[Object], show: Show | None
 ) -> Changes:
-    """The change as each version sees it that an entry is of."""
+    """Compute the change in each API version that a managedFields entry uses."""
     own = new["apiVersion"]
     foreign = {entry.get("apiVersion", "") for entry in entries} - {own}
     if not foreign:
@@ -167,7 +171,7 @@ def _tracked(entries: list[Object], writer: Identity, changes: Changes, now: str
 
 
 def _disowned(entries: list[Object], changed: Tree, removed: Tree) -> list[Object]:
-    """What other managers keep."""
+    """Return the other managers' entries without the changed and the removed fields."""
     found = []
     for entry in entries:
         fields = before = entry.get("fieldsV1") or {}
@@ -183,7 +187,7 @@ def _disowned(entries: list[Object], changed: Tree, removed: Tree) -> list[Objec
 
 
 def _bounded(entries: list[Object]) -> list[Object]:
-    """Too many writers: the oldest of each version become one nameless manager."""
+    """Limit the number of update managers by merging the oldest of each version into one anonymous manager."""
     updates = [entry for entry in entries if entry.get("operation") == UPDATE]
     excess = len(updates) - MAX_UPDATE_MANAGERS
     if excess <= 0:
@@ -210,7 +214,7 @@ def _merged(known: Object, entry: Object) -> Object:
 
 
 def _managed(obj: Object) -> Object:
-    """What of an object has managers."""
+    """Return the part of an object whose fields have managers."""
     found = {key: value for key, value in obj.items() if key not in _UNMANAGED}
     found["metadata"] = {
         key: value for key, value in obj["metadata"].items() if key not in UNMANAGED_METADATA
@@ -223,7 +227,10 @@ def _is_reset(sent: Any) -> bool:
 
 
 def _is_list_of_entries(sent: Any) -> bool:
-    """What else a client may send counts as if it had sent nothing."""
+    """Tell whether a client sent a non-empty list of well-formed managedFields entries.
+
+    Anything else counts as none sent.
+    """
     try:
         return (
             isinstance(sent, list)
@@ -249,7 +256,7 @@ def in_places(entries: list[Object]) -> list[Object]:
 
 
 def _place(entry: Object) -> tuple[str, str, str, str, str]:
-    """Appliers first, then by time."""
+    """Return the sort key of a managedFields entry: appliers first, then by time."""
     manager, operation, api_version, subresource = _identity(entry)
     return operation, entry.get("time") or "", manager, api_version, subresource
 

@@ -22,8 +22,11 @@ FIELD = "f:"
 
 
 def created(value: Object, node: Node | None) -> Tree:
-    """The fields of a new object, which a writer in Go starts from its type's zero value: what that already has
-    (structs, fields that are never left out) is not added, only changed. Raises MalformedPatch."""
+    """Return the field set of a new object.
+
+    A writer in Go starts from the type's zero value. What that already has, such as structs and fields that are
+    never omitted, does not count as added, only as changed. Raises MalformedPatch.
+    """
     if native.extension is not None:
         made: Tree = native.extension.created_fields(value, node, element_key)
         if made is not NotImplemented:
@@ -54,7 +57,7 @@ def _created(value: Object, node: Node | None) -> Tree:
 
 
 def difference(old: Object, new: Object, node: Node | None) -> tuple[Tree, Tree]:
-    """What `new` adds or gives another value, and what it no longer has. Raises MalformedPatch."""
+    """Return the fields that `new` adds or changes, and those that it removes. Raises MalformedPatch."""
     changed: Tree = {}
     removed: Tree = {}
     for key, value in new.items():
@@ -71,7 +74,7 @@ def difference(old: Object, new: Object, node: Node | None) -> tuple[Tree, Tree]
 
 
 def united(one: Tree, other: Tree) -> Tree:
-    """What is in either set."""
+    """Return the union of two field sets."""
     if not one or not other:
         return _with_self(one or other)
     made = dict(one)
@@ -84,18 +87,21 @@ def united(one: Tree, other: Tree) -> Tree:
 
 
 def without(tree: Tree, taken: Tree) -> Tree | None:
-    """The set less these fields; None when nothing is left."""
+    """Return a field set without these fields, or None if nothing is left."""
     return _less(tree, taken, whole=False)
 
 
 def cut(tree: Tree, gone: Tree) -> Tree | None:
-    """The set less these fields and all that is below them; None when nothing is left."""
+    """Return a field set without these fields and everything below them, or None if nothing is left."""
     return _less(tree, gone, whole=True)
 
 
 def as_declared(tree: Tree, value: Any, node: Node | None) -> Tree:
-    """The set as the schema is now: of what has become atomic, what was owned of it is owned as a whole. (What has
-    become granular counts as if it had always been so.) Raises MalformedPatch."""
+    """Adapt a field set to the current schema.
+
+    Owning part of a value that has become atomic means owning all of it. A value that has become granular counts as
+    if it always was. Raises MalformedPatch.
+    """
     if not tree or not isinstance(value, dict | list):
         return tree
     if is_atomic(node, value):
@@ -116,12 +122,12 @@ def _members(value: Any, node: Node | None) -> dict[str, tuple[Any, Node | None]
 
 
 def is_tree(value: Any) -> bool:
-    """Whether what a client sent is such a set. Raises RecursionError."""
+    """Tell whether a client's value is a well-formed field set. Raises RecursionError."""
     return isinstance(value, dict) and all(map(is_tree, value.values()))
 
 
 def holds(tree: Tree, wanted: Tree) -> bool:
-    """Whether all of these fields are in the set."""
+    """Tell whether all of these fields are in the set. +"""
     for key, below in wanted.items():
         if key not in tree:
             return False
@@ -132,7 +138,7 @@ def holds(tree: Tree, wanted: Tree) -> bool:
 
 
 def _added(value: Any, node: Node | None) -> Tree:
-    """What was not there at all: every field, and every field that holds others."""
+    """Return the field set of an entirely new value: every leaf, and every field that holds others."""
     if is_atomic(node, value) or not value:
         return {}
     found: Tree = {SELF: {}}
@@ -148,7 +154,7 @@ def _added(value: Any, node: Node | None) -> Tree:
 
 
 def _compare(name: str, old: Any, new: Any, node: Node | None, changed: Tree, removed: Tree) -> None:
-    """Two values that are not equal."""
+    """Record the difference between two unequal values in `changed` and `removed`."""
     if type(old) is not type(new):
         changed[name] = _added(new, node)
         members: Tree = {key: {} for key in _added(old, node) if key != SELF}
@@ -217,7 +223,7 @@ def _less(tree: Tree, taken: Tree, whole: bool) -> Tree | None:
 
 
 def _below(node: Tree, taken: Tree, whole: bool) -> Tree | None:
-    """What is left of a field and its members."""
+    """Return what is left of a field and its members after `taken` is removed."""
     if not taken:  # the field itself goes, its members stay
         taken = {SELF: {}}
     if not node:

@@ -35,7 +35,7 @@ class Versions:
         return (found[0][0], found[1]) if found is not None else None
 
     async def pairs(self, old: Object, new: Object, wanted: Iterable[str]) -> dict[str, Pair]:
-        """Both objects, by version; versions that are gone are left out."""
+        """Return the old and the new object in each wanted version, leaving out versions that are gone."""
         pairs: dict[str, Pair] = {}
         for api_version in sorted({*wanted, self._api_version}):
             found = await self._shown([old, new], api_version)
@@ -45,7 +45,10 @@ class Versions:
         return pairs
 
     async def _shown(self, objects: Sequence[Object], api_version: str) -> Shown | None:
-        """An empty object stands for one that is not there: it is the same in all versions."""
+        """Convert objects to a version, or return None if that is gone.
+
+        An empty object stands for an absent one, and stays empty.
+        """
         foreign = [each for each in objects if each and each.get("apiVersion", "") != api_version]
         if self._show is None or (not foreign and api_version == self._api_version):
             return objects, self._node
@@ -57,7 +60,7 @@ class Versions:
 
 
 def unmanaged(obj: Object) -> Object:
-    """The object without its bookkeeping."""
+    """Return the object without its managedFields."""
     if "metadata" not in obj:
         return obj
     metadata = {key: value for key, value in meta.metadata(obj).items() if key != "managedFields"}

@@ -32,7 +32,7 @@ class Values:
         self.unreadable: set[bytes] = set()
 
     def check(self) -> str | None:
-        """A health check."""
+        """Return a health check failure if stored values cannot be decrypted, or else None."""
         if not self.unreadable:
             return None
         return f"{len(self.unreadable)} values of the store cannot be decrypted"
@@ -86,7 +86,7 @@ class Values:
         return [self.decrypted(kv) for kv in kvs]
 
     def answered(self, response: Any) -> Any:
-        """A response of any operation."""
+        """Decrypt the values in the response of any operation."""
         match response:
             case t.RangeResponse() if response.kvs:
                 return with_fields(response, kvs=self.read(response.kvs))
@@ -126,7 +126,7 @@ class EncryptingClient(StoreClient):
         self.values = values
 
     async def is_stale(self, key: bytes) -> bool:
-        """Whether the value is to be rewritten, though nothing in it has changed. Raises StoreError."""
+        """Tell whether a stored value should be encrypted again even though it is unchanged. Raises StoreError."""
         found = await super().range(key)
         await self.values.prepare(found.kvs)
         return any(map(self.values.is_stale, found.kvs))

@@ -40,8 +40,11 @@ Object = dict[str, Any]
 
 
 def load(raw: bytes, known: Sequence[KmsProvider] = ()) -> Transformers:
-    """`known` are the key management services in use: those that stay keep their keys.
-    Raises BadConfiguration, which names everything that is wrong, and no secret."""
+    """Parse an EncryptionConfiguration.
+
+    `known` are the KMS providers in use; those that stay keep their keys. Raises BadConfiguration, which names
+    everything that is wrong and no secret.
+    """
     try:
         document = yaml_text.load(raw)
     except (yaml.YAMLError, UnicodeDecodeError) as error:
@@ -69,7 +72,7 @@ def _transformers(document: Object, known: Sequence[KmsProvider]) -> Transformer
 
 
 def _made(provider: Object, known: Sequence[KmsProvider]) -> list[Provider]:
-    """One for each key."""
+    """Build the providers for one entry of the configuration, one for each key."""
     if "kms" in provider:
         kms = provider["kms"]
         made = KmsProvider(kms["name"], kms["endpoint"], parse_duration(str(kms.get("timeout", "3s"))))

@@ -48,7 +48,7 @@ class Service(Protocol):
     """The plugin. Every method raises KmsFailed."""
 
     async def status(self) -> tuple[str, str, str]:
-        """Version, health, key."""
+        """Return the KMS plugin's API version, health and current key id."""
 
     async def encrypt(self, uid: str, plaintext: bytes) -> Sealed: ...
 
@@ -81,7 +81,7 @@ class KmsProvider(Provider):
         return self._about == other._about
 
     def check(self) -> str | None:
-        """A health check."""
+        """Return a health check failure if the KMS provider is failing, or else None."""
         return f"kmsv2 provider {self.name}: {self._failure}" if self._failure else None
 
     def encrypt(self, value: bytes, path: bytes) -> bytes:

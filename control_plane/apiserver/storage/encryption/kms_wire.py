@@ -72,6 +72,6 @@ def decode_map(found: list[tuple[int, bytes | int]], number: int) -> dict[str, b
 
 
 def one(found: list[tuple[int, bytes | int]], number: int) -> bytes:
-    """The last of a field; empty where there is none."""
+    """Return the last bytes value of a protobuf field, or b"" if there is none."""
     values = [value for at, value in found if at == number and isinstance(value, bytes)]
     return values[-1] if values else b""

@@ -38,14 +38,14 @@ class Provider(ABC):
 
     @abstractmethod
     def encrypt(self, value: bytes, path: bytes) -> bytes:
-        """Raises StoreError where it cannot be done now."""
+        """Encrypt a value for a path. Raises StoreError if that is not possible now."""
 
     @abstractmethod
     def decrypt(self, value: bytes, path: bytes) -> bytes:
         """Decrypt the value stored at a path. Raises CannotDecrypt."""
 
     def is_stale(self, value: bytes) -> bool:
-        """Whether it would be written differently now, with the same key."""
+        """Tell whether a value would be written differently now, even with the same key."""
         return False
 
     async def prepare(self, value: bytes) -> None:  # noqa: B027 - most need nothing

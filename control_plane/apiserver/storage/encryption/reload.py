@@ -33,7 +33,10 @@ class Encryption:
         self._reloading.start(raw)
 
     async def run(self, refill: Callable[[], Awaitable[None]]) -> None:
-        """`refill` is called when there are keys for what could not be read."""
+        """Refresh and reload the encryption configuration periodically.
+
+        `refill` is called when new keys may decrypt unreadable values.
+        """
         while True:
             await self._refresh()
             await asyncio.sleep(RELOAD_INTERVAL_S)
@@ -42,11 +45,11 @@ class Encryption:
                 await refill()
 
     def check(self) -> bool:
-        """Whether there was another configuration, which is now in use."""
+        """Reload the file if it has changed, and return whether a new configuration is now in use."""
         return self._reloading.check()
 
     def healthy(self) -> str | None:
-        """The health check of the key management services."""
+        """Return the health check failures of the KMS providers, or None."""
         failures = [why for each in self.values.transformers.services if (why := each.check())]
         return "; ".join(failures) or None
 

@@ -31,7 +31,7 @@ class Transformer:
                 await provider.prepare(value[len(provider.prefix) :])
 
     def decrypt(self, value: bytes, path: bytes) -> tuple[bytes, bool]:
-        """The value, and whether it should be rewritten. Raises CannotDecrypt."""
+        """Decrypt a value, and return it with whether it should be rewritten. Raises CannotDecrypt."""
         why = "no matching prefix found"
         for index, provider in enumerate(self._providers):
             if not value.startswith(provider.prefix):
@@ -73,7 +73,9 @@ class Transformers:
         self._known: dict[tuple[str, str], Transformer | None] = {}
 
     def of(self, path: bytes) -> Transformer | None:
-        """None for what is kept as it is: other resources, and what is no object."""
+        """Return the transformer for a store key, or None if its resource is not encrypted or it holds
+        no object.
+        """
         resource = keys.owner(path)
         if resource is None or resource == keys.NODE_PORTS:
             return None
