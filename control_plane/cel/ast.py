@@ -87,7 +87,7 @@ class Fold(Node):
 
     @property
     def binds(self) -> bool:
-        """Whether it only gives a value a name."""
+        """Tell whether this fold only binds a name to a value."""
         return self.form == BINDING
 
 
@@ -114,14 +114,14 @@ def children(node: Node) -> Iterator[Node]:
 
 
 def walk(node: Node) -> Iterator[Node]:
-    """The node and everything below it."""
+    """Yield the node and everything below it. +"""
     yield node
     for child in children(node):
         yield from walk(child)
 
 
 def dotted_name(node: Node) -> str:
-    """`a.b.c`; "" for what is no name."""
+    """Return the dotted name that a node spells, such as `a.b.c`, or "" if it is not a name."""
     names: list[str] = []
     while isinstance(node, Select) and not node.test:
         names.append(node.field)

@@ -41,7 +41,7 @@ class Attribute:
         return _walk(self.root, self.steps, own)
 
     def presence(self, step: Step) -> Code:
-        """has(): asking costs as much as what is asked."""
+        """Compile `has()` for a field. The test costs as much as reading the field."""
         holder, key = self.code(), step.key
 
         def code(frame: Frame) -> Any:
@@ -61,7 +61,10 @@ class Attribute:
 
 
 def _path(name: str, steps: tuple[Step, ...], own: int) -> Code:
-    """The common case, fields of a variable. What is unusual on the way is left to the general one."""
+    """Compile a fast path for the common case, a chain of fields of a variable.
+
+    Anything unusual falls back to the general code.
+    """
     keys = [each.key for each in steps]
     cost = own + len(keys)
     general = _walk(name, steps, own)

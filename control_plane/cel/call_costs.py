@@ -23,7 +23,10 @@ _REQUIREMENT = 50
 
 
 def cost_of(name: str, overload: Overload | None) -> Cost | int:
-    """`overload` is None where several may be meant. A constant, or a function of the arguments."""
+    """Return a call's cost, as a constant or a function of the arguments.
+
+    `overload` is None if several may be meant.
+    """
     found = BY_NAME.get(name)
     if found is None and overload is not None:
         found = overload.cost or BY_OVERLOAD.get(overload.id)
@@ -31,7 +34,10 @@ def cost_of(name: str, overload: Overload | None) -> Cost | int:
 
 
 def size_of(value: Any) -> int:
-    """Characters, elements, bytes of an address; 1 of what has no size."""
+    """Return a value's size for costs: its characters, its elements or the bytes of an address.
+
+    A value without a size counts 1.
+    """
     if isinstance(value, str | bytes | list | dict):
         return len(value)
     return getattr(value, "cel_size", 1)
@@ -110,7 +116,7 @@ def _allocating(size: float) -> int:
 
 
 def _ordering(*given: Any) -> int:
-    """Each item is compared with each. With keys, those are compared."""
+    """Return the cost of comparing each item with every other. If there are sort keys, those are compared."""
     keys = given[-1]
     if not isinstance(keys, list):
         return 1

@@ -38,7 +38,7 @@ class Argument:
 
     @property
     def written(self) -> int | None:
-        """An integer that is written out."""
+        """Return the argument's value if it is an integer literal, or else None."""
         value = self.node.value if isinstance(self.node, Literal) else None
         return value if type(value) is int else None
 
@@ -76,7 +76,7 @@ def _of_last(given: Arguments) -> Estimate:
 
 
 def _going_through(given: Arguments) -> Estimate:
-    """One comparison for each element; of texts, their traversal as well."""
+    """Estimate a pass over a list: one comparison per element, plus the traversal of each string or bytes."""
     held = given[0]
     if not held.type.parameters:
         return Estimate(_text(held.size))
@@ -99,7 +99,10 @@ def _containing(given: Arguments) -> Estimate:
 
 
 def _replacing(given: Arguments) -> Estimate:
-    """There is one of nothing around each character, so replacing nothing makes the longest text."""
+    """Estimate `replace`.
+
+    The empty string matches around every character, so replacing it gives the longest result.
+    """
     text, old, new = (each.size for each in given[:3])
     high = _replaced(text.high, old.low, shrinks=new.high <= old.low)
     low = _replaced(text.low, old.high, shrinks=old.high <= new.low)
@@ -108,7 +111,7 @@ def _replacing(given: Arguments) -> Estimate:
 
 
 def _replaced(size: int, old: int, shrinks: bool) -> tuple[int, int]:
-    """How often the new text may be in it, and how much of the old one stays."""
+    """Return how many copies of the new text the result may have, and how much of the original stays."""
     if old == 0:
         return min(size + 1, MAX), size
     return (0, size) if shrinks else (ceil(float(size) / float(old)), 0)
@@ -148,7 +151,7 @@ def _selecting(given: Arguments) -> Estimate:
 
 
 def _comparing(given: Arguments) -> Estimate:
-    """As far as the shorter one goes."""
+    """Estimate a comparison, which goes only as far as the shorter value."""
     size = min(given[0].size.high, given[1].size.high)
     return Estimate(_text(Range(min(size, 1), size)))
 
@@ -173,7 +176,7 @@ def _allocating(size: Range, factor: float = 1) -> Estimate:
 
 
 def _ordering(type_: str) -> Estimator:
-    """Each key is compared with each."""
+    """Return an estimator for comparing each key with every other."""
     factor = 2 + (TEXT_FACTOR if type_ in ("string", "bytes") else 0)
     return lambda given: _allocating(given[-1].size.times(given[-1].size), factor)
 

@@ -26,7 +26,10 @@ _EXPENSIVE = ("_==_", "_!=_", "_+_", "@in")  # what may take long though it cost
 
 
 def calling(call: Resolved, codes: Sequence[Code], types: Sequence[Type], has_pattern: bool) -> Code:
-    """`has_pattern`: it is a regular expression that is written out."""
+    """Compile a function call that charges its cost.
+
+    `has_pattern` says that an argument is a literal regular expression.
+    """
     cost = call_costs.cost_of(call.name, call.only)
     if not isinstance(cost, int) and not all(map(_is_certain, types)):
         cost = _tolerant(cost)
@@ -38,7 +41,7 @@ def calling(call: Resolved, codes: Sequence[Code], types: Sequence[Type], has_pa
 
 
 def _tolerant(cost: call_costs.Cost) -> call_costs.Cost:
-    """For arguments that may be of types that the function does not take."""
+    """Wrap a cost function so that it returns 1 for arguments of types that the function does not take."""
 
     def known(*arguments: Any) -> int:
         try:
@@ -54,7 +57,10 @@ def _is_plain(type_: Type) -> bool:
 
 
 def _function(call: Resolved, types: Sequence[Type]) -> Callable[..., Any]:
-    """One that knows its overload. Operators look for themselves."""
+    """Return the function to call, dispatching at run time if the overload is not certain.
+
+    Operators check types themselves.
+    """
     known = {each.function for each in call.overloads}
     is_operator = not call.name[0].isalpha() or call.name.startswith("cel.@")
     if is_operator or (len(call.overloads) == 1 and all(_is_certain(each) for each in types)):
@@ -68,7 +74,10 @@ def _is_certain(type_: Type) -> bool:
 
 
 def _dispatch(name: str, overloads: Sequence[Overload]) -> Callable[..., Any]:
-    """Which one is meant is remembered by the types of the arguments, unless it depends on what they hold."""
+    """Return a function that picks the overload at run time.
+
+    The choice is cached by argument types, unless it depends on their contents.
+    """
     chosen: dict[tuple[type, ...], Callable[..., Any]] = {}
 
     def function(*arguments: Any) -> Any:
@@ -142,7 +151,7 @@ def _failed(
     rest: Sequence[Code],
     cost: call_costs.Cost | int,
 ) -> EvaluationError:
-    """After the failure of one argument: the others are paid for, and the call."""
+    """Charge for the remaining arguments and the call after one argument failed, and return the error to raise."""
     if isinstance(error, BudgetExceeded):
         return error
     arguments = [*before, _FAILED]
@@ -161,7 +170,10 @@ def _failed(
 
 
 def either(left: Code, right: Code, decides: bool) -> Code:
-    """`&&` is decided by a false, `||` by a true; a failure counts only when nothing decides."""
+    """Compile `&&`, which a false decides, or `||`, which a true decides.
+
+    A failure counts only if nothing decides.
+    """
 
     def code(frame: Frame) -> Any:
         try:
@@ -192,7 +204,7 @@ def conditional(condition: Code, then: Code, otherwise: Code) -> Code:
 
 
 def or_else(left: Code, right: Code, unwrap: bool) -> Code:
-    """`or` and `orValue`."""
+    """Compile an optional's `or` or, with `unwrap`, its `orValue`."""
 
     def code(frame: Frame) -> Any:
         found = left(frame)
@@ -212,7 +224,10 @@ def member_of(item: Code, values: Sequence[Any]) -> Code:
 
 
 def has_pattern(name: str, constants: Sequence[Any]) -> bool:
-    """Whether one is written out, which is read beforehand. Raises ProgramError."""
+    """Tell whether a call has a literal regular expression, and compile that in advance.
+
+    Raises ProgramError if it is invalid.
+    """
     at = _PATTERN_AT.get(name)
     if at is None or len(constants) <= at or not isinstance(constants[at], str):
         return False

@@ -38,6 +38,6 @@ class Checked:
         return self.types[self.tree]
 
     def name_of(self, node: Node) -> str:
-        """What a node names, a variable or a type; "" where it does not."""
+        """Return the variable or type that a node names, or "" if it names none."""
         named = self.constants.get(node)
         return self.variables.get(node, "") if named is None else named.name

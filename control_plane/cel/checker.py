@@ -136,7 +136,7 @@ class _Checker:
         return self._lookup(node, node.name) or self._undeclared(node, node.name)
 
     def _lookup(self, node: Node, name: str) -> Type | None:
-        """A variable, or a type."""
+        """Resolve a name as a variable or a type, and return its type, or None if it is unknown."""
         known = self._variables.get(name)
         if known is not None:
             self.found.variables[node] = name
@@ -222,7 +222,7 @@ class _Checker:
         return BOOL if fits else ERROR
 
     def _result(self, overload: Overload, types: Sequence[Type]) -> Type | None:
-        """The result's type where these arguments fit."""
+        """Return an overload's result type for these argument types, or None if they do not fit."""
         parameters, result = overload.parameters, overload.result
         if len(parameters) != len(types):
             return None
@@ -266,7 +266,9 @@ class _Checker:
         return type_
 
     def _joined(self, node: Node, before: Type | None, type_: Type) -> Type:
-        """Items of one list are of one type; literals.py says where they may be mixed."""
+        """Return the common type of a list's items so far and the next one. literals.py says where types may be
+        mixed.
+        """
         if before is None:
             return type_
         if self.bound.assignable(before, type_):

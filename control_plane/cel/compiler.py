@@ -60,11 +60,11 @@ class Program:
         self._code = code
 
     def reads(self, name: str) -> bool:
-        """Whether it uses a variable."""
+        """Tell whether the program uses the variable of this name."""
         return name in self.checked.variables.values()
 
     def most(self, size_at: estimates.SizeAt) -> int:
-        """What it may cost at most, where variables are no larger than that."""
+        """Return the program's maximum cost, given the maximum sizes of its variables."""
         return with_room(lambda: estimates.estimate(self.checked, size_at).high)
 
     def evaluate(self, values: Mapping[str, Any], budget: Budget | None = None) -> Any:
@@ -96,8 +96,10 @@ def compile_expression(
     messages: Messages | None = None,
     bindings: bool = False,
 ) -> Program:
-    """`messages` are the types that an expression can make, `bindings` says whether it may use cel.bind. Raises
-    CompileError."""
+    """Parse, type-check and compile an expression.
+
+    `messages` are the types that it can construct, and `bindings` allows cel.bind. Raises CompileError.
+    """
     library = STANDARD
     if functions:
         library = Library(library)
@@ -121,7 +123,7 @@ class _Compiler:
         self._checked = checked
 
     def code(self, node: Node) -> Code:
-        """That charges for all of the node."""
+        """Compile a node into code that charges its whole cost."""
         return _whole(self.part(node))
 
     def part(self, node: Node) -> Part:
@@ -258,12 +260,12 @@ def _whole(part: Part) -> Code:
 
 
 def _bare(part: Part) -> Code:
-    """Without what an attribute costs by itself."""
+    """Return a part's code without the base cost of an attribute."""
     return part.code(0) if isinstance(part, Attribute) else _whole(part)
 
 
 def _folded(code: Code) -> Constant:
-    """Computed once for all. Raises ProgramError."""
+    """Evaluate constant code once, at compile time. Raises ProgramError."""
     try:
         return Constant(code(Frame({}, Budget())))
     except EvaluationError as error:

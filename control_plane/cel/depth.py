@@ -14,7 +14,10 @@ _ONE_AT_A_TIME = Lock()
 
 
 def with_room(work: Callable[[], T]) -> T:
-    """Where the stack does not suffice the work is done again, with more of it. Raises RecursionError."""
+    """Run `work`, and repeat it with a higher recursion limit if the stack runs out.
+
+    Raises RecursionError if it still does.
+    """
     try:
         return work()
     except RecursionError:

@@ -46,7 +46,7 @@ FUNCTIONS = (overload("method includes(dyn, dyn) -> bool", _includes),)
 
 @lru_cache(maxsize=CACHED_EXPRESSIONS)
 def compile_selector(expression: str) -> cel.Program | str:
-    """Or what is wrong with it."""
+    """Compile a device selector, or return a message that says what is wrong with it."""
     try:
         program = cel.compile_expression(expression, {"device": DEVICE}, FUNCTIONS, bindings=True)
     except cel.CompileError as error:

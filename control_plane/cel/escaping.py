@@ -23,7 +23,7 @@ def escape_word(name: str) -> str:
 
 @lru_cache(maxsize=CACHED_NAMES)
 def escape(name: str) -> str | None:
-    """None for a name that no identifier can stand for."""
+    """Escape a field name as a CEL identifier, or return None if no identifier can stand for it."""
     if name in _RESERVED:
         return f"__{name}__"
     if _ACCESSIBLE.fullmatch(name) is None:

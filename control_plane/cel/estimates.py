@@ -212,7 +212,7 @@ class _Estimator:
         return costs[0].plus(costs[1].union(costs[2]))
 
     def _called(self, node: Node, call: Resolved) -> Range:
-        """What covers all overloads that may be meant."""
+        """Estimate a call with a range that covers every overload that may be meant."""
         arguments = [self._argument(each) for each in call.arguments]
         cost, size = EMPTY, None
         for overload in call.overloads:
@@ -227,7 +227,9 @@ class _Estimator:
         return cost
 
     def _pointing(self, node: Node, call: Resolved, overload: Overload, size: Range | None) -> Range | None:
-        """Where indexing leads to, and what lists and texts hold that were added."""
+        """Track the path that an index operation leads to and the contents of concatenated values, and return the
+        result's size.
+        """
         below = _INDEXED.get(overload.id)
         holder = call.arguments[0] if call.arguments else node
         if below is not None:

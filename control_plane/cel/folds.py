@@ -50,7 +50,9 @@ def compiled(node: Fold, code: Compile, part: Callable[[Node], Any]) -> Code:
 
 
 def _each(range_code: Code, names: tuple[str, ...]) -> Each:
-    """Sets the variables for each element. What they hid is put back."""
+    """Return an iterator function that sets the loop variables for each element, and restores shadowed variables
+    afterwards.
+    """
     if len(names) == 1:
         return _each_alone(range_code, names[0])
 
@@ -96,7 +98,10 @@ def _each_alone(range_code: Code, name: str) -> Each:
 
 
 def _decided(each: Each, predicate: Code, by: bool) -> Code:
-    """`exists` is decided by one true, `all` by one false; a failure counts only when nothing decides."""
+    """Compile `exists`, which one true decides, or `all`, which one false decides.
+
+    A failure counts only if nothing decides.
+    """
     cost = 4 if by else 3
 
     def code(frame: Frame) -> Any:
@@ -158,7 +163,7 @@ def _map(each: Each, predicate: Code | None, result: Code, cost: int) -> Code:
 
 
 def _transform(each: Each, predicate: Code | None, what: Sequence[Code]) -> Code:
-    """`what` is a key and its value, or a map with entries."""
+    """Compile a comprehension that builds a map. `what` computes a key and its value, or a map of entries."""
 
     def code(frame: Frame) -> Any:
         found: dict[Any, Any] = {}

@@ -38,7 +38,10 @@ class Clause:
 
 
 def pieces(template: str, clauses_left: Callable[[], int]) -> Iterator[str | tuple[str, int]]:
-    """Text, and clauses with their precision. `clauses_left` raises when there is no value for one."""
+    """Split a format string into text and clauses with their precision.
+
+    `clauses_left` raises if a clause has no value.
+    """
     at = 0
     while at < len(template):
         found = _PIECE.match(template, at)
@@ -136,7 +139,7 @@ def check(node: Call, types: Mapping[Node, Type]) -> Iterator[Issue]:
 
 
 def _unsuitable(node: Node, clause: Clause, types: Mapping[Node, Type]) -> Node | None:
-    """What cannot be shown; for %s that may be something deep inside."""
+    """Return the node that a clause cannot format, or None. For %s, it may be nested inside a list or a map."""
     type_ = types[node]
     takes = clause.takes | {"string"} if clause.takes == {"double"} else clause.takes
     if type_ != DYN and type_.name not in takes:
@@ -153,7 +156,7 @@ def _unsuitable(node: Node, clause: Clause, types: Mapping[Node, Type]) -> Node 
 
 
 def number(value: float) -> str:
-    """The shortest text that means this number, as Go's %g gives it."""
+    """Format a number as the shortest text that identifies it, as Go's %g does."""
     if not math.isfinite(value):
         return "NaN" if math.isnan(value) else f"{'+' if value > 0 else '-'}Inf"
     sign, digits, exponent = Decimal(repr(value)).normalize().as_tuple()
@@ -166,7 +169,7 @@ def number(value: float) -> str:
 
 
 def shown(value: Any) -> str:
-    """As %s shows it."""
+    """Format a value as %s does."""
     match value:
         case None:
             return "null"
@@ -188,7 +191,7 @@ def shown(value: Any) -> str:
 
 
 def _inside(value: Any) -> str:
-    """As it is shown in a list or a map: what it was written as."""
+    """Format a value inside a list or a map, where it appears as a literal."""
     match value:
         case str():
             return json.dumps(value, ensure_ascii=False)
@@ -220,7 +223,7 @@ def _fixed(value: Any, places: int) -> str:
 
 
 def _scientific(value: Any, places: int) -> str:
-    """Always with as many places; Kubernetes takes a precision for the width."""
+    """Format a number for %e. The number of places is fixed, since Kubernetes treats the precision as a width."""
     if isinstance(value, str) or not math.isfinite(value):
         return _endless(value).rjust(places)
     mantissa, _, exponent = f"{value:.{_DEFAULT_PLACES}e}".partition("e")

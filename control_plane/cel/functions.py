@@ -53,11 +53,11 @@ class Overload:
 
     @property
     def id(self) -> str:
-        """`size(list(<A>))`, with a dot before it where it is a method."""
+        """Return the overload's signature, such as `size(list(<A>))`, with a leading dot for a method."""
         return f"{'.' if self.is_member else ''}{self.name}({', '.join(map(str, self.parameters))})"
 
     def takes(self, arguments: Sequence[Any]) -> bool:
-        """Whether these values are of the right types."""
+        """Tell whether these values have the types of the parameters."""
         if len(arguments) != len(self.parameters):
             return False
         return all(_is(value, type_) for value, type_ in zip(arguments, self.parameters, strict=True))
@@ -103,7 +103,7 @@ class Library:
     def declare(
         self, *signatures: str, cost: Cost | None = None
     ) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
-        """A decorator."""
+        """Return a decorator that registers a function under these signatures."""
 
         def register(function: Callable[..., Any]) -> Callable[..., Any]:
             self.add(overload(each, function, cost) for each in signatures)
@@ -113,7 +113,7 @@ class Library:
 
 
 def overload(signature: str, function: Callable[..., Any], cost: Cost | None = None) -> Overload:
-    """From a signature as it is written; see the module."""
+    """Build an overload from a signature, whose syntax the module's docstring describes."""
     found = _SIGNATURE.fullmatch(signature)
     assert found is not None, signature
     parameters = tuple(map(_type, _split(found[3])))
@@ -132,7 +132,7 @@ def _type(text: str) -> Type:
 
 
 def _split(text: str) -> list[str]:
-    """At the commas that are in no parentheses."""
+    """Split a text at the commas outside parentheses."""
     found, depth, piece = [], 0, ""
     for each in text:
         depth += (each == "(") - (each == ")")
@@ -148,8 +148,10 @@ _opaque: dict[str, Type] = {}
 
 
 def opaque(name: str, class_: type, named: bool = False) -> Type:
-    """Instances of the class are values of a type of their own, with this name in signatures; `named`: in
-    expressions, too."""
+    """Register a class as an opaque CEL type, with this name in signatures.
+
+    If `named`, expressions can use the name too.
+    """
     type_ = types.opaque_type(name)
     _opaque[name] = type_
     operators.register(class_, type_)

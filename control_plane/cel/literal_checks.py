@@ -51,7 +51,10 @@ def _walk(node: Node, types: Mapping[Node, Type], mixed: bool) -> Iterator[Issue
 def _alike(
     nodes: Sequence[Node], optional: Sequence[bool], types: Mapping[Node, Type], once: bool = False
 ) -> Iterator[Issue]:
-    """All have the type of the first; of a list's items only the first other one is told."""
+    """Yield an issue for each node whose type differs from the first one's.
+
+    With `once`, as for a list, only the first is reported.
+    """
     held = [
         types[node].parameters[0] if opt and types[node].parameters else types[node]
         for node, opt in zip(nodes, optional, strict=True)
@@ -64,7 +67,7 @@ def _alike(
 
 
 def _argument(node: Call) -> Iterator[Issue]:
-    """The first one that is written between the parentheses."""
+    """Yield an issue if a call's first argument is a literal that the function cannot parse."""
     parse = _WRITTEN_OUT.get(node.function)
     first = node.arguments[0] if node.arguments else None
     if parse is None or not isinstance(first, Literal):

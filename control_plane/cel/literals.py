@@ -49,7 +49,7 @@ def _whole(sign: str, text: str, least: int, most: int, kind: str) -> int:
 
 
 def _inner(text: str) -> tuple[str, bool]:
-    """What is between the quotes, and whether it is raw."""
+    """Return the text between a literal's quotes, and whether the literal is raw."""
     text = _NEWLINE.sub("\n", text)
     is_raw = text[0] in "rR"
     quoted = text[1:] if is_raw else text
@@ -71,7 +71,7 @@ def _string(text: str) -> str:
 
 
 def _bytes(text: str) -> bytes:
-    """Numeric escapes are bytes here, so there are none of whole characters."""
+    """Decode a bytes literal. Numeric escapes stand for bytes here, so Unicode escapes are not allowed."""
     inner, is_raw = _inner(text)
     if is_raw:
         return inner.encode()

@@ -36,7 +36,7 @@ class MacroError(Exception):
 
 
 def unfold(name: str, at: int, target: Node | None, arguments: Sequence[Node], bindings: bool) -> Node | None:
-    """None for what is no macro. Raises MacroError."""
+    """Expand a macro call, or return None if the call is not a macro. Raises MacroError."""
     if target is None:
         return _has(at, arguments[0]) if name == "has" and len(arguments) == 1 else None
     if name == "bind" and len(arguments) == 3 and bindings and _names(target) == "cel":
@@ -82,7 +82,7 @@ Steps = tuple[Any, Node, Node, Node]  # the first value of the accumulator, cond
 def _fold(
     form: str, count: int, steps: Callable[..., Steps], wrong: str = "argument must be a simple name"
 ) -> Any:
-    """A macro whose first `count` arguments are names."""
+    """Return the expander of a comprehension macro whose first `count` arguments are variable names."""
 
     def macro(at: int, target: Node, arguments: Sequence[Node]) -> Node:
         names = _variables(arguments[:count], wrong)
@@ -114,7 +114,7 @@ def _exists_one(at: int, predicate: Node, names: Any) -> Steps:
 
 
 def _map(at: int, *arguments: Node, names: Any) -> Steps:
-    """The transformation is last; there may be a filter before it."""
+    """Return the steps of the `map` macro. Its last argument is the transformation, which a filter may precede."""
     longer = Call(at, "_+_", (_accumulator(at), ListOf(at, (arguments[-1],))))
     step = _if(at, arguments[0], longer) if len(arguments) > 1 else longer
     return ListOf(at, ()), Literal(at, True), step, _accumulator(at)

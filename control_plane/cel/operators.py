@@ -69,7 +69,7 @@ def type_of(value: Any) -> Type:
 
 
 def go_name(value: Any) -> str:
-    """As some messages of Kubernetes name its type."""
+    """Return a value's type name as some of Kubernetes' messages spell it."""
     return type_of(value).name.rpartition(".")[2].removesuffix("_type").capitalize()
 
 
@@ -79,7 +79,7 @@ def register(class_: type, type_: Type) -> None:
 
 
 def no_overload(name: str = "", arguments: Sequence[Any] | None = None) -> EvaluationError:
-    """`name` is the function's, where Kubernetes tells it."""
+    """Return the "no such overload" error. `name` is the function's name, where Kubernetes reports it."""
     given = f"({', '.join(type_of(each).name for each in arguments)})" if arguments is not None else ""
     return EvaluationError(f"{NO_OVERLOAD}: {name}{given}" if name else NO_OVERLOAD)
 
@@ -94,7 +94,10 @@ _NUMBERS = (int, Uint, float)
 
 
 def equal(one: Any, other: Any) -> bool:
-    """Numbers are equal across types, everything else only within one; lists that are sets have no order."""
+    """Compare two values by CEL's equality.
+
+    Only numbers can be equal across types, and lists that are sets ignore order.
+    """
     kind = type(one)
     if kind is type(other) and kind in (str, bool, int):
         return bool(one == other)
@@ -125,7 +128,7 @@ def unequal(one: Any, other: Any) -> bool:
 
 
 def weight(value: Any) -> int:
-    """How many values it consists of."""
+    """Count the values that a value consists of, itself included."""
     if isinstance(value, dict):
         return 1 + sum(map(weight, value.values()))
     return 1 + sum(map(weight, value)) if isinstance(value, list) else 1
@@ -155,7 +158,7 @@ def at_least(one: Any, other: Any) -> bool:
 
 
 def contains(item: Any, holder: Any) -> bool:
-    """`item in holder`."""
+    """Evaluate `item in holder`."""
     if isinstance(holder, dict):
         return not isinstance(item, list | dict) and item in holder
     if isinstance(holder, list):
@@ -277,7 +280,7 @@ def negated(value: Any) -> bool:
 
 
 def insert(entries: dict[Any, Any], *more: Any) -> dict[Any, Any]:
-    """A key and its value, or all of another map."""
+    """Return a copy of a map with a key and its value added, or with all entries of another map."""
     return insert_into(dict(entries), *more)
 
 
@@ -300,7 +303,7 @@ def negate(value: Any) -> Any:
 
 
 def is_zero(value: Any) -> bool:
-    """Whether it is what an unset field would be."""
+    """Tell whether a value is its type's zero value, which an unset field has."""
     if isinstance(value, Duration):
         return value.nanos == 0
     return value.nanos == _TIMES.start if isinstance(value, Timestamp) else not value
@@ -330,7 +333,7 @@ def _duration(nanos: int) -> Duration:
 
 
 def _timestamp(nanos: int, like: Timestamp) -> Timestamp:
-    """In the zone of the other one."""
+    """Return a timestamp in the time zone of `like`. Raises EvaluationError on overflow."""
     if nanos not in _TIMES:
         raise EvaluationError("timestamp overflow")
     return Timestamp(nanos, like.offset_s)

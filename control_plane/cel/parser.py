@@ -49,7 +49,7 @@ _LITERALS = {"true": True, "false": False, "null": None}
 
 
 def parse(text: str, bindings: bool = False) -> Node:
-    """`bindings`: whether there is cel.bind. Raises CompileError."""
+    """Parse an expression into a tree. `bindings` allows cel.bind. Raises CompileError."""
     if len(text) > MAX_EXPRESSION_CHARS:
         why = f"expression code point size exceeds limit: size: {len(text)}, limit {MAX_EXPRESSION_CHARS}"
         raise CompileError(text, [Issue(0, why)])
@@ -126,7 +126,7 @@ class _Parser(Reader):
         return next((at for at in range(least, len(_LEVELS)) if token.text in _LEVELS[at]), None)
 
     def _unary(self) -> Node:
-        """One minus before a number is the number's own."""
+        """Parse a unary expression. A single minus before a number belongs to the number."""
         first = self.peek()
         if first.text not in ("!", "-") or first.kind != "op" or self._is_negative_number():
             return self._member()
@@ -183,7 +183,7 @@ class _Parser(Reader):
         return found
 
     def _check_name(self, is_member: bool) -> None:
-        """What comes after the dot."""
+        """Report a syntax error unless a valid name follows the dot."""
         name = self.after()
         if name.kind == "name" or (is_member and (name.kind == "escaped" or name.text == "?")):
             return
@@ -296,7 +296,7 @@ class _Parser(Reader):
         return MapOf(opening.at, tuple(entries))
 
     def _items(self, closing: str, read: Callable[[], None]) -> None:
-        """A comma may come last, or alone."""
+        """Parse comma-separated items up to `closing`. A comma may come last, or stand alone."""
         has_ended = self.accept(",") is not None
         if not (has_ended or self._is_item() or self.peek().text == closing):
             self.no_operand(self.peek(), f"{closing},?")
@@ -339,7 +339,7 @@ def _longer(length: int) -> int:
 
 
 def _balanced(name: str, terms: Sequence[Node], at: Sequence[int]) -> Node:
-    """A tree of `&&` or `||` that is no deeper than it must be."""
+    """Join terms with `&&` or `||` into a balanced tree."""
     if not at:
         return terms[0]
     middle = len(at) // 2

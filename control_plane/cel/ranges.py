@@ -23,7 +23,7 @@ class Range(NamedTuple):
         return Range(min(self.low * other.low, MAX), min(self.high * other.high, MAX))
 
     def scaled(self, factor: float) -> Range:
-        """Rounded up."""
+        """Return the range multiplied by a factor, rounded up."""
         return Range(_scaled(self.low, factor), _scaled(self.high, factor))
 
     def union(self, other: Range) -> Range:

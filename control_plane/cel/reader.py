@@ -49,14 +49,17 @@ class Reader:
         return token
 
     def within(self, ends: tuple[str, ...], read: Callable[[], Node]) -> Node:
-        """Something that one of these tokens ends."""
+        """Call `read` for a construct that one of these tokens ends, so that error recovery stops there."""
         self._ends.append(ends)
         found = read()
         self._ends.pop()
         return found
 
     def or_skip(self, read: Callable[[], Node], has_steps: bool) -> Node:
-        """Where it cannot be read, up to what may follow it: steps as well, if it is what they start from."""
+        """Call `read`, and on a syntax error skip to a token that may follow.
+
+        With `has_steps`, a member or index step may follow too.
+        """
         at, depth = self.peek().at, len(self._ends)
         try:
             return read()
@@ -76,7 +79,10 @@ class Reader:
         return self.take() if token.kind == "op" and token.text == text else None
 
     def expect(self, text: str, also: str = "") -> None:
-        """`also`: what could have stood here besides."""
+        """Consume the token `text`, or report a syntax error.
+
+        `also` is another token that could have stood here.
+        """
         if self.accept(text):
             return
         token, after = self.peek(), self.after()
@@ -113,7 +119,10 @@ class Reader:
         self.syntax(token.at, f"{word} input '{token.text}' expecting {expected}")
 
     def no_operand(self, token: Token, also: str = "") -> None:
-        """One token too many is passed over. Each character of `also` could have stood here as well."""
+        """Report a missing operand, skipping one extra token if that helps.
+
+        Each character of `also` could have stood here too.
+        """
         after = self.after()
         is_extra = token.kind != "end" and (is_start(after) or (after.kind == "op" and after.text in also))
         expected = ", ".join(f"'{each}'" for each in _IN_ORDER if each in _STARTS or each in also)
@@ -124,5 +133,5 @@ class Reader:
 
 
 def is_start(token: Token) -> bool:
-    """Whether an expression can begin so."""
+    """Tell whether an expression can begin with this token."""
     return token.kind in ("name", *LITERALS) or (token.kind == "op" and token.text in _STARTS)

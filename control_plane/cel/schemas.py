@@ -51,8 +51,10 @@ _FORMATS = {"date": TIMESTAMP, "date-time": TIMESTAMP, "duration": DURATION, "by
 def type_of(
     schema: Schema, is_root: bool = False, resolve: Resolve | None = None, name: str = "object"
 ) -> Type | None:
-    """None for what expressions cannot see. `resolve` follows the references of a schema that has any. Objects have
-    types of their own, named by where they are."""
+    """Return a schema's CEL type, or None if expressions cannot see it.
+
+    `resolve` follows the schema's references. Each object gets its own type, named by its path.
+    """
     if resolve is not None:
         schema = resolve(schema)
     if schema.get(INT_OR_STRING):
@@ -86,7 +88,10 @@ def _fields(schema: Schema, has_meta: bool, resolve: Resolve | None, name: str) 
 
 
 def value_of(value: Any, schema: Schema) -> Any:
-    """The value as expressions see it. What does not have the type of its schema stays what it is."""
+    """Convert a value to what expressions see for its schema.
+
+    A value of another type than the schema's is left as it is.
+    """
     if value is None or schema.get(INT_OR_STRING):
         return value
     match schema.get("type"):
@@ -104,7 +109,7 @@ def value_of(value: Any, schema: Schema) -> Any:
 
 
 def _object(value: dict[str, Any], schema: Schema) -> dict[str, Any]:
-    """A field that is null is not there; an entry of a map is."""
+    """Convert an object or a map for expressions. A null field counts as absent, but a null map entry does not."""
     additional = schema.get("additionalProperties")
     if isinstance(additional, Mapping):
         return {key: value_of(item, additional) for key, item in value.items()}

@@ -26,7 +26,7 @@ class Type:
         return f"{self.name}({', '.join(map(str, self.parameters))})"
 
     def shown(self) -> str:
-        """As error messages name it."""
+        """Return the type's name as error messages spell it."""
         if not self.parameters:
             return _SHOWN.get(self.name, self.name)
         return f"{self.name}({', '.join(each.shown() for each in self.parameters)})"
@@ -41,7 +41,7 @@ class Type:
 
     @property
     def element(self) -> Type:
-        """What a list holds, or the values of a map."""
+        """Return the type of a list's elements, or of a map's values."""
         return self.parameters[-1] if self.parameters else DYN
 
 
@@ -83,7 +83,10 @@ def type_of_type(inner: Type) -> Type:
 
 
 def object_of(name: str, fields: Mapping[str, Type] | Fields) -> Type:
-    """An object with these fields and no others; a function is called when they are first needed."""
+    """Return an object type with exactly these fields.
+
+    If `fields` is a function, it is called when they are first needed.
+    """
     return Type(name, (), fields if callable(fields) else lambda: fields)
 
 
@@ -92,7 +95,7 @@ def opaque_type(name: str) -> Type:
 
 
 def variable(name: str) -> Type:
-    """A type that is not known yet."""
+    """Return a type variable, which stands for a type that is not known yet."""
     return Type(f"<{name}>")
 
 
@@ -101,5 +104,8 @@ def is_variable(type_: Type) -> bool:
 
 
 def is_nullable(type_: Type) -> bool:
-    """Whether null can stand for it: for objects, times and what is opaque, as a message it may be unset."""
+    """Tell whether null is assignable to a type.
+
+    It is for objects, times and opaque types, which as messages may be unset.
+    """
     return type_.name not in _NEVER_NULL

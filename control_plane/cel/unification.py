@@ -19,7 +19,7 @@ class Bindings:
         self._undo: list[tuple[str, Type | None]] = []
 
     def assignable(self, one: Type, other: Type) -> bool:
-        """Whether the two go together."""
+        """Tell whether two types can be unified."""
         return self.all_assignable((one,), (other,))
 
     def all_assignable(self, ones: Sequence[Type], others: Sequence[Type]) -> bool:
@@ -34,7 +34,7 @@ class Bindings:
         return False
 
     def resolved(self, type_: Type, unknown: Type | None = None) -> Type:
-        """With what its variables stand for; with `unknown` in the place of those that stand for nothing."""
+        """Substitute the bound type variables in a type. Unbound ones become `unknown`, if that is given."""
         if is_variable(type_):
             known = self._bound.get(type_.name)
             return self.resolved(known, unknown) if known is not None else unknown or type_
@@ -66,7 +66,10 @@ class Bindings:
         return len(ones) == len(others) and all(map(self._fit, ones, others))
 
     def _stands_for(self, unknown: Type, type_: Type) -> tuple[bool, bool]:
-        """Whether a variable can stand for the type, and whether it stands for something already."""
+        """Try to bind a type variable to a type.
+
+        Return whether that works, and whether the variable was bound before.
+        """
         if unknown == type_:
             return True, True
         known = self._bound.get(unknown.name)

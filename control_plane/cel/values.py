@@ -28,14 +28,14 @@ class Duration:
 
     @classmethod
     def parse(cls, text: str) -> Duration:
-        """Go's notation: `1h30m`, `-1.5s`. Raises EvaluationError."""
+        """Parse a duration in Go's notation, such as `1h30m` or `-1.5s`. Raises EvaluationError."""
         try:
             return cls(durations.parse_ns(text))
         except ValueError as error:
             raise EvaluationError(str(error)) from None
 
     def text(self) -> str:
-        """Seconds, as CEL's string() gives them."""
+        """Format the duration in seconds, as CEL's string() does."""
         sign, nanos = ("-", -self.nanos) if self.nanos < 0 else ("", self.nanos)
         whole, rest = divmod(nanos, NANOS)
         fraction = f".{rest:09d}".rstrip("0").rstrip(".") if rest else ""
@@ -49,7 +49,7 @@ class Timestamp:
 
     @classmethod
     def parse(cls, text: str) -> Timestamp:
-        """RFC 3339. Raises EvaluationError."""
+        """Parse an RFC 3339 timestamp. Raises EvaluationError."""
         match = _RFC3339.fullmatch(text)
         try:
             if match is None:

@@ -22,7 +22,7 @@ def address(text: str) -> Address:
 
 
 def prefix(text: str) -> tuple[Address, Network]:
-    """The address and the network that it is in. Raises EvaluationError."""
+    """Parse a CIDR into its address and its network. Raises EvaluationError."""
     wrong = f'netip.ParsePrefix("{text}"): '
     held, slash, length = text.rpartition("/")
     if not slash:

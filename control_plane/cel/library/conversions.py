@@ -111,7 +111,7 @@ def parse_bool(text: str) -> bool:
 @declare("function duration(duration) -> duration", "function duration(string) -> duration")
 @declare("function duration(int) -> duration")
 def to_duration(value: Any) -> Duration:
-    """An integer is taken by the checker, and has no value then."""
+    """Convert a value to a duration. An integer passes the type checker, but fails here."""
     if isinstance(value, int):
         raise _unfit("int", "google.protobuf.Duration")
     try:

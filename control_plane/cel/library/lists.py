@@ -113,7 +113,7 @@ def sort_by(items: list[Any], keys: list[Any]) -> list[Any]:
 
 
 def _ordered(items: list[Any], keys: list[Any]) -> list[Any]:
-    """The items in the order of their keys."""
+    """Sort the items by their keys."""
     if not items:
         return []
     kind = operators.type_of(keys[0])

@@ -35,7 +35,7 @@ class CIDR:
 
     @property
     def cel_size(self) -> int:
-        """The bytes of the prefix."""
+        """Return the length of the prefix in bytes, rounded up."""
         return -(-self.network.prefixlen // 8)
 
     def __str__(self) -> str:

@@ -24,7 +24,9 @@ class Semver:
     pre_release: tuple[str, ...] = ()
 
     def precedence(self) -> tuple[int, int, int, bool, tuple[tuple[bool, int, str], ...]]:
-        """Sorts as semver.org says: without a pre-release is newer, numbers are older than words."""
+        """Return the sort key that semver.org defines: a release follows its pre-releases, and numbers precede
+        words.
+        """
         parts = tuple(
             (not each.isdigit(), int(each) if each.isdigit() else 0, each) for each in self.pre_release
         )
@@ -74,7 +76,7 @@ def _check_word(word: str, what: str, where: str) -> None:
 
 
 def _normalized(text: str) -> str:
-    """Without a leading v, with all three numbers, and no zeros before them."""
+    """Normalize a version: remove a leading v and leading zeros, and fill it up to three numbers."""
     parts = [_shortened(each) for each in text.removeprefix("v").split(".", 2)]
     if len(parts) < 3 and set(parts[-1]) & set("+-"):
         raise EvaluationError("short version cannot contain PreRelease/Build meta data")

@@ -29,7 +29,7 @@ _PARTS: dict[str, Callable[[datetime], int]] = {
 
 
 def _local(at: Timestamp, zone: str) -> datetime:
-    """`zone` is an offset or a name."""
+    """Return a timestamp's local time in `zone`, which is an offset or a name."""
     found = _OFFSET.fullmatch(zone)
     if found:
         offset = timedelta(hours=int(found[2]), minutes=int(found[3]))

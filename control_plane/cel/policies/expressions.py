@@ -62,7 +62,10 @@ def compile_one(
     more: Sequence[Overload] = (),
     messages: Messages | None = None,
 ) -> Expression:
-    """`wanted`: the types of which the result may be one. `messages`: those that the expression can make."""
+    """Compile an expression whose result must have one of the `wanted` types.
+
+    `messages` are the types that it can construct.
+    """
     try:
         program = cel.compile_expression(text, variables, (*FUNCTIONS, *more), messages)
     except cel.CompileError as error:
@@ -88,7 +91,10 @@ class Named:
 def compile_variables(
     given: Sequence[Mapping[str, str]], environment: Mapping[str, cel.Type]
 ) -> tuple[list[Named], dict[str, cel.Type]]:
-    """The policy's variables, and the environment with `variables` in it. Each may use those before it."""
+    """Compile a policy's variables, each of which may use the earlier ones.
+
+    Return them and the environment with `variables`.
+    """
     fields: dict[str, cel.Type] = {}
     found: list[Named] = []
     for each in given:
@@ -106,7 +112,7 @@ def _holder(fields: Mapping[str, cel.Type]) -> cel.Type:
 
 
 def compile_any(text: str, variables: Mapping[str, cel.Type]) -> Expression:
-    """The result may be of any type."""
+    """Compile an expression whose result may have any type."""
     try:
         return Expression(text, cel.compile_expression(text, variables, FUNCTIONS))
     except cel.CompileError as error:
@@ -114,7 +120,7 @@ def compile_any(text: str, variables: Mapping[str, cel.Type]) -> Expression:
 
 
 def with_variables(values: dict[str, Any], named: Sequence[Named], budget: cel.Budget) -> dict[str, Any]:
-    """The values with `variables` among them."""
+    """Return the values with the policy's lazily evaluated `variables` added."""
     made = dict(values)
 
     def compute(each: Named) -> Any:

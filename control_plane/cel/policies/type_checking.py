@@ -42,7 +42,7 @@ class Checked:
 
 
 def resources_of(policy: Object) -> list[GVR]:
-    """What the rules name, without wildcards and subresources; in a stable order."""
+    """Return the resources that a policy's rules name, sorted, without wildcards and subresources."""
     constraints = (policy.get("spec") or {}).get("matchConstraints") or {}
     found = {
         (group, version, resource)
@@ -56,7 +56,7 @@ def resources_of(policy: Object) -> list[GVR]:
 
 
 def check(policy: Object, types: Sequence[Checked], params: cel.Type | None = None) -> list[Object]:
-    """The expressionWarnings of the policy's status."""
+    """Type-check a policy's expressions, and return the expressionWarnings for its status."""
     spec = policy.get("spec") or {}
     environments = [(each, _environment(spec, each, params)) for each in types[:MAX_TYPES]]
     return [
@@ -67,7 +67,7 @@ def check(policy: Object, types: Sequence[Checked], params: cel.Type | None = No
 
 
 def object_type(schema: Schema, components: Mapping[str, Schema]) -> cel.Type:
-    """The type of an OpenAPI v3 schema whose references are among `components`."""
+    """Return the CEL type of an OpenAPI v3 schema whose references are among `components`."""
 
     def resolve(given: Schema) -> Schema:
         return _resolved(given, components)
@@ -93,7 +93,7 @@ def _resolved(schema: Schema, components: Mapping[str, Schema]) -> Schema:
 
 
 def _leaf(schema: Schema) -> Schema:
-    """What is a number or a string is an int-or-string."""
+    """Turn a schema that allows a number or a string into an int-or-string schema."""
     return {INT_OR_STRING: True} if "oneOf" in schema or schema.get("format") == "int-or-string" else schema
 
 
