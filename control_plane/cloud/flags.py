@@ -136,7 +136,7 @@ def _zones(text: str) -> tuple[str, ...]:
 
 
 def _controllers(text: str) -> frozenset[str]:
-    """Those that run, by their present names."""
+    """Parse `--controllers` into the current names of the controllers to run."""
     present = {legacy: name for name, legacy in CONTROLLERS.items()}
     chosen, excluded = set[str](), set[str]()
     for each in filter(None, (part.strip() for part in text.split(","))):

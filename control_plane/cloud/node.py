@@ -28,7 +28,9 @@ def is_tainted(node: Object) -> bool:
 
 
 def initialized(node: Object, instance: Instance) -> Object:
-    """The node as it is to be; the same object if it is so already."""
+    """Return the node with the cloud's labels and provider ID and without the uninitialized taint, or the same
+    object if nothing changes.
+    """
     spec, before = node["spec"], meta.labels(node)
     if not is_tainted(node) and INSTANCE_TYPE in before:
         return node
@@ -59,7 +61,10 @@ def moved(node: Object, instance: Instance) -> Object:
 
 
 def addresses(node: Object, told: Sequence[Object]) -> list[Object] | None:
-    """Those of the status; None: they stay. The host name is the kubelet's where the cloud names none."""
+    """Return the addresses for a node's status, or None if they stay.
+
+    The kubelet's host name is kept if the cloud names none.
+    """
     before = meta.nested(node, "status", "addresses", default=[])
     if not told:
         return None
@@ -75,7 +80,7 @@ class CloudNodeController(Controller):
     workers = 1
 
     def __init__(self, context: Context, instances: Instances, update_period_s: float = 300.0) -> None:
-        """`update_period_s`: how often the cloud is asked for addresses."""
+        """Set up the controller. `update_period_s` is how often the cloud is asked for a node's addresses."""
         super().__init__(context)
         self._instances = instances
         self._update_period_s = update_period_s

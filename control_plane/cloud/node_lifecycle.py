@@ -26,7 +26,10 @@ DEPARTED_S = (
 
 
 def marked(node: Object, is_shut_down: bool) -> Object:
-    """With the taint or without; the same object if it is so already. It stays until the node is ready again."""
+    """Return the node with or without the shutdown taint, or the same object if nothing changes.
+
+    The taint stays until the node is ready again.
+    """
     taints = list(meta.nested(node, "spec", "taints", default=()))
     others = [each for each in taints if each["key"] != SHUTDOWN]
     if is_shut_down and len(others) == len(taints):
@@ -74,7 +77,10 @@ class CloudNodeLifecycleController(Controller):
             self.enqueue(node)
 
     async def _follow_departed(self, name: str) -> float | None:
-        """Users often delete a Node first, and its machine then."""
+        """Poll the machine of a deleted Node, and end its pods once it is gone.
+
+        Users often delete the Node first and its machine later.
+        """
         node, until_s = self._departed.get(name, ({}, 0.0))
         if node and self.context.now() < until_s:
             try:
@@ -102,7 +108,7 @@ class CloudNodeLifecycleController(Controller):
                 await self._end(pod, name)
 
     async def _end(self, pod: Object, node: str) -> None:
-        """As the garbage collector does."""
+        """Mark a pod as failed and delete it at once, as the pod garbage collector does."""
         name, namespace, uid = meta.name_of(pod), meta.namespace_of(pod), meta.uid_of(pod)
         if not pods.is_finished(pod):
             condition = {

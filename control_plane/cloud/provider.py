@@ -47,15 +47,15 @@ class Instances(Protocol):
     """The machines behind the nodes. All may raise CloudError."""
 
     def owns(self, node: Object) -> bool:
-        """Nodes of others are left alone."""
+        """Tell whether a node belongs to this provider. Other nodes are left alone."""
 
     async def exists(self, node: Object) -> bool:
-        """Also when it is shut down."""
+        """Tell whether a node's instance exists, even if it is shut down."""
 
     async def is_shut_down(self, node: Object) -> bool: ...
 
     async def describe(self, node: Object) -> Instance | None:
-        """None: there is nothing to tell of it yet."""
+        """Describe a node's instance, or return None if nothing is known of it yet."""
 
 
 # ---- routes
@@ -74,7 +74,7 @@ class Routes(Protocol):
     """All may raise CloudError, and all can be repeated."""
 
     async def existing(self, nodes: Sequence[Object]) -> list[Route]:
-        """Those that lead to a node; to one that is not among `nodes`: with an empty name."""
+        """List the routes that lead to a node. A route to a node that is not among `nodes` has an empty name."""
 
     async def create(self, route: Route) -> None: ...
 

@@ -33,7 +33,7 @@ def wanted(node: Object) -> list[Route]:
 
 
 def condition(node: Object, is_routed: bool, now: float) -> Object | None:
-    """None: the status says it already."""
+    """Return a node's NetworkUnavailable condition, or None if its status has it already."""
     status, reason, how = (
         ("False", "RouteCreated", "created") if is_routed else ("True", "NoRouteCreated", "failed to create")
     )
@@ -65,7 +65,7 @@ class RouteController(Controller):
         cluster: Sequence[Network],
         period_s: float = 10.0,
     ) -> None:
-        """`cluster`: the ranges of all pods; other routes are left alone."""
+        """Set up the controller. `cluster` has the address ranges of all pods; other routes are left alone."""
         super().__init__(context)
         self._routes = routes
         self._instances = instances
@@ -121,7 +121,11 @@ class RouteController(Controller):
         )
 
     def _seen(self, node: Object) -> None:
-        """A look reads all nodes, so those of others, which may be thousands, wait for the next period."""
+        """Reconcile when one of our nodes changes.
+
+        A reconcile reads all nodes, so changes to others, of which there may be thousands, wait for the next
+        period.
+        """
         if self._instances.owns(node):
             self.queue.add(ALL)
 

@@ -17,7 +17,10 @@ _CREDENTIALS = struct.Struct("iII")  # PID, user, group
 
 
 def catch_up(directory: Path) -> int | None:
-    """The cluster's revision, once the journal has it. None if no recorder answers in time."""
+    """Wait until the journal has the cluster's current revision, and return that.
+
+    Return None if no recorder answers in time.
+    """
     try:
         with socket.socket(socket.AF_UNIX) as connection, short_address(directory / SOCKET) as address:
             connection.settimeout(TIMEOUT_S)
@@ -40,7 +43,10 @@ def _is_paused(connection: socket.socket) -> bool:
 
 
 def listen(directory: Path) -> socket.socket:
-    """The recorder's end, for the process that holds the journal's lock. Raises OSError."""
+    """Open the recorder's listening socket.
+
+    Only the process that holds the journal's lock may do so. Raises OSError.
+    """
     (directory / SOCKET).unlink(missing_ok=True)
     with short_address(directory / SOCKET) as address:
         return socket.create_server(address, family=socket.AF_UNIX)

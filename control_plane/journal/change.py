@@ -64,16 +64,21 @@ class Change:
     _read: Callable[[str, Packed], Object] = field(repr=False)
 
     def before(self) -> Object | None:
-        """The object until then; None where there was none, or the journal does not know it. Raises NoKey for a
-        Secret without the journal's key, BadJournal."""
+        """Return the object before the change, or None if there was none or the journal does not know it.
+
+        Raises BadJournal, and NoKey for a Secret without the journal's key.
+        """
         return self._decoded(self._before)
 
     def after(self) -> Object | None:
-        """The object since then; None: it was deleted. Raises as `before`."""
+        """Return the object after the change, or None if it was deleted. Raises what `before` raises."""
         return self._decoded(self._after)
 
     def differences(self) -> list[Difference]:
-        """What a person would call the change. Of a Secret the names of what has changed, never values."""
+        """Return the changed fields that matter to a reader.
+
+        For a Secret, they have only names and never values.
+        """
         try:
             before, after = self.before() or {}, self.after() or {}
         except NoKey:
@@ -90,13 +95,13 @@ class Change:
 
 
 def decode(value: bytes) -> Object:
-    """An object as a store keeps it: JSON, or kube-apiserver's protobuf."""
+    """Decode an object as a store keeps it, in JSON or in kube-apiserver's protobuf."""
     obj: Object = protobuf.decode(value)[2] if value.startswith(protobuf.MAGIC) else orjson.loads(value)
     return obj
 
 
 def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]:
-    """In the order of the fields, each as deep as it goes."""
+    """Yield the differences between two values in field order, each at the deepest path possible."""
     if before == after:
         return
     if isinstance(before, dict) and isinstance(after, dict):
@@ -111,7 +116,9 @@ def differences(before: Any, after: Any, path: str = "") -> Iterator[Difference]
 
 
 def _told_apart_by(before: list[Any], after: list[Any]) -> str:
-    """The field that every entry has, and no two have alike; empty: there is none."""
+    """Return a field that identifies the entries of both lists, because all have it and its values are unique, or
+    "" if there is none.
+    """
     for by in BY:
         if all(
             all(isinstance(each, Mapping) and by in each for each in entries)

@@ -54,7 +54,7 @@ class Encoder:
         return len(self._names)
 
     def encode(self, changes: Iterable[Recorded]) -> Iterator[bytes]:
-        """In the order of their revisions."""
+        """Encode changes into frames. They must be in the order of their revisions."""
         rows: list[tuple[int, int, int, int, int, int, int, int, int]] = []
         data: list[bytes] = []
         revision = time_ms = size = 0

@@ -104,8 +104,10 @@ def frame(content: Frame) -> bytes:
 
 
 def frames(path: Path, start: int = 0) -> Iterator[tuple[Frame, int]]:
-    """Each frame, and where it ends; what is cut off or damaged at the end is left out. Raises BadJournal for a
-    format that is not known, and for damage with sound frames after it."""
+    """Yield each frame of a file with the offset of its end, leaving out a truncated or damaged tail.
+
+    Raises BadJournal for an unknown format, and for damage with sound frames after it.
+    """
     with path.open("rb") as file:
         file.seek(start)
         while len(head := file.read(_HEAD.size)) == _HEAD.size:

@@ -58,7 +58,7 @@ class Journal:
 
     @property
     def seal(self) -> Seal | None:
-        """None: there is no key, or nothing was sealed yet."""
+        """Return the journal's seal, or None if there is no key or nothing has been sealed yet."""
         if self._seal is None and self._key_file is not None:
             with suppress(NoKey):
                 self._seal = Seal.load(self._key_file)
@@ -67,12 +67,17 @@ class Journal:
     def changes(
         self, since: Moment = START, until: Moment = NOW, of: Reference | None = None
     ) -> Iterator[Change]:
-        """Those after `since`, up to `until`, in order; `of` one object, or of all. Raises BadJournal, OSError."""
+        """Yield the changes after `since` and up to `until` in order, of the object `of` or of all.
+
+        Raises BadJournal or OSError.
+        """
         return self._changes(self._within(since, until), {}, since, until, of)
 
     def follow(self, since: Moment = START, of: Reference | None = None) -> Iterator[list[Change]]:
-        """Without end: each step gives the changes that were written since the step before, and reads only those.
-        Raises BadJournal, OSError."""
+        """Follow the journal for ever.
+
+        Each step reads and yields only the changes written since the last one. Raises BadJournal or OSError.
+        """
         before: dict[str, Packed] = {}
         reading: list[Segment] = []
         while True:
@@ -127,7 +132,7 @@ class Journal:
             self._warn(warning)
 
     def at(self, revisions: Collection[int]) -> Iterator[Change]:
-        """The changes with these revisions, without what was there before them. Raises BadJournal, OSError."""
+        """Yield the changes with these revisions, without their previous states. Raises BadJournal or OSError."""
         if revisions:
             for segment in self._within(Moment(min(revisions) - 1), Moment(max(revisions))):
                 for entry in segment.entries(at=revisions, on_damage=self._warn):
@@ -135,14 +140,17 @@ class Journal:
                         yield self._change(entry, None)
 
     def with_causes(self, changes: Collection[Change]) -> list[tuple[Change, Change | None]]:
-        """Each with the change that woke its author, where the journal has it. Raises BadJournal, OSError."""
+        """Pair each change with the one that woke its author, if the journal has that.
+
+        Raises BadJournal or OSError.
+        """
         known = {each.revision: each for each in self.at({each.cause for each in changes if each.cause})}
         pairs = ((each, known.get(each.cause)) for each in changes)
         # A store that was restored from a backup uses revisions a second time.
         return [(each, cause if cause and cause.time_ms <= each.time_ms else None) for each, cause in pairs]
 
     def read(self, name: str, packed: Packed) -> Object:
-        """One object of a state. Raises NoKey, BadJournal."""
+        """Decode one object of a state. Raises NoKey or BadJournal."""
         value = packed.value(name, self.seal)
         if packed.sealed != Sealed.AS_STORED:
             return decode(value)
@@ -151,7 +159,10 @@ class Journal:
         return decode(self._decrypt(name, value))
 
     def all_named(self, start: str) -> Iterator[Change]:
-        """Every state of the objects whose names start so, the newest first. Raises BadJournal, OSError."""
+        """Yield every state of the objects whose names begin with `start`, newest first.
+
+        Raises BadJournal or OSError.
+        """
         for segment in reversed(self.segments()):
             entries = segment.entries(on_damage=self._warn)
             found = [each for each in entries if each.value and each.object.startswith(start)]
@@ -173,7 +184,10 @@ class Journal:
         )
 
     def state(self, moment: Moment = NOW) -> State:
-        """Raises BadJournal for a moment before the journal begins, OSError."""
+        """Return the state of all objects at a moment.
+
+        Raises OSError, and BadJournal for a moment before the journal begins.
+        """
         files = self.segments()
         for segment in reversed(files):
             begins = Moment(segment.first, segment.begins_ms)
@@ -207,16 +221,16 @@ class Journal:
         return "the journal is still empty; it begins some seconds after the cluster's first start"
 
     def begins(self) -> Moment | None:
-        """None: there is nothing in it. Raises BadJournal, OSError."""
+        """Return the moment at which the journal begins, or None if it is empty. Raises BadJournal or OSError."""
         files = self.segments()
         return Moment(files[0].first, files[0].begins_ms) if files else None
 
     def segments(self) -> list[Segment]:
-        """The oldest first."""
+        """Return the journal's segments, oldest first."""
         return segments(self.directory)
 
     def _within(self, since: Moment, until: Moment) -> list[Segment]:
-        """The last one that begins before `since`, and those after it that begin before `until`."""
+        """Return the last segment that begins before `since`, and the later ones that begin before `until`."""
         files = self.segments()
         earlier = (at for at, each in enumerate(files) if _is_at_most(each.first, each.begins_ms, since))
         later = files[max(earlier, default=0) :]

@@ -82,7 +82,7 @@ class NoteReader:
         self._read: dict[str, tuple[int, bytes]] = {}  # by file: how far, and the beginning of a line
 
     def read(self, now_s: float) -> Iterator[Note]:
-        """What is new. Raises OSError."""
+        """Yield the notes written since the last call, and delete old note files. Raises OSError."""
         with os.scandir(self._directory) as entries:
             named = [each for each in entries if each.name.endswith(SUFFIX)]
             found = {each.name: each.stat() for each in named if not each.name.startswith(self._skipped)}

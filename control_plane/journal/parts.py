@@ -32,7 +32,7 @@ class Packed(msgspec.Struct, frozen=True, gc=False):
     revision: int
 
     def value(self, name: str, seal: Seal | None) -> bytes:
-        """As the store had it. Raises NoKey, BadJournal."""
+        """Unseal and decompress the value, and return it as the store had it. Raises NoKey or BadJournal."""
         packed = self.data[self.start : self.start + self.size]
         if self.sealed == Sealed.AS_STORED:
             return packed
@@ -57,12 +57,12 @@ class Part:
 
     @property
     def is_kept(self) -> bool:
-        """Whether it has objects that the file begins with, rather than changes."""
+        """Tell whether this part holds objects of the file's initial snapshot, rather than changes."""
         return self.changes.rows[0][3] == Kind.KEPT
 
     @cached_property
     def end(self) -> tuple[int, int]:
-        """The revision and the time of its last change."""
+        """Return the revision and the time of the part's last change."""
         return sum(map(_REVISION, self.changes.rows)), sum(map(_TIME, self.changes.rows))
 
     def has_undated(self, time_ms: int) -> bool:
@@ -74,7 +74,7 @@ class Part:
         )
 
     def until(self, revision: int, time_ms: int) -> Part:
-        """Without the changes that are later than either."""
+        """Return the part without the changes after this revision or this time."""
         rows = self.changes.rows
         revisions, times = (list(accumulate(map(column, rows))) for column in (_REVISION, _TIME))
         count = min(bisect_right(revisions, revision), bisect_right(times, time_ms))
@@ -86,14 +86,14 @@ class Part:
 
     @cached_property
     def deleted(self) -> list[str]:
-        """The objects whose last change here is their deletion."""
+        """Return the names of the objects whose last change in this part is their deletion."""
         kinds, deleted = bytes(map(_KIND, self.changes.rows)), int(Kind.DELETED)
         last = dict(zip(self.objects, kinds, strict=True)) if deleted in kinds else {}
         return [name for name, kind in last.items() if kind == deleted]
 
     @cached_property
     def values(self) -> dict[str, Packed]:
-        """The last value of each object."""
+        """Return the last value of each object in this part."""
         found, revision, start = {}, 0, 0
         for name, row in zip(self.objects, self.changes.rows, strict=True):
             revision += row[0]

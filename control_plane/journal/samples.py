@@ -17,10 +17,13 @@ class Packer(Compressor):
         super().__init__(1 / PACKED)
 
     def renewed(self) -> bytes:
-        """The next dictionary, packed; it counts from now on."""
+        """Switch to the next compression dictionary, and return it compressed."""
         return zstandard.ZstdCompressor(level=3).compress(self.renew())
 
 
 def unpacker(dictionary: bytes | None = None) -> zstandard.ZstdDecompressor:
-    """For what was packed after this dictionary; None: after none. Raises zstandard.ZstdError."""
+    """Return a decompressor for values packed with this compressed dictionary, or with none.
+
+    Raises zstandard.ZstdError.
+    """
     return decompressor(None if dictionary is None else decompressor().decompress(dictionary))

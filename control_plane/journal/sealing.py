@@ -26,7 +26,10 @@ class Seal:
 
     @classmethod
     def load(cls, path: Path, *, create: bool = False) -> Seal:
-        """`create` it, if there is none. Of several that create it at once one wins. Raises NoKey."""
+        """Load the key from a file.
+
+        With `create`, a missing key is created; if several do so at once, one wins. Raises NoKey.
+        """
         try:
             if create and not path.exists():
                 _create_key(path)
@@ -38,7 +41,7 @@ class Seal:
         return cls(key)
 
     def close(self, value: bytes, name: str) -> bytes:
-        """For the object at `name`, and readable there only."""
+        """Encrypt a value, so that it can be decrypted only for the object `name`."""
         nonce = os.urandom(NONCE_BYTES)
         return nonce + self._cipher.encrypt(nonce, value, name.encode())
 

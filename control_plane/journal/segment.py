@@ -104,7 +104,7 @@ class Segment:
                     yield Part(read.names, content, read.opener)
 
     def _parts(self) -> Iterator[Part]:
-        """All of them. They stay in memory, for the next state that is asked for."""
+        """Yield all parts of the segment. They stay in memory for the next state that is asked for."""
         yield from self._known
         for part in self._new_parts():
             self._known.append(part)
@@ -155,8 +155,11 @@ class Segment:
         return 0
 
     def state(self, revision: int = END, time_ms: int = END) -> tuple[Objects, int, int, bool]:
-        """What was there when both were reached, the revision and time of the last change before, and whether
-        the file ends with it. Raises BadJournal, OSError."""
+        """Return the objects as of a revision or a time, whichever comes first.
+
+        Also return the revision and time of the last change before that, and whether the file ends with it. Raises
+        BadJournal or OSError.
+        """
         parts, end = list[Part](), (self.first, 0)
         for part in self._parts():
             if not part.is_kept and (part.end[0] > revision or part.end[1] > time_ms):
@@ -168,8 +171,11 @@ class Segment:
 
 
 def segments(directory: Path) -> list[Segment]:
-    """The oldest first, by time: revisions go back when a store is restored from a backup. A file without a head
-    has nothing to tell. Raises BadJournal, OSError."""
+    """Return a directory's segments, oldest first, skipping files without a head.
+
+    They are sorted by time, since revisions go back when a store is restored from a backup. Raises BadJournal or
+    OSError.
+    """
     found = [Segment(path, head) for path, head in _heads(directory) if head is not None]
     return sorted(found, key=lambda each: (each.begins_ms, each.first))
 

@@ -52,8 +52,10 @@ class JournalWriter:
         return self._file >= 0
 
     def last(self) -> int:
-        """The last revision that is in the journal; 0: there is none. A file that ends within a frame is cut
-        there."""
+        """Return the journal's last revision, or 0 if it is empty.
+
+        If the newest file ends within a frame, that frame is cut off.
+        """
         found = segments(self._directory)
         if not found:
             return 0
@@ -74,20 +76,22 @@ class JournalWriter:
         return revision
 
     def go_on(self, revision: int, now_ms: int) -> None:
-        """In the newest file, whose last revision this is."""
+        """Resume writing to the newest file, whose last revision is `revision`."""
         newest = segments(self._directory)[-1].path
         self._encoder = Encoder(revision, now_ms, self._seal, whole=False)
         self._file = os.open(newest, os.O_WRONLY | os.O_APPEND)
         self._write(self._encoder.head)
 
     def begin(self, revision: int, now_ms: int) -> NewSegment:
-        """The next file, with all that is there at this revision."""
+        """Begin the next file, which starts with a snapshot of all objects at this revision."""
         return NewSegment(
             self._directory, Encoder(revision, now_ms, self._seal, whole=True), revision, now_ms
         )
 
     def take(self, new: NewSegment, now_ms: int) -> None:
-        """From now on changes go there. What is too old, or too much, is removed."""
+        """Make a new segment the one that changes are written to, and remove the files beyond the limits on age and
+        size.
+        """
         self.close()
         new.finish()
         self._file, self._encoder, self._began_ms = os.dup(new.file), new.encoder, new.now_ms
@@ -103,7 +107,10 @@ class JournalWriter:
             self._write(data)
 
     def is_full(self, now_ms: int) -> bool:
-        """Whether the next file should begin. What each begins with is never most of the journal."""
+        """Tell whether the next file should begin.
+
+        The limits grow with the snapshot, so that snapshots are never most of the journal.
+        """
         assert self._encoder is not None
         return self._changes > 0 and (
             self._size - self._kept_bytes > self._room_bytes()
@@ -118,14 +125,14 @@ class JournalWriter:
             self._file = -1
 
     def _room_bytes(self) -> int:
-        """How much the current file may grow by changes."""
+        """Return how many bytes of changes the current file may hold."""
         return max(min(SEGMENT_BYTES, self._bounds.max_bytes // SEGMENTS), 2 * self._kept_bytes)
 
     def _write(self, data: bytes) -> None:
         self._size += write_all(self._file, data)
 
     def _remove_old(self, now_ms: int) -> None:
-        """A file is as old as its last change, which is when it was last written to."""
+        """Delete the files beyond the limits on age and size. A file's age is that of its last write."""
         files = [each.path for each in reversed(segments(self._directory))]
         total = self._room_bytes()
         for number, path in enumerate(files):
@@ -155,14 +162,17 @@ class NewSegment:
             raise
 
     def keep(self, there: Iterable[Recorded]) -> None:
-        """Some of it; `kind` is KEPT. Raises OSError."""
+        """Append objects to the file's initial snapshot. Their `kind` must be KEPT. Raises OSError."""
         objects = list(there)
         self.kept += len(objects)
         for data in self.encoder.encode(objects):
             self.size += write_all(self.file, data)
 
     def sync(self) -> None:
-        """A file that had lost some of what it begins with would show wrong states. Raises OSError."""
+        """Sync the file to disk, since one that lost part of its snapshot would show wrong states.
+
+        Raises OSError.
+        """
         durability.sync_data(self.file)
 
     def close(self) -> None:
@@ -175,7 +185,10 @@ class NewSegment:
 
 
 def write_all(file: int, data: bytes) -> int:
-    """A disk that is nearly full takes a part at first. Raises OSError."""
+    """Write all of `data` and return its length.
+
+    A nearly full disk may take only a part at first. Raises OSError.
+    """
     written = 0
     while written < len(data):
         written += os.write(file, data[written:])
@@ -183,7 +196,10 @@ def write_all(file: int, data: bytes) -> int:
 
 
 def take_lock(directory: Path) -> int | None:
-    """The descriptor by which the right to write is held; None: somebody else has it. Raises OSError."""
+    """Take the journal's write lock and return its descriptor, or None if somebody else holds it.
+
+    Raises OSError.
+    """
     descriptor = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

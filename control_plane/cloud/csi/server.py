@@ -34,7 +34,7 @@ Services = Mapping[str, Mapping[str, Method]]  # by the service's full name, by 
 
 
 async def serve(path: Path, messages: Messages, services: Services) -> Any:
-    """The server; `stop` ends it. Raises ImportError, OSError."""
+    """Start a gRPC server on a Unix socket and return it; its `stop` ends it. Raises ImportError or OSError."""
     import grpc
 
     server = grpc.aio.server()

@@ -55,8 +55,11 @@ class DiskDriver:
     )
 
     def __init__(self, directory: Path, nodes: Path, faults: Faults, may_mount: bool) -> None:
-        """`directory`: of the disks; `nodes`: the one with those of the nodes. `may_mount`: whether this process
-        can show disks to nodes."""
+        """Set up the driver.
+
+        `directory` holds the disks, and `nodes` holds the nodes' directories. `may_mount` says whether this process
+        can mount disks on nodes.
+        """
         self.disks = Disks(directory)
         self.endpoint = directory / "csi.sock"
         self._nodes = nodes
@@ -75,7 +78,10 @@ class DiskDriver:
             self._server = await server.serve(self.endpoint, CSI, services)
 
     async def serve_node(self, name: str) -> None:
-        """A node that is recreated has lost its sockets. Raises ImportError, OSError."""
+        """Serve the driver's sockets on a node, again if it was recreated and has lost them.
+
+        Raises ImportError or OSError.
+        """
         kubelet = self._nodes / name / "kubelet"
         place = kubelet / "plugins_registry" / f"{NAME}-reg.sock"
         if not kubelet.is_dir() or (name in self._of_nodes and place.exists()):
@@ -150,7 +156,10 @@ class DiskDriver:
         return {"volume": {"volume_id": disk.id, "capacity_bytes": disk.size_bytes, **copied}}
 
     async def _clone(self, name: str, size_bytes: int, content: Fields) -> Disk:
-        """The copy goes on when its caller gives up, and the next call waits for the same one."""
+        """Create a disk as a copy of another.
+
+        The copy continues if its caller gives up, and the next call waits for the same one.
+        """
         if "volume" not in content:
             raise Refused("INVALID_ARGUMENT", "disks have no snapshots")
         if name not in self._copies:
@@ -222,7 +231,7 @@ async def _stop(servers: Iterable[Any]) -> None:
 
 
 def unsupported(capabilities: Any) -> str:
-    """Why a disk cannot be used so; empty: it can."""
+    """Return why a disk cannot have these volume capabilities, or "" if it can."""
     for each in capabilities:
         if "block" in each:
             return "disks are directories, not block devices (volumeMode: Block)"
@@ -243,7 +252,7 @@ def _registration(endpoint: Path) -> dict[str, Method]:
 
 
 def _answer(name: str, fields: Fields) -> Method:
-    """The same to everybody."""
+    """Return a method that always responds with these fields."""
 
     async def work(_: Fields) -> Fields:
         return fields
@@ -258,7 +267,7 @@ def _given(asked: Fields, field: str) -> str:
 
 
 def _translated(work: Work) -> Work:
-    """What goes wrong, in CSI's codes."""
+    """Wrap a handler so that its errors become CSI status codes."""
 
     async def translated(asked: Fields) -> Fields:
         try:

@@ -66,7 +66,7 @@ class Disks:
         return self._place(disk) / DATA
 
     def create(self, name: str, size_bytes: int) -> Disk:
-        """The one of that name if it is there. Raises ValueError for a name that cannot be one."""
+        """Create a disk, or return the existing one of that name. Raises ValueError for an invalid name."""
         try:
             return self.get(name)
         except NoDisk:
@@ -93,7 +93,7 @@ class Disks:
         self._write(replace(found, node=node))
 
     def detach(self, disk: str, node: str) -> None:
-        """One that is not attached there, or that is gone, is detached already."""
+        """Detach a disk from a node. Nothing happens if the disk is gone or not attached there."""
         try:
             found = self.get(disk)
         except NoDisk:
@@ -107,7 +107,7 @@ class Disks:
         return self._write(replace(found, size_bytes=max(size_bytes, found.size_bytes)))
 
     def delete(self, disk: str) -> None:
-        """With all data. Raises InUse, CloudError."""
+        """Delete a disk with all its data. Raises InUse or CloudError."""
         try:
             if node := self.get(disk).node:
                 raise InUse(f"disk {disk} is attached to {node}")

@@ -37,7 +37,7 @@ class LocalInstances:
         return self._state.now().instances.get(_name(node)) == STOPPED
 
     async def describe(self, node: Object) -> Instance:
-        """Addresses are left to the node, which knows them."""
+        """Describe a node's instance. Its addresses are left to the node, which knows them."""
         return Instance(
             provider_id(_name(node)), TYPE, self._zone(_name(node)), REGION, default_zone=ZONES[0]
         )

@@ -34,7 +34,7 @@ Refusal = Callable[[str, int, str], int]
 
 
 def refusal(address: str, port: int, protocol: str) -> int:
-    """The error that a server gets there; 0: none."""
+    """Return the errno that a server would get from binding this address and port, or 0 if it can."""
     with socket.socket(socket.AF_INET, protocols.FORWARDED[protocol]) as probe:
         if protocol == "TCP":
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -59,7 +59,10 @@ class LocalLoadBalancers:
         refusal: Refusal = refusal,
         faults: Faults | None = None,
     ) -> None:
-        """`services`: at least all of the type LoadBalancer, whose addresses are taken."""
+        """Set up the load balancers.
+
+        `services` returns at least all services of type LoadBalancer, whose addresses are taken.
+        """
         self._addresses = addresses
         self._services = services
         self._refusal = refusal
@@ -67,7 +70,7 @@ class LocalLoadBalancers:
         self._given: dict[str, str] = {}  # by uid: what may not be in a status yet
 
     async def ensure(self, service: Object) -> Balancer:
-        """Faults are for new ones."""
+        """Choose the address and ports of a service's load balancer. Injected faults apply only to new ones."""
         if self._faults is not None and not load_balancers.ingress(service):
             self._faults.meet(LOAD_BALANCER, meta.uid_of(service))
         address = self._address(service)

@@ -19,7 +19,10 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def separate() -> bool:
-    """This thread and those that it will start. False, and nothing has changed, without the right to mount."""
+    """Give this thread, and those that it starts, their own mount namespace.
+
+    Return False, changing nothing, without the right to mount.
+    """
     if _libc.unshare(CLONE_NEWNS) != 0:
         return False
     _mount(None, "/", SLAVE | RECURSIVE)
@@ -27,7 +30,7 @@ def separate() -> bool:
 
 
 def show(data: Path, target: Path, *, read_only: bool) -> None:
-    """It may be shown there already. Raises OSError."""
+    """Bind-mount a disk's data at `target`, unless something is mounted there already. Raises OSError."""
     if _is_mounted(target):
         return
     target.mkdir(mode=0o750, exist_ok=True)
@@ -37,7 +40,7 @@ def show(data: Path, target: Path, *, read_only: bool) -> None:
 
 
 def hide(target: Path) -> None:
-    """It may be hidden already. Raises OSError."""
+    """Unmount and remove `target`, if it is there. Raises OSError."""
     while _libc.umount2(os.fsencode(target), DETACH) == 0:
         pass
     if (number := ctypes.get_errno()) not in (errno.EINVAL, errno.ENOENT):

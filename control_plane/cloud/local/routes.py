@@ -81,7 +81,10 @@ def _answers(asked: socket.socket) -> Iterator[bytes]:
 
 
 def _parse(body: bytes) -> tuple[str, str]:
-    """Destination and gateway; no gateway: it is not a route that somebody has set."""
+    """Parse a netlink route into its destination and gateway.
+
+    Both are "" for a route that nobody has set up with a gateway.
+    """
     _, length, _, _, table, _, _, kind, _ = MESSAGE.unpack_from(body)
     found, rest = {}, body[MESSAGE.size :]
     while len(rest) >= ATTRIBUTE.size:

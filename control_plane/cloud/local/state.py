@@ -37,7 +37,7 @@ class State:
     faults: dict[str, Fault] = field(default_factory=dict)  # by part
 
     def with_instance(self, node: str, state: str) -> State:
-        """`state` empty: it runs."""
+        """Return a copy with the state of a node's instance set. An empty `state` means that it runs."""
         others = {name: each for name, each in self.instances.items() if name != node}
         return replace(self, instances={**others, node: state} if state else others)
 
@@ -96,7 +96,10 @@ class Faults:
         self._since: dict[tuple[str, str], float] = {}  # by part and what is made there
 
     def meet(self, part: str, what: str) -> None:
-        """Returns when it is made. Raises NotYet, CloudError."""
+        """Apply the injected fault for creating `what`, if there is one.
+
+        Raises NotYet during its delay, and CloudError for its error.
+        """
         fault = self._state.now().faults.get(part)
         if fault is None:
             self._since.pop((part, what), None)
@@ -110,5 +113,5 @@ class Faults:
             raise CloudError(fault.error)
 
     def forget(self, part: str, what: str) -> None:
-        """It is there, or nobody wants it any more."""
+        """Forget the delay for something that now exists or is no longer wanted."""
         self._since.pop((part, what), None)

@@ -153,7 +153,10 @@ def _copy_special(old: int, new: int, name: str, status: os.stat_result) -> None
 
 
 def _copy_attributes(source: int, target: int) -> None:
-    """The owner comes first, because a change of owner clears set-user-ID and file capabilities."""
+    """Copy a file's owner, extended attributes, mode and times.
+
+    The owner comes first, because changing it clears set-user-ID and file capabilities.
+    """
     status = os.fstat(source)
     os.chown(target, status.st_uid, status.st_gid)
     wanted = _attribute_names(source)

@@ -73,7 +73,10 @@ class VolumeAttachmentController(Controller):
         await self._write(found, status)
 
     async def _detach(self, found: Object) -> None:
-        """Also from a node that is gone. Raises CallFailed."""
+        """Detach a volume, even from a node that is gone, and remove the attachment's finalizer.
+
+        Raises CallFailed.
+        """
         volume = self.volumes.get("", plan.volume_of(found))
         handle = volume["spec"]["csi"]["volumeHandle"] if volume is not None else plan.volume_of(found)
         node_id = meta.annotations(found).get(plan.NODE_ID, found["spec"]["nodeName"])

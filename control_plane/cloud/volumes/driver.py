@@ -26,12 +26,12 @@ class Driver(Protocol):
         """Start the driver. Raises ImportError, OSError."""
 
     async def serve_node(self, name: str) -> None:
-        """Again is fine. Raises ImportError, OSError."""
+        """Serve the driver on a node. This may be called repeatedly. Raises ImportError or OSError."""
 
 
 class DriverClient:
     def __init__(self, driver: Driver, nodes: Callable[[], Iterable[str]]) -> None:
-        """`nodes`: names of those that are served."""
+        """Wrap a driver. `nodes` returns the names of the nodes to serve."""
         self.name = driver.name
         self.objects = driver.objects
         self._driver = driver
@@ -53,7 +53,7 @@ class DriverClient:
         return await connection.call(f"csi.v1.Controller/{method}", asked, answer, TIMEOUT_S, wait=True)
 
     async def start(self) -> Connection:
-        """Nodes that have come since are served too. Raises CallFailed."""
+        """Start the driver if needed, serve any new nodes, and return the connection to it. Raises CallFailed."""
         try:
             if self._connection is None:
                 await self._driver.start()

@@ -34,7 +34,10 @@ class LocalCloneController(Controller):
     def __init__(
         self, context: Context, nodes: Path, drafts: tree_copy.Drafts, owns: Callable[[Object], bool]
     ) -> None:
-        """`nodes`: the directory with those of the nodes. `owns`: whether a node is one of this machine."""
+        """Set up the controller.
+
+        `nodes` holds the nodes' directories, and `owns` tells whether a node is on this machine.
+        """
         super().__init__(context)
         self._directory = nodes
         self._drafts = drafts

@@ -20,7 +20,7 @@ DEFAULT_FS_TYPE = "ext4"
 
 
 def attached(driver: str) -> str:
-    """The finalizer of what is attached."""
+    """Return the finalizer that a driver's attacher puts on attached objects."""
     return f"external-attacher/{driver.replace('.', '-')}"
 
 
@@ -39,7 +39,7 @@ def capabilities(spec: Mapping[str, Any], fs_type: str = "") -> list[dict[str, A
 
 
 def create_request(claim: Object, storage_class: Object, original: Object | None = None) -> dict[str, Any]:
-    """`original`: the volume that the new one is a copy of."""
+    """Build the CSI CreateVolume request for a claim. `original` is the volume to clone, if any."""
     source = {"volume": {"volume_id": original["spec"]["csi"]["volumeHandle"]}} if original else None
     parameters = storage_class.get("parameters") or {}
     spec = {**claim["spec"], "mountOptions": storage_class.get("mountOptions")}
@@ -53,7 +53,7 @@ def create_request(claim: Object, storage_class: Object, original: Object | None
 
 
 def volume(claim: Object, storage_class: Object, driver: str, made: Mapping[str, Any]) -> Object:
-    """`made`: the Volume of CSI."""
+    """Build the PersistentVolume for a claim from `made`, the Volume that the CSI driver returned."""
     is_block = claim["spec"].get("volumeMode") == "Block"
     fs_type = (storage_class.get("parameters") or {}).get(FS_TYPE, DEFAULT_FS_TYPE)
     csi: Object = {
@@ -91,7 +91,7 @@ def volume(claim: Object, storage_class: Object, driver: str, made: Mapping[str,
 
 
 def is_asked(claim: Object, storage_class: Object) -> bool:
-    """Whether a volume is to be made for the claim now."""
+    """Tell whether a volume is to be made for the claim now. +"""
     has_one = claim["spec"].get("volumeName") or meta.is_deleting(claim)
     return not has_one and not claims.waits_for_consumer(claim, storage_class)
 
@@ -101,7 +101,7 @@ def volume_of(attachment: Object) -> str:
 
 
 def is_to_end(volume: Object) -> bool:
-    """Its data is to be deleted: nobody claims it any more, and it is not to be kept."""
+    """Tell whether a volume's data is to be deleted: no claim has it any more, and its reclaim policy is Delete."""
     made = PROVISIONED in meta.finalizers(volume) or not meta.is_deleting(volume)
     is_left = meta.nested(volume, "status", "phase") in ("Released", "Failed")
     return made and is_left and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete"
@@ -122,19 +122,19 @@ def publish_request(volume: Object, node_id: str) -> dict[str, Any]:
 
 
 def _strongest(modes: Sequence[str]) -> list[str]:
-    """That which allows most."""
+    """Return a list of only the most permissive of these access modes."""
     order = ("ReadWriteMany", "ReadOnlyMany", "ReadWriteOnce", "ReadWriteOncePod")
     return [next(each for each in order if each in modes)]
 
 
 def node_id(node: Object | None, driver: str) -> str:
-    """From a CSINode; empty: the driver is not on it."""
+    """Return a driver's node ID from a CSINode, or "" if the driver is not on that node."""
     drivers = meta.nested(node or {}, "spec", "drivers", default=None) or ()
     return next((each["nodeID"] for each in drivers if each["name"] == driver), "")
 
 
 def with_finalizer(obj: Object, finalizer: str, present: bool) -> Object:
-    """The same object if it is so already."""
+    """Return the object with or without a finalizer, or the same object if nothing changes."""
     before = meta.finalizers(obj)
     if (finalizer in before) == present:
         return obj

@@ -93,7 +93,7 @@ class VolumeController(Controller):
         return bool(meta.nested(volume, "spec", "csi", "driver") == self._driver.name)
 
     async def _create(self, gvr: GVR, wanted: Object) -> bool:
-        """False: it was there."""
+        """Create an object. Return False if it already exists."""
         try:
             await self.client.create(gvr, wanted)
         except StatusError as error:
@@ -128,7 +128,10 @@ class VolumeController(Controller):
         return None
 
     async def _is_coming(self, node: str) -> bool:
-        """The driver, to the node that wants the volume: its pod would meet a failure there. Raises CallFailed."""
+        """Tell whether the driver has yet to register on the node that wants the volume, where its pod would fail.
+
+        Raises CallFailed.
+        """
         await self._driver.start()
         if not self._driver.serves(node):
             return False
@@ -137,7 +140,7 @@ class VolumeController(Controller):
     # ---- a claim that asks for more than it has
 
     async def _grow(self, claim: Object, volume: Object) -> float | None:
-        """The driver needs no help of the node for it."""
+        """Expand a claim's volume and record its new size. The driver needs no help from the node for this."""
         name, asked = meta.name_of(volume), claim["spec"]["resources"]["requests"]["storage"]
         if claims.capacity(volume) < claims.requested(claim):
             self.record(claim, NORMAL, "Resizing", f"External resizer is resizing volume {name}")
