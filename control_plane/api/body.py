@@ -25,7 +25,7 @@ class BodyError(ApiError):
 
 
 def readable(raw: bytes) -> bytes:
-    """JSON in which what is no text is replaced, as Go's decoder does: bytes that are no UTF-8, halves of pairs."""
+    """Replace invalid UTF-8 and unpaired surrogates in JSON, as Go's decoder does."""
     text = raw.decode("utf-8", _EACH_BYTE)
     return _ESCAPE.sub(_whole_character, text).encode()
 
@@ -88,7 +88,7 @@ def _yaml_reason(error: Exception) -> str:
 
 
 def in_order(raw: bytes, problems: list[str]) -> list[str]:
-    """Unknown and duplicate fields of a JSON body in the order in which it has them, as Go reports them."""
+    """Sort the messages about unknown and duplicate fields by their position in a JSON body, as Go reports them."""
     found: list[str] = []
     _collect(json.loads(readable(raw), object_pairs_hook=_Pairs), "", found)
     place = {problem: index for index, problem in enumerate(found)}
@@ -106,7 +106,9 @@ def _json_duplicates(raw: bytes) -> list[str]:
 
 
 def _collect(value: Any, path: str, found: list[str]) -> None:
-    """Every place of the body as what could be wrong there: once unknown, from then on duplicate."""
+    """Append each message that a field could cause, in body order: "unknown" at its first occurrence, "duplicate"
+    at its second.
+    """
     if isinstance(value, _Pairs):
         seen: dict[str, bool] = {}  # whether it was told that the key is there twice
         for key, item in value:

@@ -39,7 +39,7 @@ _COMPILERS = (
 
 
 def ensure_built() -> Path:
-    """The directory of the compiled files, which are built first where they are missing: about half a
+    """Return the directory of the compiled files, building them first if they are missing, which takes about half a
     second.
     """
     target = build_directory()
@@ -51,8 +51,11 @@ def ensure_built() -> Path:
 
 @lru_cache(maxsize=1)
 def build_directory() -> Path:
-    """Inside the package in a checkout that can be written, else in the user's cache: what is installed stays as
-    the installer wrote it, so that it can be removed whole."""
+    """Return where the compiled files belong: inside the package in a writable checkout, or else in the user's
+    cache.
+
+    An installed package stays as the installer wrote it, so that it can be removed whole.
+    """
     name = stamp()[:STAMP_CHARS]
     is_checkout = (PACKAGE.parents[1] / "pyproject.toml").exists()
     if is_checkout and os.access(PACKAGE, os.W_OK):
@@ -92,7 +95,7 @@ def _build_into(target: Path) -> None:
 
 
 def _prune(current: Path) -> None:
-    """Older builds go, but for a few that running processes may still read."""
+    """Delete older builds, except a few that running processes may still read."""
     others = [path for path in current.parent.iterdir() if path != current and not path.name.startswith(".")]
     newest_first = sorted(others, key=lambda path: path.stat().st_mtime, reverse=True)
     for path in newest_first[KEPT_BUILDS - 1 :]:

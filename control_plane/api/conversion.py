@@ -29,7 +29,7 @@ _EVENT_FIELDS_BACK = {there: here for here, there in _EVENT_FIELDS.items()}
 
 
 def convert(obj: Object, api_version: str) -> Object:
-    """`obj` in another version of its kind. Returns `obj` itself where the version is the same."""
+    """Convert an object to another version of its kind. Return `obj` itself if the version is the same."""
     have = obj.get("apiVersion", "")
     if have == api_version:
         return obj

@@ -21,30 +21,32 @@ class CustomKind(Protocol):
 
     @property
     def node(self) -> Node:
-        """How lists and maps merge, for server-side apply and field management."""
+        """Return the schema that says how lists and maps merge, for server-side apply and field management."""
 
     @property
     def stored_api_version(self) -> str:
-        """The version in which objects are written now; those written before may be of another."""
+        """Return the version in which objects are stored now. Older objects may be stored in another."""
 
     @property
     def deprecation(self) -> str:
-        """What a client of this version is warned of; "" for one that is not deprecated."""
+        """Return the warning for clients of this version, or "" if it is not deprecated."""
 
     @property
     def selectable_fields(self) -> Mapping[str, tuple[str, ...]]:
-        """What can be selected by besides name and namespace, with the path of each."""
+        """Return the selectable fields besides name and namespace, each with its path."""
 
     @property
     def columns(self) -> list[Object]:
-        """A Table's column definitions."""
+        """Return a Table's column definitions. +"""
 
     def cells(self, obj: Mapping[str, Any], now_s: float) -> list[Any]:
-        """A Table's row."""
+        """Return the cells of an object's row in a Table."""
 
     def decode(self, obj: Object) -> Decoded:
-        """The object with typed metadata and without fields that the schema does not know, which are told.
-        Raises DecodeError."""
+        """Decode an object's metadata, and drop and report the fields that the schema does not know.
+
+        Raises DecodeError.
+        """
 
     def default(self, obj: Object, keeps_nulls: bool = False) -> None:
         """Fill in what the schema has defaults for, and drop the nulls that it does not allow."""
@@ -53,22 +55,28 @@ class CustomKind(Protocol):
         """Remove what the schema does not have, and add no defaults."""
 
     def normalize(self, obj: Object) -> None:
-        """What reading from the store does: metadata, pruning and defaults as the schema is today."""
+        """Apply the current schema's metadata decoding, pruning and defaults to an object read from the store."""
 
     def validate(self, new: Object, old: Object | None, subresource: str = "") -> Sequence[FieldError]:
-        """By schema, list types and rules; on an update what was wrong before and stays may stay."""
+        """Validate an object by its schema, list types and rules.
+
+        On an update, unchanged invalid values may stay.
+        """
 
     def scale_of(self, obj: Object) -> Object:
-        """The object as an autoscaling/v1 Scale. Raises StatusError."""
+        """Return the object as an autoscaling/v1 Scale. Raises StatusError. +"""
 
     def scaled(self, obj: Object, scale: Object) -> Object:
-        """The object with the replicas that the Scale asks for."""
+        """Return the object with the replicas that the Scale asks for. +"""
 
     def convert(self, objects: Sequence[Object]) -> Awaitable[list[Object]]:
-        """The objects (of any version, the caller's own) in this version, in order. Raises StatusError."""
+        """Convert objects of any version to this one, keeping their order.
+
+        The inputs may be modified. Raises StatusError.
+        """
 
     def version(self, api_version: str) -> CustomKind | None:
-        """Another version of the same definition, served or not; None if it has none of that name."""
+        """Return another version of the same definition, served or not, or None if it has none of that name."""
 
     def store(self, obj: Object) -> Awaitable[Object]:
-        """The object in the version it is stored in. Raises StatusError."""
+        """Convert an object to its storage version. Raises StatusError."""

@@ -61,7 +61,7 @@ def decode(node: Node, value: Any) -> Decoded:
 
 
 def strict_error(version: str, kind: str, problems: list[str]) -> str:
-    """The message of the 400 that strict field validation gives."""
+    """Return the message of the 400 error that strict field validation gives."""
     return decode_error(version, kind, "strict decoding error: " + ", ".join(problems))
 
 
@@ -190,7 +190,7 @@ class _Walk:
         return out
 
     def zero(self, node: Node) -> Any:
-        """What a null element reads as."""
+        """Return the zero value that a null element decodes to."""
         if node.type is Type.STRUCT:
             return complete(node, {})
         if node.type in (Type.ARRAY, Type.MAP):

@@ -11,7 +11,10 @@ _CRITERIA = ("driver", "pool", "device")
 
 
 def selects(rule: Object, device: DeviceId) -> bool:
-    """All criteria that are given must hold: an empty selector selects every device, no selector none."""
+    """Tell whether a taint rule selects a device.
+
+    All given criteria must hold, so an empty selector selects all; a missing one selects none.
+    """
     selector = rule["spec"].get("deviceSelector")
     if selector is None:
         return False

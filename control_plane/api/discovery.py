@@ -24,7 +24,7 @@ CURRENT = "Current"
 
 
 def api_versions(server_address: str = "") -> Document:
-    """`GET /api`."""
+    """Return the document for `GET /api`."""
     return {
         "kind": "APIVersions",
         "versions": ["v1"],
@@ -33,20 +33,20 @@ def api_versions(server_address: str = "") -> Document:
 
 
 def api_groups(registry: Registry, aggregated: Sequence[Document] = ()) -> Document:
-    """`GET /apis`. `aggregated` are APIGroup objects of other servers."""
+    """Return the document for `GET /apis`. `aggregated` are the APIGroup objects of other servers."""
     groups = [_group(registry, name) for name in registry.groups()]
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [*groups, *aggregated]}
 
 
 def api_group(registry: Registry, group: str) -> Document | None:
-    """`GET /apis/<group>`."""
+    """Return the document for `GET /apis/<group>`, or None for an unknown group."""
     if group not in registry.groups():
         return None
     return {"kind": "APIGroup", "apiVersion": "v1", **_group(registry, group)}
 
 
 def api_resources(registry: Registry, group: str, version: str) -> Document | None:
-    """`GET /api/v1` and `GET /apis/<group>/<version>`."""
+    """Return the document for `GET /api/v1` or `GET /apis/<group>/<version>`, or None if that is not served."""
     if not registry.has_group_version(group, version):
         return None
     rows: list[Document] = []
@@ -61,7 +61,7 @@ def api_resources(registry: Registry, group: str, version: str) -> Document | No
 def aggregated_groups(
     registry: Registry, core: bool, api_version: str = "v2", others: Sequence[Document] = ()
 ) -> Document:
-    """`GET /api` (core) and `GET /apis` as APIGroupDiscoveryList."""
+    """Return the APIGroupDiscoveryList for `GET /api` if `core`, or else for `GET /apis`."""
     names = [""] if core else registry.groups()
     items = [_discovery_item(registry, name) for name in names]
     return {
@@ -73,7 +73,10 @@ def aggregated_groups(
 
 
 def storage_version_hash(resource: Resource) -> str:
-    """Changes when objects are stored in another version; eight bytes of a digest, as upstream."""
+    """Return a hash that changes with the resource's storage version.
+
+    As upstream, it is eight bytes of a digest.
+    """
     kept = f"{resource.storage_group}/{resource.storage_version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(kept.encode()).digest()[:8]).decode()
 
@@ -131,7 +134,7 @@ class Discovery:
         )
 
     def invalidate(self) -> None:
-        """`others` or `other_groups` changed."""
+        """Drop the cached documents after `others` or `other_groups` has changed."""
         self._generation = -1
 
     def _render(self, key: tuple[str, ...], make: Callable[[], Document]) -> Rendered:

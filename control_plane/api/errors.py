@@ -79,7 +79,7 @@ class FieldError:
     may_stay: bool = False  # it was as wrong before: the request is not refused but warned
 
     def body(self) -> str:
-        """The message without the field's name: `Invalid value: "x": must be …`."""
+        """Return the message without the field's name, such as `Invalid value: "x": must be …`."""
         words = self.type.words
         if self.type not in _WITHOUT_VALUE and self.value is not NO_VALUE:
             words = f"{words}: {show_value(self.value)}"
@@ -93,14 +93,14 @@ class FieldError:
 
 
 def show_value(value: Any) -> str:
-    """A value as Go prints it inside a field error."""
+    """Format a value as Go prints it inside a field error."""
     if isinstance(value, str):
         return quote(value)
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
 
 
 def quote(text: str) -> str:
-    """Go's %q for what JSON strings can hold."""
+    """Quote a string as Go's %q does, for the characters that JSON strings can hold."""
     return json.dumps(text, ensure_ascii=False)
 
 
@@ -224,7 +224,7 @@ def not_found(group: str, resource: str, name: str) -> StatusError:
 
 
 def path_not_found() -> StatusError:
-    """No such path or resource; kubectl shows this sentence."""
+    """Return the 404 error for an unknown path or resource, whose message kubectl shows."""
     return StatusError(404, "NotFound", "the server could not find the requested resource", {})
 
 
@@ -247,7 +247,10 @@ def conflict(group: str, resource: str, name: str, why: str = MODIFIED) -> Statu
 
 
 def invalid(group: str, kind: str, name: str, errors: Sequence[FieldError]) -> StatusError:
-    """Validation's answer. One finding is shown bare, several in brackets, doubles once."""
+    """Return the 422 error for failed validation.
+
+    Several messages are shown in brackets, and duplicates only once.
+    """
     messages = list(dict.fromkeys(str(e) for e in errors))
     what = f"{_qualified(kind, group)} {quote(name)} is invalid"
     if messages:
@@ -351,7 +354,7 @@ def is_not_found(error: BaseException) -> bool:
 
 @contextmanager
 def missing_is_fine() -> Iterator[None]:
-    """Around the deletion or change of what somebody else may have deleted by now."""
+    """Ignore NotFound in the block, for deleting or changing an object that somebody else may have deleted."""
     try:
         yield
     except StatusError as error:
@@ -376,5 +379,7 @@ def is_forbidden(error: BaseException) -> bool:
 
 
 def is_gone(error: BaseException) -> bool:
-    """True where a watch or a continue token is too old: list again."""
+    """Tell whether an error says that a watch or a continue token is too old, so that the client must
+    list again.
+    """
     return _has_reason(error, "Gone", "Expired")

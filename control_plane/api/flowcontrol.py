@@ -143,7 +143,7 @@ def _system_accounts() -> list[Object]:
 
 
 def entropy_bits(deck_size: int, hand_size: int) -> int:
-    """How many bits of hash it takes to deal a hand of queues."""
+    """Return how many bits of hash it takes to deal a hand of queues."""
     bits = 0.0
     for dealt in range(hand_size):
         bits += math.log2(deck_size - dealt)

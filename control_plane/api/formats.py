@@ -92,7 +92,7 @@ def _is_datetime(text: str) -> bool:
 
 
 def _is_duration(text: str) -> bool:
-    """Go's durations (`1h30m`), or counted words (`3 days`) among any others."""
+    """Tell whether a text is a Go duration (`1h30m`), or contains a number with a unit word (`3 days`)."""
     with contextlib.suppress(ValueError):
         durations.parse_ns(text)
         return True
@@ -109,7 +109,7 @@ def _is_hostname(text: str) -> bool:
 
 
 def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """Leading zeros were allowed once, and stay so."""
+    """Parse an IP address, or return None. Leading zeros were once allowed, and still are."""
     try:
         return ipaddress.ip_address(re.sub(r"(?<![0-9a-fA-F.])0+(?=\d+\.)|(?<=\.)0+(?=\d)", "", text))
     except ValueError:

@@ -19,12 +19,15 @@ _PER_VERSION = {"subresources": "subresources", "validation": "schema"}  # in v1
 
 
 def is_kept(api_version: str, kind: str) -> bool:
-    """Whether objects of this version are written today. What is no built-in kind is left to its definition."""
+    """Tell whether this is the version in which a kind is stored today.
+
+    For a custom kind, its definition decides, so any is.
+    """
     return _kept(api_version.rpartition("/")[0], kind) in (None, api_version)
 
 
 def current(obj: Object) -> Object:
-    """`obj` in the version that is written today; itself where that is its own."""
+    """Convert an object to the version that is stored today. Return `obj` itself if it has that version."""
     have, kind = obj["apiVersion"], obj["kind"]
     kept = _kept(have.rpartition("/")[0], kind)
     if kept is None or kept == have:
@@ -39,7 +42,7 @@ def _kept(group: str, kind: str) -> str | None:
 
 @lru_cache(maxsize=1)
 def _versions() -> Mapping[tuple[str, str], str]:
-    """By group and kind. A version that is on by default is written rather than one that is not."""
+    """Return the storage version by group and kind. A version that is on by default wins over one that is not."""
     found: dict[tuple[str, str], str] = {}
     for table in (resources.OFF_BY_DEFAULT, resources.TABLE):
         for place, rows in table.items():
@@ -50,7 +53,9 @@ def _versions() -> Mapping[tuple[str, str], str]:
 
 
 def _definition(obj: Object) -> Object:
-    """A CustomResourceDefinition of v1beta1: what all versions have in common stands beside them there."""
+    """Convert a CustomResourceDefinition from v1beta1, where the fields that all versions share are outside the
+    versions.
+    """
     spec = dict(obj["spec"])
     name = spec.pop("version", "")
     versions = [dict(each) for each in spec.get("versions") or ()]

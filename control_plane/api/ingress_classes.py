@@ -36,7 +36,7 @@ Object = dict[str, Any]
 
 
 def made() -> Object:
-    """Ours, as a new cluster has it."""
+    """Return Balsa's IngressClass, as a new cluster has it."""
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "IngressClass",

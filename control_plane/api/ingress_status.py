@@ -47,7 +47,7 @@ def read(ingress: Object) -> list[Point]:
 
 
 def shown(ingress: Object) -> list[str]:
-    """For people: an address has its port beside it where that is not the usual one."""
+    """Return an ingress's addresses for display, each with its port if that is not the usual one."""
     elsewhere = {
         each.address: each.at for each in read(ingress) if each.port == HTTP and each.at != each.port
     }
@@ -57,7 +57,10 @@ def shown(ingress: Object) -> list[str]:
 
 
 def urls(ingress: Object) -> list[str]:
-    """That a browser of this machine can open. Names outside of .localhost have to be told to the client."""
+    """Return the URLs of an ingress that a browser on this machine can open.
+
+    The client must be told how to resolve names outside .localhost.
+    """
     points = [each for each in read(ingress) if each.address == LOCALHOST]
     spec = ingress["spec"]
     secure = {host for tls in spec.get("tls") or () for host in tls.get("hosts") or [""]}

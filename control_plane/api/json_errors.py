@@ -16,7 +16,7 @@ _WHERE = {
 
 
 def problem(raw: bytes) -> str:
-    """Empty for JSON."""
+    """Return Go's error message for invalid JSON, or "" if the text is valid."""
     text = raw.decode(errors="replace")
     try:
         json.loads(text, parse_constant=_refuse)
@@ -31,7 +31,7 @@ def problem(raw: bytes) -> str:
 
 
 def no_object(raw: bytes) -> str:
-    """What is wrong with text that should be a JSON object."""
+    """Return Go's error message for text that is not a JSON object, or "" if it is one."""
     if why := problem(raw):
         return why
     match json.loads(raw):
@@ -73,7 +73,9 @@ def _told(text: str, error: json.JSONDecodeError) -> str:
 
 
 def _before(read: str) -> str:
-    """What stood last: the innermost bracket that is open tells."""
+    """Tell from the innermost open bracket whether an array element or an object's pair came last, in
+    Go's words.
+    """
     opened, quoted, escaped = [], False, False
     for char in read:
         if quoted:

@@ -14,7 +14,7 @@ def day(epoch_s: float) -> str:
 
 
 def day_s(text: str | None) -> float | None:
-    """Its first second; None when it is no day."""
+    """Parse a date into the epoch time of its first second, or return None if it is not a date."""
     try:
         return datetime.strptime(text or "", "%Y-%m-%d").replace(tzinfo=UTC).timestamp()
     except ValueError:

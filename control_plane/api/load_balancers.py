@@ -28,7 +28,7 @@ class Served:
 
 
 def elsewhere(port: int) -> str:
-    """The `error` of a port that is served at this one."""
+    """Return the `error` text of a service port that is served at `port` instead of its own number."""
     return f"balsa.dev/ServedAtPort{port}"
 
 
@@ -46,7 +46,10 @@ def ingress(service: Object) -> list[Object]:
 
 
 def served(service: Object) -> list[Served]:
-    """What this machine's load balancer serves for a service; empty for those of others."""
+    """Return the ports that this machine's load balancer serves for a service.
+
+    It serves none for other load balancers.
+    """
     if service["spec"].get("type") != "LoadBalancer":
         return []
     return [
@@ -59,7 +62,7 @@ def served(service: Object) -> list[Served]:
 
 
 def served_at(port: Object) -> int:
-    """0: nowhere."""
+    """Return the number at which a port of a load balancer's status is served, or 0 if it is not served."""
     if not port.get("error"):
         return int(port["port"])
     found = _ELSEWHERE.fullmatch(port["error"])

@@ -54,7 +54,7 @@ class Server:
 
     @property
     def gateway(self) -> str:
-        """The address of its fabric, at which pods reach its API server."""
+        """Return the machine's fabric address, at which pods reach its API server."""
         return str(SERVER_GATEWAYS[self.number] if self.number else FABRIC[1])
 
 

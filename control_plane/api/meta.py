@@ -29,13 +29,13 @@ def resource_version_of(obj: Mapping[str, Any]) -> str:
 
 
 def metadata(obj: Mapping[str, Any]) -> dict[str, Any]:
-    """The metadata for reading; an object without any has an empty one."""
+    """Return an object's metadata for reading, or an empty dict if it has none."""
     found: dict[str, Any] = obj.get("metadata") or {}
     return found
 
 
 def ensure_metadata(obj: Object) -> dict[str, Any]:
-    """The metadata for writing."""
+    """Return an object's metadata for writing, creating it if it is missing."""
     found = obj.get("metadata")
     if not isinstance(found, dict):
         found = obj["metadata"] = {}
@@ -61,7 +61,7 @@ def set_annotation(obj: Object, key: str, value: str) -> None:
 
 
 def key_of(obj: Mapping[str, Any]) -> str:
-    """`namespace/name`, or `name` where there is no namespace: the key of caches and queues."""
+    """Return an object's key in caches and queues: `namespace/name`, or `name` if it has no namespace."""
     namespace = namespace_of(obj)
     return f"{namespace}/{name_of(obj)}" if namespace else name_of(obj)
 
@@ -84,7 +84,7 @@ def owner_references(obj: Mapping[str, Any]) -> list[dict[str, Any]]:
 
 
 def controller_of(obj: Mapping[str, Any]) -> dict[str, Any] | None:
-    """The one owner that manages this object."""
+    """Return the owner reference of the object's controller, or None."""
     for owner in owner_references(obj):  # a generator would take three times as long
         if owner.get("controller"):
             return owner
@@ -97,7 +97,10 @@ def is_controlled_by(obj: Mapping[str, Any], owner: Mapping[str, Any]) -> bool:
 
 
 def controller_reference(owner: Mapping[str, Any]) -> dict[str, Any]:
-    """What an object made on `owner`'s behalf carries. `owner` must have its apiVersion and kind."""
+    """Return the owner reference that makes `owner` an object's controller.
+
+    `owner` must have its apiVersion and kind.
+    """
     return {
         "apiVersion": owner["apiVersion"],
         "kind": owner["kind"],
@@ -122,7 +125,7 @@ def condition_is_true(obj: Mapping[str, Any], type_: str) -> bool:
 
 
 def group_version(api_version: str) -> tuple[str, str]:
-    """`apps/v1` -> (`apps`, `v1`); the core group has no name."""
+    """Split an apiVersion such as `apps/v1` into group and version. The core group's name is ""."""
     group, slash, version = api_version.rpartition("/")
     return (group, version) if slash else ("", api_version)
 
@@ -132,12 +135,12 @@ def api_version(group: str, version: str) -> str:
 
 
 def rfc3339(epoch_s: float) -> str:
-    """`metav1.Time`: whole seconds."""
+    """Format a time as `metav1.Time`, in whole seconds."""
     return _to_the_second(int(epoch_s)) + "Z"
 
 
 def rfc3339_micro(epoch_s: float) -> str:
-    """`metav1.MicroTime`: always six digits."""
+    """Format a time as `metav1.MicroTime`, always with six fractional digits."""
     micros = round(epoch_s * 1_000_000)
     return f"{_to_the_second(micros // 1_000_000)}.{micros % 1_000_000:06d}Z"
 
@@ -148,17 +151,20 @@ def _to_the_second(epoch_s: int) -> str:
 
 
 def written(moment: datetime, micros: bool = False) -> str:
-    """A moment in UTC as `metav1.Time` or `metav1.MicroTime`; years have four digits."""
+    """Format a moment in UTC as `metav1.Time` or `metav1.MicroTime`. Years have four digits."""
     return moment.replace(tzinfo=None).isoformat(timespec="microseconds" if micros else "seconds") + "Z"
 
 
 def now_rfc3339() -> str:
-    """The present moment, for shells that own the clock; cores take `now` instead and call `rfc3339`."""
+    """Return the current time in RFC 3339, for shells that own the clock.
+
+    Pure cores take `now` and call `rfc3339`.
+    """
     return rfc3339(time.time())
 
 
 def parse_time(text: str | None) -> float | None:
-    """Seconds since the epoch, or None for what is unset or no time."""
+    """Parse a time into seconds since the epoch, or return None if it is unset or invalid."""
     if not text:
         return None
     try:
@@ -169,7 +175,7 @@ def parse_time(text: str | None) -> float | None:
 
 
 def nested(obj: Any, *path: str, default: Any = None) -> Any:
-    """`nested(pod, "spec", "nodeName")` without tripping over what is unset."""
+    """Return the value at a path, as in `nested(pod, "spec", "nodeName")`, or `default` if any step is unset."""
     for step in path:
         # the second question costs ten times the first
         if type(obj) is not dict and not isinstance(obj, Mapping):

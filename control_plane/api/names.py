@@ -112,14 +112,14 @@ def wildcard_subdomain(value: str) -> Problems:
 
 
 def path_segment(value: str) -> Problems:
-    """What can be part of a URL's path: the loosest rule for names."""
+    """Check that a name can be a segment of a URL's path, which is the loosest rule for names."""
     if value in (".", ".."):
         return [f"may not be '{value}'"]
     return [f"may not contain '{char}'" for char in "/%" if char in value]
 
 
 def label_key(value: str) -> Problems:
-    """A qualified name: an optional DNS subdomain and a slash, then a name."""
+    """Check a qualified name: an optional DNS subdomain and a slash, then a name."""
     prefix, slash, name = value.rpartition("/")
     if "/" in prefix:
         return [
@@ -147,7 +147,7 @@ def label_value(value: str) -> Problems:
 
 
 def env_name(value: str) -> Problems:
-    """Any printable ASCII but the equals sign."""
+    """Check an environment variable's name, which may have any printable ASCII except the equals sign."""
     if not value:
         return ["environment variable name must be non-empty"]
     if not (value.isascii() and value.isprintable()) or "=" in value:
@@ -235,7 +235,9 @@ def meant_ip(value: str) -> str:
 
 
 def ip(value: str) -> Problems:
-    """An address that all programs read alike: no octet that could be octal, no IPv4 in IPv6's clothes."""
+    """Check that all programs read an IP address alike: it has no octet that could be octal, and is not
+    IPv4-mapped.
+    """
     if _USUAL_IPV4_RE.fullmatch(value):  # an endpoints object has hundreds, and `ipaddress` is slow
         return []
     plain = _without_zeros(value)
@@ -258,12 +260,12 @@ def is_ip(value: str) -> bool:
 
 
 def canonical_ip(value: str) -> Problems:
-    """For fields that came when there was one spelling only."""
+    """Check that an IP address is valid and in its canonical spelling, as newer fields require."""
     return ip(value) or _canonical(value, str(ipaddress.ip_address(value)))
 
 
 def cidr(value: str) -> Problems:
-    """A range: an address with nothing set beyond its prefix."""
+    """Check a CIDR range, whose address must have no bits set beyond its prefix."""
     address, _, length = value.partition("/")
     plain = f"{_without_zeros(address)}/{length.lstrip('0') or '0'}"
     try:
@@ -290,7 +292,7 @@ def _canonical(value: str, wanted: str) -> Problems:
 
 
 def _without_zeros(value: str) -> str:
-    """An IPv4 address as those read it who ignore leading zeros."""
+    """Strip the leading zeros from the octets of an IPv4 address."""
     octets = value.split(".")
     if len(octets) != 4 or not all(_DIGITS_RE.fullmatch(octet) for octet in octets):
         return value
@@ -298,7 +300,10 @@ def _without_zeros(value: str) -> str:
 
 
 def as_prefix(value: str) -> str:
-    """A generateName to check: what follows it may be what a trailing dash needs."""
+    """Return a generateName in a form to validate.
+
+    A trailing dash is replaced, since the generated suffix will follow it.
+    """
     return value[:-1] + "a" if len(value) > 1 and value.endswith("-") else value
 
 

@@ -17,7 +17,7 @@ _PROPS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaPro
 
 
 def decode_in(definition: Object) -> None:
-    """Finish a decoded CustomResourceDefinition in place. Raises DecodeError."""
+    """Finish decoding the schemas inside a CustomResourceDefinition, in place. Raises DecodeError."""
     for version in meta.nested(definition, "spec", "versions") or ():
         if root := meta.nested(version, "schema", "openAPIV3Schema"):
             _finish(root)

@@ -14,7 +14,7 @@ CACHED_PATTERNS = 1024
 
 @lru_cache(maxsize=CACHED_PATTERNS)
 def compiled(pattern: str) -> Any:
-    """Raises ValueError for what is no pattern."""
+    """Compile an RE2 pattern. Raises ValueError if it is invalid."""
     import re2
 
     options = re2.Options()
@@ -32,7 +32,7 @@ def _reason(error: Exception) -> str:
 
 
 def problem(pattern: str) -> str | None:
-    """Why it is no pattern."""
+    """Return why a pattern is invalid, or None if it is valid."""
     try:
         compiled(pattern)
     except ValueError as error:
@@ -41,7 +41,7 @@ def problem(pattern: str) -> str | None:
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Whether it is found anywhere in the text; what is no pattern is found nowhere."""
+    """Tell whether a pattern matches anywhere in the text. An invalid pattern matches nowhere."""
     try:
         return compiled(pattern).search(text) is not None
     except ValueError:

@@ -56,7 +56,7 @@ class NodeAffinity:
         return sum(weight for weight, term in self.preferred if term.matches(labels, name))
 
     def names(self) -> frozenset[str] | None:
-        """The only nodes it can match, when every term names them; None when labels decide."""
+        """Return the only nodes that can match if every term names nodes, or None if labels decide."""
         if not self.required:
             return None
         found: set[str] = set()
@@ -73,12 +73,12 @@ NOWHERE = NodeTerm((), ())
 
 
 def belongs(spec: Object, node: Object) -> bool:
-    """`node` is one that a pod with `spec` asks for: nodeSelector and required affinity."""
+    """Tell whether a node matches a pod spec's nodeSelector and required node affinity."""
     return node_affinity(spec).matches(meta.labels(node), meta.name_of(node))
 
 
 def repelled(spec: Object, node_taints: Iterable[Object], *effects: str) -> Taint | None:
-    """The first taint of one of these effects that a pod with `spec` does not tolerate."""
+    """Return the first taint with one of these effects that a pod with `spec` does not tolerate, or None."""
     return untolerated(taints(node_taints), tolerations(spec.get("tolerations")), effects)
 
 
@@ -177,7 +177,7 @@ def tolerations(items: Iterable[Object] | None) -> tuple[Toleration, ...]:
 def untolerated(
     node_taints: Sequence[Taint], pod_tolerations: Sequence[Toleration], effects: Sequence[str]
 ) -> Taint | None:
-    """The first taint of one of these effects that nothing tolerates."""
+    """Return the first taint with one of these effects that no toleration covers, or None."""
     for taint in node_taints:
         if taint.effect in effects and not any(each.tolerates(taint) for each in pod_tolerations):
             return taint

@@ -29,8 +29,10 @@ def add(total: Resources, more: Mapping[str, Quantity]) -> None:
 
 
 def of_pod(spec: Mapping[str, Any], kind: str) -> Resources:
-    """As quotas and limit ranges count: pod-level resources replace the sum of the containers, overhead comes on top.
-    `kind` is requests or limits."""
+    """Return a pod's total requests or limits, by `kind`, as quotas and limit ranges count them.
+
+    Pod-level resources replace the containers' sum, and the overhead is added.
+    """
     total = of_containers(spec, partial(of_container, kind=kind))
     total.update(of_pod_level(spec, kind))
     overhead = parse(spec.get("overhead"))
@@ -39,7 +41,11 @@ def of_pod(spec: Mapping[str, Any], kind: str) -> Resources:
 
 
 def of_containers(spec: Mapping[str, Any], asked: Callable[[Mapping[str, Any]], Resources]) -> Resources:
-    """`asked` says what one container asks for."""
+    """Return the peak that a pod's containers need: the sum of containers and sidecars, or an init container plus
+    the earlier sidecars if that is more.
+
+    `asked` returns one container's amounts.
+    """
     total: Resources = {}
     for container in spec.get("containers") or ():
         add(total, asked(container))
@@ -61,7 +67,7 @@ def of_containers(spec: Mapping[str, Any], asked: Callable[[Mapping[str, Any]], 
 
 
 def of_container(container: Mapping[str, Any], kind: str) -> Resources:
-    """`kind` is requests or limits."""
+    """Return a container's requests or limits, as `kind` says."""
     return parse((container.get("resources") or {}).get(kind))
 
 

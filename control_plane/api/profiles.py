@@ -13,7 +13,7 @@ Profile = dict[str, str]
 
 
 def apparmor_profile(annotation: str) -> Profile | None:
-    """The field that says the same; None where there is none."""
+    """Convert an AppArmor annotation's value to the equivalent profile field, or return None if there is none."""
     if kind := _PLAIN.get(annotation):
         return {"type": kind}
     name = annotation.removeprefix(LOCALHOST)

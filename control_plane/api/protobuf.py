@@ -61,7 +61,10 @@ def supports(api_version: str, kind: str) -> bool:
 
 
 def decode(body: bytes, registry: object = None) -> tuple[str, str, Object]:
-    """A whole body -> (apiVersion, kind, object). `registry` is not needed: the table names every message."""
+    """Decode a whole protobuf body into its apiVersion, kind and object.
+
+    `registry` is not needed: the table names every message.
+    """
     return _decode(body, protobuf_plan.decode)
 
 
@@ -85,7 +88,7 @@ def _decode(body: bytes, decode_bare: Callable[[wire.Message, bytes], Object]) -
 
 
 def encode(obj: Object, registry: object = None) -> bytes:
-    """An object with apiVersion and kind -> a whole body."""
+    """Encode an object that has apiVersion and kind as a whole protobuf body."""
     return enveloped(obj.get("apiVersion", ""), obj.get("kind", ""), encode_bare(obj))
 
 
@@ -132,14 +135,14 @@ def _required(api_version: str, kind: str) -> wire.Message:
 
 
 def encode_watch_event(event_type: str, encoded_object: bytes) -> bytes:
-    """A frame of a watch stream: four bytes of length, then a WatchEvent around an encoded object."""
+    """Encode a frame of a watch stream: four bytes of length, then a WatchEvent around an encoded object."""
     holder = delimited(b"\x0a", encoded_object)
     event = delimited(b"\x0a", event_type.encode()) + delimited(b"\x12", holder)
     return struct.pack(">I", len(event)) + event
 
 
 def decode_message(name: str, raw: bytes, raw_bytes: bool = False) -> Object:
-    """One message by its protobuf name; `raw_bytes` keeps bytes instead of base64."""
+    """Decode one message by its protobuf name. With `raw_bytes`, bytes stay bytes instead of becoming base64."""
     decoded: Object = wire.decode(wire.message_type(name), bytes(raw), 0, raw_bytes)
     return decoded
 

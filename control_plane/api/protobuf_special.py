@@ -37,7 +37,7 @@ class Codec:
 
 @lru_cache(maxsize=4096)
 def _seconds(text: str) -> tuple[int, int]:
-    """Seconds and nanos since the epoch."""
+    """Parse a time into seconds and nanoseconds since the epoch."""
     moment = datetime.fromisoformat(text)
     passed = (moment if moment.tzinfo else moment.replace(tzinfo=UTC)) - _EPOCH
     return passed.days * 86400 + passed.seconds, passed.microseconds * 1000
@@ -100,7 +100,7 @@ def _duration_to(text: str) -> Fields:
 
 
 def _either(first: str, second: str) -> Codec:
-    """A union of a schema (`first`) and something else."""
+    """Return the codec for a union of a schema, in the field `first`, and another value, in `second`."""
 
     def from_message(fields: Fields) -> Any:
         return fields[first] if first in fields else fields.get(second)
@@ -144,5 +144,7 @@ CODECS: dict[str, Codec] = {
 
 
 def for_shape(name: str, rows: list[list[Any]]) -> Codec | None:
-    """Named Go slices (Verbs, ExtraValue) travel as a message with one repeated field."""
+    """Return the list codec for a named Go slice such as Verbs or ExtraValue, which is a message with one repeated
+    field, or else None.
+    """
     return _LIST if [row[1:] for row in rows] == [["items", "string", "repeated", "?"]] else None

@@ -91,7 +91,7 @@ def message_type(name: str) -> Message:
 
 
 def declare(name: str, rows: list[list[Any]]) -> None:
-    """A message of another API, which the table does not have. Its rows are like the table's."""
+    """Register a message of another API that the table does not have. Its rows have the table's form."""
     _messages[name] = Message(name, rows)
 
 
@@ -152,7 +152,7 @@ def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -
 
 @lru_cache(maxsize=SMALL_VALUES)
 def decode_small(name: str, content: bytes) -> Any:
-    """A time, quantity or int-or-string; None is a time that is not set."""
+    """Decode a time, a quantity or an int-or-string. An unset time gives None."""
     return decode(message_type(name), content, 0)
 
 
@@ -220,7 +220,7 @@ def _bytes(content: Any) -> bytes:
 
 
 def _entry(field: Field, content: Any, depth: int) -> tuple[str, Any]:
-    """A map travels as repeated messages of key (1) and value (2)."""
+    """Decode one entry of a map, which is a message with the key in field 1 and the value in field 2."""
     key, value = "", None
     data, position = _bytes(content), 0
     while position < len(data):

@@ -50,7 +50,7 @@ class Quantity:
     format: Format = Format.DECIMAL_SI
 
     def value(self) -> int:
-        """In whole units, rounded away from zero."""
+        """Return the quantity in whole units, rounded away from zero."""
         return _divide_away(self.nanos, NANO)
 
     def milli_value(self) -> int:
@@ -82,7 +82,7 @@ class Quantity:
         return hash(self.nanos)
 
     def __str__(self) -> str:
-        """The canonical spelling: no fraction, the largest suffix that allows it."""
+        """Return the canonical spelling, which has the largest suffix that needs no fraction."""
         if self.nanos == 0:
             return "0"
         if self.format is Format.BINARY_SI and abs(self.nanos) >= 1024 * NANO:
@@ -95,7 +95,7 @@ ZERO = Quantity(0)
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def parse(text: str | int | float) -> Quantity:
-    """JSON may hold a quantity as a string or as a number."""
+    """Parse a quantity, which JSON may hold as a string or as a number. Raises QuantityError."""
     if isinstance(text, bool) or not isinstance(text, str | int | float):
         raise QuantityError(FORMAT_MESSAGE)
     spelled = text if isinstance(text, str) else repr(text)
@@ -113,7 +113,7 @@ def parse(text: str | int | float) -> Quantity:
 
 
 def parse_or_zero(text: Any) -> Quantity:
-    """For objects that validation has passed: what is unset or odd counts nothing."""
+    """Parse a quantity of an object that has passed validation. An unset or invalid one counts as zero."""
     try:
         return ZERO if text is None else parse(text)
     except QuantityError:
@@ -149,7 +149,7 @@ def _cap(nanos: int) -> int:
 
 
 def _divide_away(number: int, divisor: int) -> int:
-    """Integer division that rounds away from zero, as capacity must."""
+    """Divide integers, rounding away from zero, as a capacity must."""
     return -(-number // divisor) if number >= 0 else number // divisor
 
 

@@ -20,5 +20,5 @@ def dumps(value: Any) -> bytes:
 
 
 def dumps_object(obj: dict[str, Any]) -> bytes:
-    """An object of the API, whose raw JSON keeps its bytes."""
+    """Encode an API object as JSON, keeping the exact bytes of its raw JSON fields."""
     return dumps(obj) if obj.get("kind") in _KINDS else orjson.dumps(obj)

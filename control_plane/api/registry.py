@@ -51,7 +51,7 @@ class Resource:
 
     @cached_property
     def group_resource(self) -> str:
-        """`deployments.apps`; `pods` in the core group."""
+        """Return the resource's name with its group, such as `deployments.apps`, or `pods` in the core group."""
         return f"{self.resource}.{self.group}" if self.group else self.resource
 
     @cached_property
@@ -64,12 +64,12 @@ class Resource:
 
     @property
     def path(self) -> str:
-        """The URL of the group version: `/api/v1`, `/apis/apps/v1`."""
+        """Return the URL path of the group version, such as `/api/v1` or `/apis/apps/v1`."""
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
     @cached_property
     def persisted(self) -> bool:
-        """False for reviews, bindings and other things that are answered and not kept."""
+        """Tell whether objects are stored. Reviews, bindings and the like are answered and not kept."""
         return "watch" in self.verbs
 
     @cached_property
@@ -85,7 +85,7 @@ class Resource:
         return "scale" in self.subresources
 
     def subresource_gvk(self, name: str) -> tuple[str, str, str]:
-        """What a request to the subresource holds; a Pod for `pods/status`, a Scale for
+        """Return the kind in a subresource's requests, such as Pod for `pods/status` and Scale for
         `deployments/scale`.
         """
         sub = self.subresources[name]
@@ -107,12 +107,12 @@ class Registry:
 
     @classmethod
     def builtin(cls, also: Iterable[tuple[str, str]] = ()) -> Registry:
-        """`also`: groups and versions that are off by default."""
+        """Return a registry of the built-in resources. `also` adds groups and versions that are off by default."""
         return cls([*_builtin(), *_optional(also)])
 
     @classmethod
     def optional(cls, wanted: Iterable[tuple[str, str]]) -> Registry:
-        """What is off by default, alone."""
+        """Return a registry of only these groups and versions, which are off by default."""
         return cls(_optional(wanted))
 
     def add(self, *served: Resource) -> None:
@@ -151,15 +151,17 @@ class Registry:
         return self._by_kind.get((group, version, kind) if slash else ("", api_version, kind))
 
     def find(self, group: str, resource: str) -> Resource | None:
-        """The preferred served version of a resource."""
+        """Return a resource in its preferred served version, or None."""
         for version in self._versions.get(group, ()):
             if found := self._by_path.get((group, version, resource)):
                 return found
         return None
 
     def storage(self, resource: Resource) -> Resource:
-        """The version in which objects of `resource` are worked on: the one they are kept in. Those of custom
-        resources are worked on in the version of the request, and converted on their way to the store."""
+        """Return the version in which a resource's objects are worked on, which is the storage version.
+
+        Custom resources are instead worked on in the request's version, and converted on their way to the store.
+        """
         if resource.custom:
             return resource
         return self._by_path.get(
@@ -167,17 +169,19 @@ class Registry:
         )
 
     def stored(self) -> list[Resource]:
-        """One entry per kind of object in the store: what caches and informers are made of."""
+        """Return one resource for each kind of stored object, as caches and informers need them."""
         return [r for r in self._by_path.values() if r.persisted and r.is_storage_version]
 
     def groups(self) -> list[str]:
-        """Named groups in discovery's order: built-ins as upstream ranks them, then custom ones by name."""
+        """Return the named groups in discovery's order: built-in ones as upstream ranks them, then custom ones by
+        name.
+        """
         named = {group for group in self._versions if group}
         known = [group for group in _GROUP_ORDER if group in named]
         return known + sorted(named - set(known))
 
     def versions(self, group: str) -> list[str]:
-        """Preferred first."""
+        """Return a group's versions, the preferred one first."""
         return list(self._versions.get(group, ()))
 
     def has_group_version(self, group: str, version: str) -> bool:

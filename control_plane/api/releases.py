@@ -51,7 +51,7 @@ def add_node_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def known_to(minor: int, registry: Registry) -> Registry:
-    """The resources that Kubernetes 1.`minor` would list."""
+    """Return a registry of the resources that Kubernetes 1.`minor` would list."""
     if minor == NEWEST:
         return registry
     return Registry([each for each in registry if _since(each) <= minor])

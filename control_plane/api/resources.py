@@ -238,7 +238,7 @@ _SCHEMA_PACKAGES = {
 
 
 def definition_name(group: str, version: str, kind: str) -> str:
-    """The name under which OpenAPI describes a kind; that of a custom one begins with its group backwards."""
+    """Return the name of a kind's OpenAPI definition. That of a custom kind begins with its group reversed."""
     package = _SCHEMA_PACKAGES.get(group)
     if package is None and ((group, version) in TABLE or (group, version) in OFF_BY_DEFAULT):
         package = f"io.k8s.api.{group.split('.')[0]}"

@@ -34,25 +34,26 @@ __all__ = [
 
 @lru_cache(maxsize=1)
 def schemas() -> Schemas:
-    """The built-in definitions, loaded once per process."""
+    """Return the built-in schemas, which are loaded once per process."""
     return Schemas(build.load_schema_table())
 
 
 def lookup(group: str, version: str, kind: str) -> Node | None:
-    """The root node of a built-in kind, or None. Lists, `Scale`, `Eviction`, `DeleteOptions` … are
-    kinds too.
+    """Return the root node of a built-in kind, or None.
+
+    Lists, `Scale`, `Eviction` and `DeleteOptions` are kinds too.
     """
     return schemas().lookup(group, version, kind)
 
 
 def definition(name: str) -> Node | None:
-    """The node of an OpenAPI definition, such as that of `ObjectMeta`."""
+    """Return the node of an OpenAPI definition, such as that of `ObjectMeta`. +"""
     return schemas().root(name)
 
 
 def from_openapi(schema: Mapping[str, Any]) -> Node:
-    """The nodes of a custom resource's structural schema (`openAPIV3Schema`), with ObjectMeta in its
-    place.
+    """Build the nodes of a custom resource's structural schema (`openAPIV3Schema`), with ObjectMeta as its
+    metadata.
     """
     spec = _openapi_spec(schema)
     spec["f"] = {

@@ -73,7 +73,7 @@ class Node:
 
     @property
     def fields(self) -> dict[str, Node]:
-        """The properties of a struct; empty for everything else."""
+        """Return the properties of a struct, or an empty dict for any other type."""
         if self._fields is None:
             inline = self._spec.get("f")
             if inline is not None:
@@ -86,35 +86,41 @@ class Node:
 
     @property
     def element(self) -> Node | None:
-        """What a list or a map holds."""
+        """Return the node of a list's elements or a map's values, or None."""
         if self._item is None and "i" in self._spec:
             self._item = Node(self._spec["i"], self._schemas)
         return self._item
 
     def child(self, name: str) -> Node | None:
-        """The child under `name`, of a struct or of a map."""
+        """Return the node for the field or key `name` of a struct or a map, or None."""
         return self.element if self.type is Type.MAP else self.fields.get(name)
 
     @property
     def default(self) -> Any:
-        """A custom schema's default; None for built-ins, whose defaults are in `defaults`."""
+        """Return a custom schema's default. Built-in kinds have None, since their defaults are in `defaults`."""
         return self._spec.get("d")
 
     @property
     def declared_type(self) -> str:
-        """Return the type that a custom schema asks of an applied value. A text with a format may be any `scalar`."""
+        """Return the type that a custom schema asks of an applied value.
+
+        A text with a format may be any `scalar`.
+        """
         return str(self._spec.get("dt", ""))
 
     @property
     def unset(self) -> Any:
-        """What Go writes where a scalar is not set."""
+        """Return the value that Go writes for an unset scalar."""
         if self.type is Type.QUANTITY:
             return "0"
         return None if self.is_pointer else EMPTY[self.type]
 
     @property
     def is_always_written(self) -> bool:
-        """Lists and maps, which Go writes as null, are left out: who reads an object wants to go through them."""
+        """Tell whether the field is written even when unset.
+
+        Lists and maps, which Go writes as null, are left out instead, since readers want to iterate over them.
+        """
         if self.is_pointer:
             return self.type is Type.STRING and not self._spec.get("o")
         if self.type in (Type.STRUCT, Type.QUANTITY):
@@ -123,13 +129,13 @@ class Node:
 
     @property
     def always(self) -> tuple[tuple[str, Node], ...]:
-        """The fields that Go writes even when they are unset."""
+        """Return the fields that Go writes even when they are unset. +"""
         if self._always is None:
             self._always = self._schemas.always(self.name) if self.name else ()
         return self._always
 
     def go_type(self) -> str:
-        """The type's name in Go, for error messages."""
+        """Return the type's name in Go, for error messages. +"""
         match self.type:
             case Type.INTEGER:
                 return f"int{self.bits}"
@@ -153,7 +159,7 @@ class Schemas:
         self._roots: dict[str, Node] = {}
 
     def root(self, definition: str) -> Node | None:
-        """The node of a whole definition; the same one each time."""
+        """Return the node of a whole definition, the same one each time, or None if it is unknown."""
         if definition not in self._definitions:
             return None
         if definition not in self._roots:

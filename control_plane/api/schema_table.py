@@ -67,7 +67,7 @@ def compile_table(definitions: dict[str, Definition], messages: dict[str, list[l
 
 
 def go_flags(message: str, messages: dict[str, list[list[Any]]]) -> Flags:
-    """Property -> flags, with inlined structs opened."""
+    """Return the flags of each property of a message, including those of inlined structs."""
     flags: Flags = {}
     for _, name, type_, _, flag in messages.get(message, ()):
         if "i" in flag:

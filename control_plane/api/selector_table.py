@@ -27,7 +27,7 @@ class SelectorTable(Generic[V]):
                 yield from (value for selector, value in filed.values() if selector.matches(labels))
 
     def put(self, name: Hashable, namespace: str, selector: LabelSelector, value: V) -> None:
-        """File a selector, in place of the one that had this name."""
+        """Store a selector, replacing any that had this name."""
         self.remove(name)
         if selector.nothing:
             return
@@ -62,7 +62,9 @@ def label_entries(namespace: str, labels: Mapping[str, str]) -> list[str]:
 
 
 def selector_entries(namespace: str, selector: LabelSelector) -> list[list[str]]:
-    """Name, for each requirement that has values, the entries among which all objects that it matches stand."""
+    """Return, for each requirement with values, the index entries that together hold all objects that
+    it matches.
+    """
     return [
         [f"{namespace}/{each.key}={value}" for value in sorted(each.values)]
         for each in selector.requirements

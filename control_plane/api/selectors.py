@@ -94,7 +94,7 @@ def parse_labels(text: str) -> LabelSelector:
 
 
 def from_label_selector(selector: Mapping[str, Any] | None) -> LabelSelector:
-    """A `LabelSelector` object of the API. None selects nothing, an empty one everything."""
+    """Parse a `LabelSelector` object of the API. None selects nothing, and an empty one everything."""
     if selector is None:
         return NOTHING
     requirements = [
@@ -113,14 +113,17 @@ def from_label_selector(selector: Mapping[str, Any] | None) -> LabelSelector:
 
 
 def from_set(labels: Mapping[str, str] | None) -> LabelSelector:
-    """A plain map, as in a Service's or ReplicationController's selector: empty selects nothing."""
+    """Build a selector from a plain map, as a Service or a ReplicationController has.
+
+    An empty one selects nothing.
+    """
     if not labels:
         return NOTHING
     return LabelSelector(tuple(Requirement(k, "=", frozenset((v,))) for k, v in sorted(labels.items())))
 
 
 def format_label_selector(selector: Mapping[str, Any] | None) -> str:
-    """As kubectl and the scale subresource print it."""
+    """Format a label selector as kubectl and the scale subresource print it."""
     if not selector:
         return "<none>"
     return str(from_label_selector(selector)) or "<none>"
@@ -138,7 +141,10 @@ class FieldSelector:
     requirements: tuple[FieldRequirement, ...] = ()
 
     def matches(self, values: Mapping[str, str]) -> bool:
-        """`values` come from the resource's strategy; a field it lacks reads as empty."""
+        """Tell whether an object's selectable fields, as its strategy gives them, match.
+
+        A missing field reads as empty.
+        """
         return all((values.get(r.field, "") == r.value) == (r.operator == "=") for r in self.requirements)
 
     @property
@@ -150,7 +156,7 @@ class FieldSelector:
         return not self.requirements
 
     def required_value(self, field: str) -> str | None:
-        """The value that `field` must equal, if the selector says so."""
+        """Return the value that the selector requires `field` to equal, or None."""
         return next((r.value for r in self.requirements if r.field == field and r.operator == "="), None)
 
     def __str__(self) -> str:
@@ -175,7 +181,7 @@ def _compare(operator: str, value: str, bound: str) -> bool:
 
 
 def int64(text: str) -> int | None:
-    """A whole number as Go reads one; None for anything else."""
+    """Parse a 64-bit integer as Go does, or return None."""
     number = int(text) if _INT.fullmatch(text) else None
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
@@ -268,7 +274,10 @@ class _Parser:
         return token
 
     def value_set(self) -> frozenset[str]:
-        """`(a,b)`; nothing before a comma or the closing bracket is the empty string."""
+        """Parse a set such as `(a,b)`.
+
+        A missing value before a comma or the closing bracket is the empty string.
+        """
         opening = self.take()
         if opening != "(":
             raise SelectorError(f"unable to parse requirement: found {quote_plain(opening)} expected: '('")

@@ -12,7 +12,7 @@ def username(namespace: str, name: str) -> str:
 
 
 def split_username(user: str) -> tuple[str, str] | None:
-    """The namespace and name of a service account's user name, or None if it is none."""
+    """Split a service account's user name into namespace and name, or return None for any other user."""
     if not user.startswith(USERNAME_PREFIX):
         return None
     namespace, colon, name = user.removeprefix(USERNAME_PREFIX).partition(":")

@@ -48,12 +48,12 @@ Definition = dict[str, Any]
 
 
 def inputs_version() -> dict[str, str]:
-    """What the compiled data depends on outside this package's own code."""
+    """Return the versions that the compiled data depends on, outside this package's own code."""
     return {"kubernetes": KUBERNETES_VERSION, _SCHEMA_PACKAGE: importlib.metadata.version(_SCHEMA_PACKAGE)}
 
 
 def definitions() -> dict[str, Definition]:
-    """Every OpenAPI definition by name; `$ref` holds the bare name of another."""
+    """Return every OpenAPI definition by name. A `$ref` holds the bare name of another."""
     found = orjson.loads(_definitions_file().read_bytes())["$defs"]
     restored: dict[str, Definition] = {name: _restore(schema) for name, schema in found.items()}
     restored |= _RESTORED
@@ -64,7 +64,9 @@ def definitions() -> dict[str, Definition]:
 
 
 def protobuf_messages() -> dict[str, list[list[Any]]]:
-    """Message -> rows of [number, JSON name, type, `repeated` or `map` or "", flags]; types fully named."""
+    """Return each protobuf message's rows of [number, JSON name, full type name, `repeated` or `map`
+    or "", flags].
+    """
     path = Path(__file__).parent / "data/protobuf-fields.json"
     messages: dict[str, list[list[Any]]] = orjson.loads(path.read_bytes())
     for name, rows in messages.items():
@@ -77,7 +79,10 @@ def protobuf_messages() -> dict[str, list[list[Any]]]:
 
 
 def message_name(definition: str) -> str:
-    """`io.k8s.api.core.v1.Pod` -> `k8s.io.api.core.v1.Pod`: Go packages have no hyphens."""
+    """Convert a definition's name such as `io.k8s.api.core.v1.Pod` to its message's, `k8s.io.api.core.v1.Pod`.
+
+    Hyphens become underscores, since Go packages have none.
+    """
     return "k8s.io." + definition.removeprefix("io.k8s.").replace("-", "_")
 
 

@@ -46,7 +46,7 @@ def _is_authority(text: str) -> bool:
 
 
 def _is_ipv6(text: str) -> bool:
-    """With a zone, whose percent sign is written as %25."""
+    """Tell whether a text is an IPv6 address, optionally with a zone whose percent sign is written as %25."""
     address = text.partition("%25")[0]
     try:
         return "%" not in address and bool(ipaddress.IPv6Address(address))

@@ -76,7 +76,7 @@ def pod_template_object(obj: Object) -> None:
 
 
 def _addresses(status: Object) -> None:
-    """One and the first of many are the same; who says two things means the one."""
+    """Make `podIP` and the first of `podIPs` agree. If they differ, `podIP` wins."""
     one, many = status.get("podIP"), status.get("podIPs")
     if one and (not many or many[0].get("ip") != one):
         status["podIPs"] = [{"ip": one}]
@@ -102,7 +102,11 @@ def pod_spec(spec: Object) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Always for `latest`, which is what no tag and no digest means. What is no reference has no tag."""
+    """Return an image's default pull policy: Always for `latest`, which no tag and no digest implies, or else
+    IfNotPresent.
+
+    An invalid reference counts as having no tag to pull, and gets IfNotPresent.
+    """
     found = _REFERENCE.fullmatch(image)
     if found is None or _HEX_64.fullmatch(image):
         return "IfNotPresent"
@@ -114,15 +118,18 @@ def pull_policy(image: str) -> str:
 
 
 def requests_from_limits(resources: Object) -> None:
-    """What is limited and not requested is requested as much as it is limited."""
+    """Default each missing request to its limit."""
     limits = resources.get("limits")
     if limits:
         resources["requests"] = {**limits, **(resources.get("requests") or {})}
 
 
 def _pod_level(spec: Object) -> None:
-    """Huge pages are limited as the containers' are together; what is limited and not requested is requested as
-    the containers do together, else as much as it is limited (KEP 2837)."""
+    """Default a pod's pod-level resources (KEP 2837).
+
+    Huge page limits default to the containers' sum. With limits, a missing request defaults to the containers' sum,
+    or else to the limit.
+    """
     resources = spec["resources"]
     limits, requests = dict(resources.get("limits") or {}), dict(resources.get("requests") or {})
     if limits or requests:

@@ -48,7 +48,7 @@ def fill_unset(obj: Object, values: Mapping[str, Any]) -> None:
 
 
 def resource_lists(holder: Object | None, *keys: str) -> None:
-    """A resource is counted in thousandths at the finest; what is less is rounded up."""
+    """Round the quantities of these resource lists up to thousandths, the finest unit of a resource."""
     for key in keys:
         amounts = (holder or {}).get(key) or {}
         for name, amount in amounts.items():
@@ -59,7 +59,7 @@ def resource_lists(holder: Object | None, *keys: str) -> None:
 
 
 def struct(obj: Object, key: str) -> Object:
-    """The nested object under `key`, made when it is missing."""
+    """Return the nested object under `key`, creating it if it is missing."""
     found = obj.get(key)
     if not isinstance(found, dict):
         found = obj[key] = {}
@@ -67,6 +67,6 @@ def struct(obj: Object, key: str) -> Object:
 
 
 def each(obj: Object, *keys: str) -> Iterator[Object]:
-    """The items of several lists, one after another."""
+    """Yield the items of the lists under these keys, one list after another."""
     for key in keys:
         yield from obj.get(key) or ()

@@ -34,7 +34,7 @@ def secret(obj: Object) -> None:
 
 
 def merge_string_data(secret: Object) -> None:
-    """`stringData` is written only: it overrides `data` and is gone afterwards."""
+    """Merge a Secret's write-only `stringData` into `data`, which it overrides, and remove it."""
     plain = secret.pop("stringData", None)
     if plain:
         encoded = {key: b64encode(value.encode()).decode("ascii") for key, value in plain.items()}

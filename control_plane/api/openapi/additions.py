@@ -42,7 +42,7 @@ class Piece:
         return zlib.decompress(self._definitions)
 
     def protobuf(self) -> bytes:
-        """As part of a v2 document."""
+        """Return this piece encoded as part of a v2 protobuf document."""
         if not self._protobuf:
             paths, definitions = self._make()
             encoded = gnostic.addition({"paths": paths, "definitions": definitions})
@@ -68,7 +68,7 @@ class Additions(Protocol):
     def v3(self, key: str) -> Rendered | None: ...
 
     def v2(self) -> Sequence[Piece]:
-        """What is added to the v2 document."""
+        """Return the pieces to add to the v2 document."""
 
 
 class Nothing:

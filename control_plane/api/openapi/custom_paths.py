@@ -75,7 +75,7 @@ _DELETE = _Said(
 
 
 def of_custom_resource(resource: Resource) -> Iterator[Path]:
-    """Every path of one version, with its subresources."""
+    """Yield every OpenAPI path of one version of a custom resource, including its subresources."""
     collection = f"{resource.path}/{resource.resource}"
     holders: tuple[str, ...] = ()
     if resource.namespaced:
@@ -91,7 +91,7 @@ def of_custom_resource(resource: Resource) -> Iterator[Path]:
 
 
 def _operation(resource: Resource, description: _Said, sub: str = "", id_: str = "") -> Operation:
-    """An operation of a subresource is one of the resource's kind, whatever it replies with."""
+    """Build one OpenAPI operation. That of a subresource has the resource's kind, whatever it replies with."""
     own = definition_name(*resource.subresource_gvk(sub)) if sub else resource.definition
     known = {"own": own, "list": definition_name(resource.group, resource.version, resource.list_kind)}
     scope = "Namespaced" if resource.namespaced else ""

@@ -46,7 +46,10 @@ _EMBEDDED_KIND = (
 def definitions(
     resource: Resource, schema: Mapping[str, Any], selectable: Iterable[str], v2: bool, reference: Reference
 ) -> Json:
-    """Those of one version: its kind and its list kind, by name. `selectable` are paths of fields."""
+    """Return the definitions of one version's kind and list kind, by name.
+
+    `selectable` are the paths of selectable fields.
+    """
     more: Json = {}
     if fields := [{"fieldPath": path} for path in selectable]:
         more["x-kubernetes-selectable-fields"] = fields
@@ -117,8 +120,11 @@ def _says_either(schema: Mapping[str, Any]) -> bool:
 
 
 def _v2(schema: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
-    """v2 knows no alternatives and no null. Where unknown fields are kept, or null is allowed, nothing is said of
-    the shape: kubectl would refuse what is not named, and cannot cope with a list of no type."""
+    """Convert a schema to OpenAPI v2, which has no alternatives and no null.
+
+    Where unknown fields are kept or null is allowed, the shape is left out: kubectl would reject fields that are
+    not named, and cannot handle a list without a type.
+    """
     shown = {key: value for key, value in schema.items() if key not in _NOT_IN_V2}
     if schema.get("nullable"):
         shown.pop("type", None)
@@ -135,7 +141,7 @@ def _v2(schema: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
 
 
 def _require_less(shown: Json) -> None:
-    """What may be null is not required: v2 would refuse the null."""
+    """Remove nullable fields from `required`, since v2 would reject the null."""
     properties, additional = shown.get("properties") or {}, shown.get("additionalProperties")
     kept = [name for name in shown.get("required") or () if not (properties.get(name) or {}).get("nullable")]
     if isinstance(additional, dict) and additional.get("nullable"):
@@ -159,7 +165,7 @@ def _embedded(shown: Mapping[str, Any], reference: Reference) -> Json:
 def _with_children(
     schema: Mapping[str, Any], change: Callable[[Mapping[str, Any]], Any]
 ) -> Mapping[str, Any]:
-    """With every schema right below it changed; the same object where none is."""
+    """Return a schema with `change` applied to each direct child, or the same object if none changes."""
     made: Json = {}
     if properties := schema.get("properties"):
         changed = {name: change(child) for name, child in properties.items()}

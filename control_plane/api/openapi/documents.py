@@ -29,8 +29,10 @@ _UNIONS = {
 
 
 def write(directory: Path, registry: Registry, definitions: Definitions) -> None:
-    """All documents, and an index of the v3 ones with the hashes that clients cache by. Of what is off by default
-    there are the v3 documents, and what the v2 document gets where it is on."""
+    """Write all OpenAPI documents, and an index of the v3 ones with the hashes that clients cache by.
+
+    For an API that is off by default, write its v3 documents and its additions to the v2 document.
+    """
     directory.mkdir(parents=True, exist_ok=True)
     spec = v2(registry, definitions)
     (directory / V2_JSON).write_bytes(orjson.dumps(spec))
@@ -50,7 +52,7 @@ def write(directory: Path, registry: Registry, definitions: Definitions) -> None
 
 
 def _write_v3(directory: Path, registry: Registry, definitions: Definitions) -> dict[str, str]:
-    """The hash of each document by its key."""
+    """Write the v3 documents, and return the hash of each by its key."""
     index = {}
     for group in ["", *registry.groups()]:
         for version in registry.versions(group):
@@ -62,7 +64,7 @@ def _write_v3(directory: Path, registry: Registry, definitions: Definitions) -> 
 
 
 def group_version_key(group: str, version: str) -> str:
-    """As the index names it: `api/v1`, `apis/apps/v1`."""
+    """Return a group version's key in the v3 index, such as `api/v1` or `apis/apps/v1`."""
     return f"apis/{group}/{version}" if group else f"api/{version}"
 
 
@@ -169,7 +171,10 @@ def _v2_reference(schema: Json, name: str) -> Json:
 
 
 def _v3_reference(schema: Json, name: str) -> Json:
-    """v3 ignores what stands beside a reference, so that a description needs `allOf`."""
+    """Return a v3 reference.
+
+    Since v3 ignores a reference's sibling keys, one with a description is wrapped in `allOf`.
+    """
     reference = {"$ref": f"#/components/schemas/{name}"}
     if not schema:
         return reference

@@ -32,7 +32,10 @@ def document(spec: Mapping[str, Any]) -> bytes:
 
 
 def addition(spec: Mapping[str, Any]) -> bytes:
-    """Paths and definitions alone. Appended to a document they add to its own: that is how protobuf merges."""
+    """Encode only paths and definitions.
+
+    Appended to a document, they add to its own, because protobuf merges messages.
+    """
     paths = b"".join(
         _message(2, _text(1, path) + _message(2, _path(item))) for path, item in spec["paths"].items()
     )
@@ -77,7 +80,7 @@ def _parameter_item(parameter: Mapping[str, Any]) -> bytes:
 
 
 def _parameter(parameter: Mapping[str, Any]) -> bytes:
-    """BodyParameter, or NonBodyParameter's query or path."""
+    """Encode a parameter as a BodyParameter, or as a NonBodyParameter in the query or path."""
     if parameter["in"] == "body":
         body = (
             _text(1, parameter.get("description"))
@@ -99,7 +102,9 @@ def _parameter(parameter: Mapping[str, Any]) -> bytes:
 
 
 def _schema(schema: Mapping[str, Any]) -> bytes:
-    """What is there is written, even when it is empty: kubectl tells a list of anything from one of no kind."""
+    """Encode a schema, including its empty values: kubectl tells a list of anything from a list without an item
+    type.
+    """
     encoded = []
     for key, value in schema.items():
         known = _SCHEMA_FIELDS.get(key)
@@ -129,7 +134,7 @@ def _items(number: int, schema: Mapping[str, Any]) -> bytes:
 
 
 def _additional(number: int, schema: Mapping[str, Any] | bool) -> bytes:
-    """A schema, or whether there may be more."""
+    """Encode `additionalProperties`, which is a schema or a boolean."""
     if isinstance(schema, bool):
         return _message(number, varint(2 << 3) + (b"\x01" if schema else b"\x00"))
     return _items(number, schema)

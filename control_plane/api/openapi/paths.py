@@ -106,7 +106,7 @@ class Path:
 
 
 def of_resource(resource: Resource) -> Iterator[Path]:
-    """Every path of one resource with its subresources."""
+    """Yield every OpenAPI path of a resource, including its subresources."""
     scoped = "/namespaces/{namespace}" if resource.namespaced else ""
     holders: tuple[str, ...] = ("namespace",) if resource.namespaced else ()
     base = f"{resource.path}{scoped}/{resource.resource}"
@@ -240,7 +240,9 @@ def _operation_id(verb: str, resource: Resource, suffix: str = "") -> str:
 
 
 def operation_id(verb: str, resource: Resource, what: str) -> str:
-    """As client generators know it: the group version stands after the first word of the verb."""
+    """Return an operationId as client generators expect it, with the group and version after the
+    verb's first word.
+    """
     first, rest = _FIRST_WORD.fullmatch(verb).groups()  # type: ignore[union-attr]
     group = resource.group.removesuffix(".k8s.io") or "core"
     return f"{first}{_camel(group)}{_camel(resource.version)}{rest}{what}"

@@ -83,7 +83,10 @@ class OpenAPI:
         return Assembled(etag, lambda: joined(self._read(name), added))
 
     def v3_index(self) -> Rendered:
-        """`GET /openapi/v3`. The hash in each URL lets a client keep a document for ever."""
+        """Return the document for `GET /openapi/v3`.
+
+        The hash in each URL lets a client cache a document for ever.
+        """
         hashes = {**self._hashes, **self._additions.v3_hashes()}
         shown = {
             key: {"serverRelativeURL": f"/openapi/v3/{key}?hash={digest}"} for key, digest in hashes.items()
@@ -92,13 +95,16 @@ class OpenAPI:
         return Rendered(body, f'"{documents.digest(body)}"')
 
     def v3(self, key: str) -> Rendered | None:
-        """`key` is what follows `/openapi/v3/`: `api/v1`, `apis/apps/v1`."""
+        """Return a v3 document, or None.
+
+        `key` is what follows `/openapi/v3/`, such as `api/v1` or `apis/apps/v1`.
+        """
         if key in self._hashes:
             return Rendered(self._read(documents.file_name(key)), f'"{self._hashes[key]}"')
         return self._additions.v3(key)
 
     def _read(self, name: str) -> bytes:
-        """Bodies are large and seldom asked for: only the ETag stays in memory."""
+        """Read a document from disk. Bodies are large and seldom requested, so only the ETag stays in memory."""
         return (self._directory / name).read_bytes()
 
     def _etag(self, name: str) -> str:
@@ -109,21 +115,23 @@ class OpenAPI:
 
 @lru_cache(maxsize=1)
 def built_in_definitions() -> frozenset[str]:
-    """The names that are in every v2 document."""
+    """Return the names of the definitions that every v2 document has."""
     body = (build.ensure_built() / "openapi" / documents.V2_JSON).read_bytes()
     return frozenset(orjson.loads(body)["definitions"])
 
 
 def _followed_by(body: bytes, added: Sequence[Piece]) -> Iterator[bytes]:
-    """Protobuf merges what is appended into what was there."""
+    """Yield a protobuf document followed by its additions, which protobuf merges into it."""
     yield body
     for piece in added:
         yield piece.protobuf()
 
 
 def _spliced(body: bytes, added: Sequence[Piece]) -> Iterator[bytes]:
-    """More members for two objects of a large JSON document, without parsing it. The first `"paths":{` is the
-    document's own, and so is the first `"definitions":{` that stands at the end of the paths."""
+    """Yield a large JSON document with more paths and definitions inserted, without parsing it.
+
+    The first `"paths":{` is the document's own, and so is the first `"definitions":{` after it.
+    """
     at = 0
     for marker, members in ((_PATHS, Piece.paths), (_DEFINITIONS, Piece.definitions)):
         start, at = at, body.index(marker, at) + len(marker)

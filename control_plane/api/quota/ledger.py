@@ -42,14 +42,16 @@ def used(quota: Object) -> Resources:
 
 
 def is_counted(quota: Object) -> bool:
-    """Whether the status says how much is used of all that the spec limits."""
+    """Tell whether a quota's status has the spec's limits, and a usage for each of them."""
     status = quota.get("status") or {}
     wanted = pod_resources.parse((quota.get("spec") or {}).get("hard"))
     return hard(quota) == wanted and wanted.keys() <= (status.get("used") or {}).keys()
 
 
 def missing_requests(pod: Object, names: Iterable[str]) -> str:
-    """What a pod must say since a quota counts it, as `limits.cpu for: a,b; …`; "" if nothing is missing."""
+    """Return the requests and limits that a quota needs and the pod lacks, as `limits.cpu for: a,b; …`, or "" if
+    none.
+    """
     spec = pod.get("spec") or {}
     if pod_resources.of_pod_level(spec, "requests") or pod_resources.of_pod_level(spec, "limits"):
         return ""
@@ -67,7 +69,7 @@ def _specified(holder: Object) -> set[str]:
 
 
 def charge(quota: Object, delta: Resources, enforce: bool = True) -> Object | None:
-    """The quota with the delta added to what is used; None if it is not touched. Raises Exceeded."""
+    """Return the quota with `delta` added to its usage, or None if it is not affected. Raises Exceeded."""
     limits, present = hard(quota), used(quota)
     more = {name: value for name, value in delta.items() if name in limits and not value.is_zero}
     if not more:
@@ -82,7 +84,7 @@ def charge(quota: Object, delta: Resources, enforce: bool = True) -> Object | No
 
 
 def recount(quota: Object, list_objects: Lister, kinds: Sequence[tuple[str, str]], now_s: float) -> Object:
-    """The quota with its limits taken over from the spec and its usage counted from all objects."""
+    """Return the quota with its limits copied from the spec and its usage counted from all objects."""
     limits = pod_resources.parse((quota.get("spec") or {}).get("hard"))
     total: Resources = dict.fromkeys(limits, quantity.ZERO)
     for group, resource in kinds:
@@ -99,7 +101,7 @@ def recount(quota: Object, list_objects: Lister, kinds: Sequence[tuple[str, str]
 
 
 def counts_in(name: str, group: str, resource: str) -> bool:
-    """Whether objects of this kind can use the named resource of a quota."""
+    """Tell whether objects of this kind can use the named resource of a quota. +"""
     if name.startswith("count/"):
         return name == (f"count/{resource}.{group}" if group else f"count/{resource}")
     if name.endswith(DEVICE_CLASS_SUFFIX):
@@ -122,7 +124,7 @@ def with_used(quota: Object, amounts: Resources) -> Object:
 
 
 def difference(new: Resources, old: Resources) -> Resources:
-    """What a change adds; what it gives back counts too."""
+    """Return the new usage minus the old, which is negative where a change frees something."""
     names = new.keys() | old.keys()
     return {n: new.get(n, quantity.ZERO) - old.get(n, quantity.ZERO) for n in names}
 

@@ -33,7 +33,10 @@ def requirements(quota: Object) -> Iterator[Object]:
 
 
 def matches(quota: Object, group: str, resource: str, obj: Object) -> bool:
-    """Whether the object is within all scopes. A scope that is not about this kind excludes the object."""
+    """Tell whether an object is within all scopes of a quota.
+
+    A scope that is not about this kind excludes the object.
+    """
     return all(_matches(requirement, group, resource, obj) for requirement in requirements(quota))
 
 

@@ -56,7 +56,7 @@ def usage(group: str, resource: str, obj: Object, now_s: float) -> Resources:
 
 
 def is_done(pod: Object, now_s: float) -> bool:
-    """Whether the pod no longer uses anything: it has ended, or is a whole grace period overdue."""
+    """Tell whether a pod no longer uses quota: it has ended, or its deletion is a whole grace period overdue."""
     if meta.nested(pod, "status", "phase") in ("Succeeded", "Failed"):
         return True
     deletion_s = meta.parse_time(meta.metadata(pod).get("deletionTimestamp"))
@@ -165,7 +165,7 @@ def _devices(claim: Object) -> Resources:
 
 
 def _allocated(claim: Object) -> Quantity:
-    """While a claim is being resized what has been set aside for it counts."""
+    """Return the storage allocated for a claim, which counts while it is being resized."""
     return quantity.parse_or_zero(meta.nested(claim, "status", "allocatedResources", "storage"))
 
 

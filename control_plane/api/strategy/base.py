@@ -118,7 +118,10 @@ class Strategy:
     default_propagation: str
 
     def prepare_for_create(self, obj: Object, user: Mapping[str, Any] | None = None) -> None:
-        """`user` is {username, uid, groups, extra} of the requester, for kinds that record it."""
+        """Reset the fields of a new object that the server controls, and run the kind's create hooks.
+
+        `user` is the requester's {username, uid, groups, extra}, for kinds that record it.
+        """
         metadata = obj.setdefault("metadata", {})
         for key in _SERVER_METADATA[1:]:  # a kind that counts no generations keeps the one it is given
             metadata.pop(key, None)
@@ -145,7 +148,7 @@ class Strategy:
 
     @property
     def kept_by_status(self) -> tuple[str, ...]:
-        """What of the metadata a write of the status does not change."""
+        """Return the metadata fields that a status write does not change."""
         if self.resource.custom:
             return (*_OWN_METADATA, "generateName", "deletionTimestamp", "deletionGracePeriodSeconds")
         return _KEPT_BY_STATUS.get(self.resource.group_resource, ())
@@ -156,7 +159,7 @@ class Strategy:
         return _UNOWNED.get((self.resource.group_resource, subresource), usual)
 
     def prepare_for_status_update(self, new: Object, old: Object) -> None:
-        """Only the status may change; for most kinds metadata may, too."""
+        """Undo everything in an update except its changes to the status and, for most kinds, to the metadata."""
         self._keep_server_metadata(new, old)
         for key in (set(new) | set(old)) - {"metadata", "status", "apiVersion", "kind"}:
             _keep(new, old, key)
@@ -166,7 +169,7 @@ class Strategy:
             self.hooks.status_update(new, old)
 
     def prepare_for_subresource_update(self, subresource: str, new: Object, old: Object) -> None:
-        """An update through `status`, or through a subresource that carries the whole object."""
+        """Prepare an update through `status`, or through another subresource that carries the whole object."""
         if subresource == "status":
             self.prepare_for_status_update(new, old)
             return
@@ -179,7 +182,7 @@ class Strategy:
             self._count_generation(new, old)
 
     def grace_period_s(self, obj: Object, requested_s: int | None) -> int:
-        """How long the object may linger after a delete; 0 means it goes at once."""
+        """Return how long an object may remain after a delete request, or 0 if it is removed at once."""
         return self.hooks.grace(obj, requested_s) if self.hooks.grace else 0
 
     def _reset_status(self, obj: Object) -> None:

@@ -17,7 +17,7 @@ _DECISIONS = ("Approved", "Denied")
 
 
 def create_as(request: Object, user: Mapping[str, Any]) -> None:
-    """Who asks for a certificate is who is logged in, whatever the object says."""
+    """Set a signing request's requester to the authenticated user, whatever the object says."""
     spec = request.setdefault("spec", {})
     for key in ("username", "uid", "groups", "extra"):
         spec.pop(key, None)
@@ -30,7 +30,7 @@ def keep_spec(new: Object, old: Object) -> None:
 
 
 def only_conditions(new: Object, old: Object) -> None:
-    """`approval` may change the conditions and nothing else."""
+    """Restrict an update through `approval` to the conditions."""
     conditions = _conditions(new)
     keep_spec(new, old)
     new["status"] = {key: value for key, value in (old.get("status") or {}).items() if key != "conditions"}
@@ -38,7 +38,7 @@ def only_conditions(new: Object, old: Object) -> None:
 
 
 def keep_decisions(new: Object, old: Object) -> None:
-    """`status`: decisions are as they were, where there are as many of them."""
+    """Restore the approval and denial conditions in an update through `status`, if their number is unchanged."""
     new.setdefault("status", {})
     conditions = _conditions(new)
     for type_ in _DECISIONS:
@@ -55,7 +55,7 @@ def _conditions(obj: Object) -> list[Object]:
 
 
 def _set_conditions(new: Object, old: Object, conditions: Sequence[Object]) -> None:
-    """With the times that clients leave to the server: of the last write, and of the last change of the status."""
+    """Set the conditions, filling in the update and transition times that the client left out."""
     now = meta.now_rfc3339()
     since = {}
     for each in reversed(_conditions(old)):

@@ -22,7 +22,10 @@ def prepare(claim: Object, old: Object | None = None) -> None:
 
 
 def both_sources(spec: Mapping[str, Any]) -> Object:
-    """Each spelling from the other one. What is in another namespace has the wider one only."""
+    """Return the missing one of `dataSource` and `dataSourceRef`, copied from the other.
+
+    A source in another namespace has only `dataSourceRef`.
+    """
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     if reference is not None and reference.get("namespace"):
         return {}

@@ -23,7 +23,9 @@ def create_rule(rule: Object) -> None:
 
 
 def update_rule(new: Object, old: Object) -> None:
-    """The time is that of the effect: how long a taint is tolerated counts from when it began to matter."""
+    """Keep a taint rule's `timeAdded`, but reset it when the effect changes: a toleration counts from when the
+    effect began.
+    """
     taint, before = new["spec"]["taint"], old["spec"]["taint"]
     since = taint.get("timeAdded") or before["timeAdded"]
     if taint["effect"] != before["effect"] and since == before["timeAdded"]:
@@ -51,7 +53,10 @@ def update_claim_status(new: Object, old: Object) -> None:
 
 
 def _stamp(slice_: Object, known: dict[tuple[str, ...], str]) -> None:
-    """When a taint came, where the driver does not say: it keeps its time while it stays."""
+    """Fill in `timeAdded` of device taints where the driver omits it.
+
+    A taint keeps its time for as long as it stays.
+    """
     spec, now = slice_["spec"], meta.now_rfc3339()
     if not any(device.get("taints") for device in spec.get("devices") or ()):
         return

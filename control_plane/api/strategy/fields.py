@@ -59,7 +59,10 @@ _SAYS_SUPPORTED = {*_FIELDS}
 
 
 def supported_fields(resource: Resource) -> set[str]:
-    """A kind without fields of its own takes a namespace even where it has none."""
+    """Return a resource's selectable fields.
+
+    A kind without fields of its own accepts a namespace even if it is cluster-scoped.
+    """
     paths = _paths(resource)
     has_namespace = resource.namespaced or not (paths or resource.custom)
     return {"metadata.name", *(("metadata.namespace",) if has_namespace else ()), *paths}
@@ -77,7 +80,10 @@ def field_paths(resource: Resource) -> list[tuple[str, ...]]:
 
 
 def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
-    """Every selectable field with its value, as text; unset reads as empty, false or 0."""
+    """Return every selectable field of an object with its value as text.
+
+    An unset one reads as empty, false or 0.
+    """
     metadata = obj.get("metadata") or {}
     values = {"metadata.name": metadata.get("name", "")}
     if resource.namespaced:
@@ -92,7 +98,7 @@ def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
 
 
 def unsupported_field(resource: Resource, fields: list[str]) -> str | None:
-    """The apiserver's complaint about the first field that cannot be selected by, if there is one."""
+    """Return the apiserver's error message for the first field that is not selectable, or None."""
     known = supported_fields(resource)
     for name in sorted(fields):
         if name not in known:

@@ -23,7 +23,10 @@ _ITEMS = "[]"
 
 @dataclass(frozen=True, slots=True)
 class Gated:
-    """`with_field`: the field goes only where it has this one. `prunes`: a struct that is left empty goes as well."""
+    """`with_field`: the field goes only where it has this one.
+
+    `prunes`: a struct that is left empty goes as well.
+    """
 
     gate: str
     path: str
@@ -54,7 +57,7 @@ _IN_KINDS: Mapping[str, Sequence[Gated]] = {
 
 
 def drop_disabled(resource: str, new: Object, old: Object | None = None) -> None:
-    """Changes `new`. `resource` is named with its group."""
+    """Remove the fields of disabled feature gates from `new`, in place. `resource` is named with its group."""
     _drop(_IN_KINDS.get(resource, ()), new, old)
     if resource == "pods" or resource in TEMPLATES:
         path = (*TEMPLATES.get(resource, ()), "spec")

@@ -50,7 +50,9 @@ def _create_pod(pod: Object) -> None:
 
 
 def _update_pod_status(new: Object, old: Object) -> None:
-    """Owner references stay: old kubelets send them back mangled."""
+    """Keep a pod's owner references in a status update, since old kubelets mangle them, and fill in
+    its QoS class.
+    """
     metadata, before = new["metadata"], old.get("metadata") or {}
     metadata.pop("ownerReferences", None)
     if "ownerReferences" in before:
@@ -68,8 +70,10 @@ def _only_ephemeral_containers(new: Object, old: Object) -> None:
 
 
 def _only_resources(new: Object, old: Object) -> None:
-    """`pods/resize`: resources and resize policies of containers and resources of the pod, nothing else. Containers
-    that are not the same ones are left for validation to refuse."""
+    """Restrict an update through `pods/resize` to the pod's and containers' resources and the resize policies.
+
+    A different set of containers is left for validation to reject.
+    """
     wanted = new.get("spec") or {}
     _restore_all_but_metadata(new, old)
     spec = dict(old.get("spec") or {})
@@ -91,7 +95,7 @@ def _with_resources(containers: list[Object], wanted: list[Object]) -> list[Obje
 
 
 def _replace(obj: Object, by: Object, key: str) -> None:
-    """Absent there is absent here."""
+    """Copy `key` from `by` to `obj`, or remove it if `by` lacks it."""
     obj.pop(key, None)
     if key in by:
         obj[key] = by[key]
@@ -141,7 +145,9 @@ def _finalize_namespace(new: Object, old: Object) -> None:
 
 
 def _create_job(job: Object) -> None:
-    """Without a selector of its own a job selects by its uid, so that no two jobs share pods."""
+    """Generate a job's selector and pod labels from its uid, unless it has a manual selector, so that no two jobs
+    share pods.
+    """
     spec = job.setdefault("spec", {})
     if spec.get("manualSelector"):
         return
@@ -234,7 +240,7 @@ def _create_claim(claim: Object) -> None:
 
 
 def _create_definition(definition: Object) -> None:
-    """A CustomResourceDefinition starts with its storage version among the stored ones."""
+    """Set a new CustomResourceDefinition's stored versions to its storage version."""
     versions = (definition.get("spec") or {}).get("versions") or ()
     stored = [version.get("name", "") for version in versions if version.get("storage")]
     definition["status"] = {**(definition.get("status") or {}), "storedVersions": stored[:1]}
@@ -255,7 +261,7 @@ def _update_definition_status(new: Object, _: Object) -> None:
 
 
 def _create_api_service(api_service: Object) -> None:
-    """What is served here is available from the start; of what others serve, the checks will tell."""
+    """Mark a new local APIService as available. For a remote one, the availability checks decide."""
     if (api_service.get("spec") or {}).get("service"):
         return
     condition = {

@@ -13,8 +13,10 @@ GUARANTEED, BURSTABLE, BEST_EFFORT = "Guaranteed", "Burstable", "BestEffort"
 
 
 def qos_class(spec: Mapping[str, Any]) -> str:
-    """Guaranteed: every container limits cpu and memory and requests the same. BestEffort: nobody asks
-    for either.
+    """Return a pod's QoS class.
+
+    It is Guaranteed if every container limits CPU and memory and requests the same, BestEffort if none asks for
+    either, and otherwise Burstable.
     """
     if spec.get("resources") is not None:
         holders = [spec["resources"]]

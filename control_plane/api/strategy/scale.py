@@ -11,7 +11,7 @@ Object = dict[str, Any]
 
 
 def to_scale(resource: Resource, obj: Object) -> Object:
-    """`GET …/scale` of a Deployment, ReplicaSet, StatefulSet or ReplicationController."""
+    """Return the Scale of a Deployment, ReplicaSet, StatefulSet or ReplicationController."""
     metadata = obj.get("metadata") or {}
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
@@ -30,7 +30,7 @@ def to_scale(resource: Resource, obj: Object) -> Object:
 
 
 def from_scale(resource: Resource, obj: Object, scale: Object) -> Object:
-    """`obj` with the replicas that `scale` asks for; the rest is shared with `obj`."""
+    """Return a copy of `obj` with the replicas that `scale` asks for. The rest is shared with `obj`."""
     replicas = (scale.get("spec") or {}).get("replicas", 0)
     changed = {**obj, "spec": {**(obj.get("spec") or {}), "replicas": replicas}}
     version = (scale.get("metadata") or {}).get("resourceVersion")

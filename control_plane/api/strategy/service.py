@@ -13,7 +13,7 @@ _WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
 
 def prepare(service: Object) -> None:
-    """clusterIP and the first of clusterIPs are one value spelled twice."""
+    """Fill in a service's `clusterIPs` from `clusterIP`, which is the same value as their first."""
     spec = service.setdefault("spec", {})
     if spec.get("clusterIP") and not spec.get("clusterIPs"):
         spec["clusterIPs"] = [spec["clusterIP"]]
@@ -38,7 +38,7 @@ def prepare_update(new: Object, old: Object) -> None:
 
 
 def _sync_cluster_ips(spec: Object, before: Object) -> None:
-    """Who changes one of the two spellings means both."""
+    """Update `clusterIPs` if only `clusterIP` was changed, since both spell the same value."""
     same_list = spec.get("clusterIPs") == before.get("clusterIPs")
     if spec.get("clusterIP") != before.get("clusterIP") and same_list:
         if spec.get("clusterIP"):
@@ -48,7 +48,7 @@ def _sync_cluster_ips(spec: Object, before: Object) -> None:
 
 
 def _drop_what_the_type_lost(spec: Object, before: Object) -> None:
-    """A value stays only where the user set it himself."""
+    """Drop the fields that a service's new type does not use, unless the user changed them in this update."""
     if _has_cluster_ip(before) and not _has_cluster_ip(spec):
         for key in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"):
             if spec.get(key) == before.get(key):

@@ -27,7 +27,10 @@ _KUBELET_DIRECTORY = re.compile(r"/var/lib/kubelet(/|$)")
 
 
 def in_pod(pod: Object, runtime: str, version: str, is_rootless: bool = False) -> list[Finding]:
-    """`runtime`, its `version` and `is_rootless` describe the pod's node."""
+    """Return the findings about a pod's unsupported fields.
+
+    `runtime`, its `version` and `is_rootless` describe the pod's node.
+    """
     given = [_BY_CRI] if runtime != OWN_RUNTIME else [_ROOTLESS] if is_rootless else []
     if runtime == "containerd" and re.match(r"v?1\.", version):
         given.append(_CONTAINERD_1)
@@ -35,7 +38,10 @@ def in_pod(pod: Object, runtime: str, version: str, is_rootless: bool = False) -
 
 
 def _is_not_of_driver(mount: Object, pod: Object) -> bool:
-    """The agent itself fetches what a storage driver mounts below the kubelet's directory."""
+    """Tell whether a mount is not a host path below the kubelet's directory.
+
+    The agent itself fetches what a storage driver mounts there.
+    """
     volumes = (each for each in pod["spec"].get("volumes") or () if each["name"] == mount["name"])
     return not any(_KUBELET_DIRECTORY.match((each.get("hostPath") or {}).get("path", "")) for each in volumes)
 

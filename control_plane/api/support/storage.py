@@ -134,7 +134,10 @@ def in_class(storage_class: Object) -> list[Finding]:
 
 
 def in_claim(claim: Object) -> list[Finding]:
-    """The binder names a provisioner only on a claim for which it has found no volume."""
+    """Return the findings about a claim that one of our provisioners serves.
+
+    The binder names a provisioner only if it has found no volume.
+    """
     asked = (claim["metadata"].get("annotations") or {}).get("volume.kubernetes.io/storage-provisioner")
     return find(PERSISTENT_VOLUME_CLAIM, claim) if asked in PROVISIONERS else []
 

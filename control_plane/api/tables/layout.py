@@ -79,7 +79,7 @@ _DESCRIPTIONS = {
 
 
 def columns(resource: Resource) -> list[dict[str, Any]]:
-    """Column definitions. They are shared: do not change them."""
+    """Return a resource's column definitions. They are shared and must not be modified."""
     if resource.custom_kind is not None:
         return resource.custom_kind.columns
     return _TABLES.get(resource.group_resource, _DEFAULT)[0]

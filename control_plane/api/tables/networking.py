@@ -94,7 +94,7 @@ def endpoint_slice(obj: Object, now_s: float) -> Cells:
 
 
 def _slice_ports(ports: Sequence[Mapping[str, Any]]) -> str:
-    """Numbers where they are set, else the names."""
+    """Format an EndpointSlice's ports by number, or by name where the number is unset."""
     if not ports:
         return UNSET
     shown = [str(port["port"]) if port.get("port") is not None else port.get("name") or "*" for port in ports]

@@ -78,7 +78,10 @@ def summarize(obj: Object) -> _Summary:
 def _init_containers(
     spec: Mapping[str, Any], status: Mapping[str, Any], summary: _Summary, sidecars: _Summary
 ) -> bool:
-    """Whether one of them is still at it; then it says what to show."""
+    """Add a pod's init containers to its summary, and return whether one is unfinished.
+
+    If so, it sets the reason shown.
+    """
     declared = {c.get("name"): c for c in spec.get("initContainers") or ()}
     for index, container in enumerate(status.get("initContainerStatuses") or ()):
         summary.count(container)

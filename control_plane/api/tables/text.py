@@ -13,7 +13,9 @@ _DAY_H, _YEAR_H = 24, 24 * 365
 
 
 def human_duration(seconds: float) -> str:
-    """At most two units, fewer the longer it is: 119s, 9m59s, 179m, 7h59m, 47h, 7d23h, 729d, 7y364d, 8y."""
+    """Format a duration in at most two units, coarser as it grows: 119s, 9m59s, 179m, 7h59m, 47h, 7d23h, 729d,
+    7y364d, 8y.
+    """
     whole = int(seconds)
     if whole < -1:
         return "<invalid>"
@@ -45,7 +47,7 @@ def _two(big: int, big_unit: str, small: int, small_unit: str) -> str:
 
 
 def age(timestamp: str | None, now_s: float) -> str:
-    """How long ago; `<unknown>` for what has no time."""
+    """Format how long ago a timestamp was, or return `<unknown>` if there is none."""
     then_s = meta.parse_time(timestamp)
     return UNKNOWN if then_s is None else human_duration(now_s - then_s)
 
@@ -63,21 +65,21 @@ def labels(pairs: Mapping[str, str] | None) -> str:
 
 
 def label_selector(selector: Mapping[str, Any] | None) -> str:
-    """An empty selector prints as nothing at all, a missing one as <none>."""
+    """Format a label selector for a table. A missing or empty one is shown as <none>."""
     if selector is None:
         return NONE
     return str(selectors.from_label_selector(selector)) or NONE
 
 
 def container_cells(template: Mapping[str, Any] | None) -> list[str]:
-    """Names and images of the containers of a pod template."""
+    """Return two cells with the names and the images of a pod template's containers."""
     containers = ((template or {}).get("spec") or {}).get("containers") or ()
     names = ",".join(container.get("name", "") for container in containers)
     return [names, ",".join(container.get("image", "") for container in containers)]
 
 
 def first_few(items: Sequence[str], total: int, limit: int = 3) -> str:
-    """`a,b,c + 2 more...`"""
+    """Format the first items of a list and count the rest, as in `a,b,c + 2 more...`."""
     shown = ",".join(items[:limit])
     return f"{shown} + {total - limit} more..." if total > limit else shown
 

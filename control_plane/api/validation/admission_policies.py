@@ -173,7 +173,9 @@ def mutating_policy(obj: Object) -> Errors:
 
 
 def _never_deleted(path: str, match: Mapping[str, Any] | None) -> Errors:
-    """What is deleted cannot be changed."""
+    """Reject the operations that a mutating policy cannot match, such as DELETE: a deleted object cannot be
+    changed.
+    """
     for rule in (match or {}).get("resourceRules") or ():
         for operation in rule.get("operations") or ():
             if operation not in _MUTATED:

@@ -112,7 +112,7 @@ def _source(path: str, key: str, source: Mapping[str, Any]) -> Errors:
 
 
 def _needed_value(path: str, key: str, target: Mapping[str, Any]) -> Errors:
-    """Each source has values that it may be measured by."""
+    """Check that a metric's target has the kind of value that its source needs."""
     value, average = target.get("value"), target.get("averageValue")
     utilization = target.get("averageUtilization")
     where = f"{path}.target"

@@ -48,7 +48,7 @@ def job(obj: Object) -> Errors:
 
 
 def generated_selector(obj: Object) -> Errors:
-    """What tells its pods from those of others is given by the server; who sets it must set the same."""
+    """Check that a job's generated labels and selector, if set by hand, equal what the server would generate."""
     spec, meta = spec_of(obj), obj.get("metadata") or {}
     if spec.get("manualSelector") or spec.get("selector") is None:
         return
@@ -125,7 +125,7 @@ def job_update(new: Object, old: Object) -> Errors:
 
 
 def _at_rest(status: Mapping[str, Any]) -> bool:
-    """A suspended job that has not begun, or that has stopped all its pods."""
+    """Tell whether a job has no active pods, and is suspended or has not started."""
     conditions = status.get("conditions") or ()
     suspended = any(each.get("type") == "Suspended" and each.get("status") == "True" for each in conditions)
     return (suspended or not status.get("startTime")) and not status.get("active")
@@ -136,7 +136,9 @@ _METADATA_STEERING = ("labels", "annotations")
 
 
 def _steered(template: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
-    """The template with what may change while the job has not begun: where its pods go and what they may use."""
+    """Return the template with the changes of `new` that are allowed before a job starts: its pods' placement and
+    resources.
+    """
     spec, wanted = dict(template.get("spec") or {}), new.get("spec") or {}
     _take(spec, wanted, _SPEC_STEERING)
     affinity, other = dict(spec.get("affinity") or {}), wanted.get("affinity") or {}
@@ -179,7 +181,9 @@ def cron_job(obj: Object) -> Errors:
 
 @only_on_create("cronjobs.batch")
 def cron_job_name(obj: Object) -> Errors:
-    """Its jobs are named after it and the minute."""
+    """Check that a cron job's name leaves room for the suffix of its jobs, which are named after it
+    and the minute.
+    """
     name = (obj.get("metadata") or {}).get("name", "")
     if len(name) > _MAX_CRON_NAME:
         yield errors.invalid_value("metadata.name", name, "must be no more than 52 characters")

@@ -148,7 +148,7 @@ def request_update(new: Object, old: Object) -> Errors:
 
 @on_status(REQUESTS)
 def signing(new: Object, old: Object) -> Errors:
-    """A write of the status may set a certificate once, and decides nothing."""
+    """Validate a status write to a signing request. It may set the certificate once, but not approve or deny."""
     yield from _status(new, old)
     for decision in (APPROVED, DENIED):
         before, after = _of_type(old, decision), _of_type(new, decision)
@@ -164,7 +164,7 @@ def signing(new: Object, old: Object) -> Errors:
 
 
 def approval(new: Object, old: Object) -> Errors:
-    """A write of the decision."""
+    """Validate a write to a signing request's approval."""
     yield from _status(new, old)
 
 

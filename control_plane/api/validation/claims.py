@@ -63,7 +63,10 @@ def _size(path: str, requests: Mapping[str, Any]) -> Errors:
 
 
 def _sources(path: str, spec: Spec) -> Errors:
-    """What the volume is filled from: one thing, spelled twice unless it is in another namespace."""
+    """Validate a claim's `dataSource` and `dataSourceRef`.
+
+    They must match, and only the latter may name another namespace.
+    """
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     for key, given in (("dataSource", source), ("dataSourceRef", reference)):
         if given is not None:

@@ -26,7 +26,7 @@ Container = Mapping[str, Any]
 
 
 def all_containers(path: str, spec: Mapping[str, Any], volumes: Mapping[str, Any]) -> Errors:
-    """All of them share one space of names."""
+    """Validate all containers of a pod, whose names must be unique across all kinds."""
     taken: set[str] = set()
     listed, grace_s = spec.get("containers") or [], spec.get("terminationGracePeriodSeconds")
     if not listed:
@@ -51,7 +51,7 @@ def all_containers(path: str, spec: Mapping[str, Any], volumes: Mapping[str, Any
 
 
 def only_in_pods(path: str, spec: Mapping[str, Any]) -> Errors:
-    """What a template may say, and a pod not."""
+    """Check the container rules that apply to pods but not to templates."""
     for where, container in each_container(path, spec):
         image = container.get("image", "")
         if image != image.strip():

@@ -43,7 +43,7 @@ def driver_name(path: str, name: str) -> Errors:
 
 
 def parameters(path: str, given: Mapping[str, str], may_be_empty: bool) -> Errors:
-    """What a class hands to its driver."""
+    """Validate the parameters that a class passes to its driver."""
     if not given and not may_be_empty:
         yield errors.required(path, "must contain at least one key/value pair")
     if len(given) > _MAX_PARAMETERS:
@@ -141,7 +141,10 @@ def _topology_keys(path: str, keys: list[str]) -> Errors:
 
 @on_update(f"csinodes.{_GROUP}")
 def csi_node_update(new: Object, old: Object) -> Errors:
-    """A driver may come and go; how many volumes it takes may change; the rest may not."""
+    """Validate an update of a CSINode.
+
+    Drivers may be added or removed and their volume limits changed, but nothing else.
+    """
     had = {driver.get("name"): driver for driver in spec_of(old).get("drivers") or ()}
     for driver in spec_of(new).get("drivers") or ():
         before = had.get(driver.get("name"))
@@ -191,7 +194,10 @@ def volume_attachment(obj: Object) -> Errors:
 
 
 def _inline(path: str, spec: Mapping[str, Any]) -> Errors:
-    """What a pod names itself, spelled like a persistent volume: its driver and nothing about a claim."""
+    """Validate a pod's inline volume written as a persistent volume's spec.
+
+    It needs a CSI driver and nothing about a claim.
+    """
     for key in _NOT_INLINE:
         if spec.get(key) is not None:
             yield errors.forbidden_field(

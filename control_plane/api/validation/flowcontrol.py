@@ -88,7 +88,9 @@ def _fixed(name: str, spec: Object, mandatory: Sequence[Object]) -> Errors:
 
 
 def _comparable(name: str, spec: Object) -> Object:
-    """The exempt level's shares are its administrator's."""
+    """Return a spec to compare with the mandatory one, ignoring the exempt level's shares, which an administrator
+    may set.
+    """
     if name != EXEMPT:
         return spec
     wanted: Object = next(each["spec"] for each in mandatory_levels() if each["metadata"]["name"] == EXEMPT)
@@ -231,7 +233,7 @@ def _paths(urls: Sequence[str], path: str) -> Errors:
 
 
 def _listed(values: Sequence[Any], path: str, why: str, what: str) -> Errors:
-    """At least one; a star stands alone."""
+    """Check that a list has at least one value, and that a star is its only one."""
     if not values:
         yield errors.required(path, why)
     elif "*" in values and len(values) > 1:

@@ -22,7 +22,7 @@ _GRACE = "terminationGracePeriodSeconds"
 
 
 def probes_and_hooks(path: str, container: Mapping[str, Any], grace_s: int | None) -> Errors:
-    """`grace_s`: how long the pod has to end."""
+    """Validate a container's probes and lifecycle hooks. `grace_s` is the pod's termination grace period."""
     for moment in ("postStart", "preStop"):
         hook = (container.get("lifecycle") or {}).get(moment)
         if hook is not None:
@@ -83,7 +83,7 @@ def _http(path: str, action: Mapping[str, Any]) -> Errors:
 
 
 def port(path: str, value: int | str) -> Errors:
-    """A port by number or by name."""
+    """Validate a port given by number or by name."""
     if isinstance(value, str):
         yield from problems(path, value, names.port_name(value))
     else:

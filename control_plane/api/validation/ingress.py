@@ -123,7 +123,7 @@ def _service(path: str, service: Mapping[str, Any]) -> Errors:
 
 
 def _reference(path: str, reference: Mapping[str, Any]) -> Errors:
-    """To something of this namespace or of none."""
+    """Validate a reference to an object that is in the same namespace or cluster-scoped."""
     if (group := reference.get("apiGroup")) is not None:
         yield from problems(f"{path}.apiGroup", group, names.dns_subdomain(group))
     for key in ("kind", "name"):

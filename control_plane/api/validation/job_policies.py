@@ -233,5 +233,5 @@ def _managed_by(path: str, value: str) -> Errors:
 
 
 def _quoted(values: tuple[str, ...]) -> str:
-    """As Go prints a list of strings."""
+    """Format a list of strings as Go prints it."""
     return f"[{' '.join(errors.quote(value) for value in values)}]"

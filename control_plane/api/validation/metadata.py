@@ -61,7 +61,10 @@ _PREFIX_CHECKED_ONCE = {  # an update may give these any generateName that fits 
 
 
 def validate(resource: Resource, obj: Object, updated: str | None = None) -> Errors:
-    """`updated` is the subresource of an update, "" for the object itself, and None for a create."""
+    """Validate an object's metadata.
+
+    `updated` is the subresource of an update, "" for the object itself, and None for a create.
+    """
     metadata: dict[str, Any] = obj.get("metadata") or {}
     rule = NAME_RULES.get(resource.group_resource, names.dns_subdomain)
     if prefix := metadata.get("generateName"):
@@ -165,14 +168,14 @@ def _finalizers(finalizers: list[str]) -> Errors:
 
 
 def finalizers_known(obj: Object) -> Errors:
-    """For kinds of Kubernetes itself a name without a domain must be one of its own."""
+    """Check that each finalizer without a domain is one of Kubernetes' own, as built-in kinds require."""
     for index, name in enumerate((obj.get("metadata") or {}).get("finalizers") or ()):
         if "/" not in name and name not in (*STANDARD_FINALIZERS, _ORPHAN, _FOREGROUND):
             yield errors.invalid_value(f"metadata.finalizers[{index}]", name, NO_FINALIZER)
 
 
 def _managed_fields(entries: Iterable[dict[str, Any]]) -> Errors:
-    """A client may send them."""
+    """Validate the managedFields entries, which a client may send."""
     for index, entry in enumerate(entries):
         path = f"metadata.managedFields[{index}]"
         operation, type_ = entry.get("operation", ""), entry.get("fieldsType", "")
@@ -190,7 +193,7 @@ def _managed_fields(entries: Iterable[dict[str, Any]]) -> Errors:
 
 
 def label_selector(path: str, selector: dict[str, Any] | None) -> Errors:
-    """A LabelSelector anywhere in a spec."""
+    """Validate a LabelSelector anywhere in a spec."""
     if not selector:
         return
     yield from labels(f"{path}.matchLabels", selector.get("matchLabels"))

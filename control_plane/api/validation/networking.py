@@ -69,8 +69,10 @@ def _app_protocol(path: str, port: Mapping[str, Any]) -> Errors:
 
 
 def address(path: str, text: str, on_loopback: bool = True) -> Errors:
-    """Nothing can be served from some addresses. Those of the loopback can by pods: on a node without namespaces they
-    have them."""
+    """Reject the addresses from which nothing can be served.
+
+    With `on_loopback`, loopback addresses pass: pods have them on a node without namespaces.
+    """
     if found := names.ip(text):
         yield from problems(path, text, found)
         return
@@ -253,7 +255,7 @@ def service_cidr(obj: Object) -> Errors:
 
 @on_update("servicecidrs.networking.k8s.io")
 def service_cidr_update(new: Object, old: Object) -> Errors:
-    """A second family may be added; nothing else may change."""
+    """Validate an update of a ServiceCIDR. A second family may be added, but nothing else may change."""
     ranges, before = spec_of(new).get("cidrs") or [], spec_of(old).get("cidrs") or []
     if len(ranges) != len(before) and (len(before), len(ranges)) != (1, 2):
         yield errors.invalid_value("spec.cidrs", ranges, IMMUTABLE)

@@ -31,7 +31,9 @@ def key(path: str, name: str) -> Iterator[str]:
 
 
 def term(path: str, chosen: Mapping[str, Any], is_preferred: bool = False) -> Iterator[str]:
-    """A preference may ask for a value that no label can have: it is worth a word."""
+    """Yield the warnings about a node selector term's keys and, in a preference, about values that no label can
+    have.
+    """
     for index, expression in enumerate(chosen.get("matchExpressions") or ()):
         where = f"{path}.matchExpressions[{index}]"
         yield from key(f"{where}.key", expression.get("key", ""))

@@ -80,8 +80,10 @@ def spread(path: str, constraints: list[Mapping[str, Any]]) -> Errors:
 
 
 def _label_keys(path: str, owner: Mapping[str, Any]) -> Errors:
-    """`matchLabelKeys` and `mismatchLabelKeys`. When a pod is validated its selector has them merged in, at the end: what
-    it selected by before is there twice."""
+    """Validate `matchLabelKeys` and `mismatchLabelKeys`.
+
+    By now they are merged into the end of a pod's selector, so a key that the selector had before occurs twice.
+    """
     selector = owner.get("labelSelector")
     match, mismatch = (owner.get(field) or [] for field in ("matchLabelKeys", "mismatchLabelKeys"))
     for field, keys in (("matchLabelKeys", match), ("mismatchLabelKeys", mismatch)):
@@ -151,7 +153,7 @@ def _pod_term(path: str, term: Mapping[str, Any]) -> Errors:
 
 
 def _node_fields(path: str, term: Mapping[str, Any]) -> Errors:
-    """A node can be named, and nothing else of it."""
+    """Validate a term's `matchFields`, which can select only by the node's name."""
     for index, requirement in enumerate(term.get("matchFields") or ()):
         where, key = f"{path}.matchFields[{index}]", requirement.get("key", "")
         operator, values = requirement.get("operator", ""), requirement.get("values") or []
@@ -168,7 +170,7 @@ def _node_fields(path: str, term: Mapping[str, Any]) -> Errors:
 
 
 def node_selector(path: str, selector: Mapping[str, Any]) -> Errors:
-    """What nodes have to be like. Preferences may ask for values that no label can have; this may not."""
+    """Validate a required node selector. Unlike a preference, it may not ask for values that no label can have."""
     terms = selector.get("nodeSelectorTerms") or []
     if not terms:
         yield errors.required(f"{path}.nodeSelectorTerms", "must have at least one node selector term")

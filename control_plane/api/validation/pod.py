@@ -134,7 +134,7 @@ def _names(path: str, spec: Mapping[str, Any]) -> Errors:
 
 
 def _host_name(path: str, value: str, spec: Mapping[str, Any]) -> Errors:
-    """What the kernel is told (KEP 4762)."""
+    """Validate a pod's override of the host name that the kernel gets (KEP 4762)."""
     for key in ("setHostnameAsFQDN", "hostNetwork"):
         if spec.get(key):
             yield errors.forbidden_field(path, f"may not be specified when {key} is true")
@@ -187,7 +187,7 @@ def _searches(path: str, searches: list[str]) -> Errors:
 
 
 def _host_users(path: str, spec: Mapping[str, Any]) -> Errors:
-    """A user namespace of its own goes with no other namespace of the host's, and with no bare device."""
+    """Check that a pod with its own user namespace uses no host namespace and no raw block device."""
     if spec.get("hostUsers") is not False:
         return
     for key, shown in (("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC")):

@@ -58,7 +58,7 @@ def _apparmor(path: str, container: str, value: str, spec: Spec) -> Errors:
 
 
 def contradictions(root: str, given: Annotations, spec: Spec) -> Errors:
-    """Where a new pod says one thing by annotation and another one by field. AppArmor's field may be the pod's."""
+    """Reject a new pod whose profile annotations contradict its fields. AppArmor's field may be the pod's own."""
     seccomp, apparmor = "seccompProfile", "appArmorProfile"
     yield from _contradiction(root, _field(spec, seccomp), "seccomp", given.get(SECCOMP_POD))
     for path, container in each_container(root, spec):

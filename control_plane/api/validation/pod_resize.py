@@ -93,13 +93,13 @@ def _removed(path: str, container: Spec, was: Spec) -> Errors:
 
 
 def _rest(container: Spec) -> dict[str, Any]:
-    """All of it that may not change."""
+    """Return the parts of a container that a resize must not change."""
     kept = {key: value for key, value in container.items() if key != "resources"}
     return {**kept, "resources": _not_resizable(container.get("resources") or {})}
 
 
 def _not_resizable(asked: Mapping[str, Any]) -> dict[str, Any]:
-    """Quantities by value: `1` and `1000m` are the same."""
+    """Return the resources that cannot be resized, parsed so that `1` and `1000m` compare equal."""
     amounts = {
         kind: {name: amount for name, amount in parse(asked.get(kind)).items() if name not in _RESIZABLE}
         for kind in ("requests", "limits")

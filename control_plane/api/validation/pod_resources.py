@@ -30,7 +30,7 @@ def pod_level(path: str, spec: Spec) -> Errors:
 
 
 def _consistent(path: str, spec: Spec) -> Errors:
-    """The whole is no less than its parts."""
+    """Check that the pod-level resources are no less than those of the containers."""
     for kind in ("requests", "limits"):
         whole = of_pod_level(spec, kind)
         together = of_containers(spec, partial(of_container, kind=kind))

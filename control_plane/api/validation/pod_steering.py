@@ -34,7 +34,7 @@ def narrower(spec: Spec, before: Spec) -> Errors:
 
 
 def as_before(spec: Spec, before: Spec) -> dict[str, Any]:
-    """The new spec with everything put back that may have been narrowed."""
+    """Return the new spec with the old node selector and node affinity, which an update may narrow."""
     same = dict(spec)
     affinity = dict(spec.get("affinity") or {})
     for holder, was, key in (
@@ -55,7 +55,10 @@ def _terms(spec: Spec) -> list[Spec]:
 
 
 def _adds(term: Spec, before: Spec) -> bool:
-    """A term of nothing selects nothing: what is added to it would select more."""
+    """Tell whether a term only adds requirements to the old one.
+
+    An empty term selects nothing, so it must stay empty.
+    """
     lists = [(term.get(key) or [], before.get(key) or []) for key in ("matchExpressions", "matchFields")]
     if not any(had for _, had in lists):
         return not any(now for now, _ in lists)

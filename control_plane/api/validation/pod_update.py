@@ -75,7 +75,7 @@ def _gates(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
 
 
 def _neutral(spec: dict[str, Any], before: dict[str, Any]) -> dict[str, Any]:
-    """The new spec with everything that may change put back."""
+    """Return the new spec with the old values of all fields that may change."""
     same = dict(spec)
     for key in ("containers", "initContainers"):
         if key in spec:
@@ -96,7 +96,7 @@ def _restore(same: dict[str, Any], before: dict[str, Any], key: str) -> None:
 
 
 def _difference(spec: dict[str, Any], before: dict[str, Any]) -> str:
-    """The fields that changed, old and new."""
+    """Format the fields that changed but must not, with their old and new values."""
     same = _neutral(spec, before)
     changed = sorted(key for key in same.keys() | before.keys() if same.get(key) != before.get(key))
     lines = [
@@ -107,7 +107,7 @@ def _difference(spec: dict[str, Any], before: dict[str, Any]) -> str:
 
 
 def ephemeral_containers(new: Object, old: Object) -> Errors:
-    """They are added, never changed or taken away."""
+    """Validate an update of ephemeral containers, which may be added but never changed or removed."""
     if pod_annotations.MIRROR in meta.annotations(old):
         yield errors.forbidden_field("[]", "static pods do not support ephemeral containers")
         return

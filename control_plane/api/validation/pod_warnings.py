@@ -41,7 +41,7 @@ _BYTES = ("memory", "ephemeral-storage")
 
 
 def of_pod(path: str, metadata: Mapping[str, Any], spec: Spec) -> Iterator[str]:
-    """`path` leads to the template; "" is a pod itself."""
+    """Yield the warnings about a pod or a template. `path` leads to the template, and is "" for a pod."""
     annotations = metadata.get("annotations") or {}
     if any(key in _OLD_ANNOTATIONS or key.startswith(_PROFILE_ANNOTATIONS) for key in annotations):
         return _of_pod(path, spec, annotations)
@@ -91,7 +91,7 @@ def _annotations(path: str, annotations: Mapping[str, str]) -> Iterator[str]:
 def _old_profiles(
     path: str, annotations: Mapping[str, str], spec: Spec, containers: Containers, in_template: bool
 ) -> Iterator[str]:
-    """Profiles by annotation, where no field says the same."""
+    """Warn of seccomp and AppArmor profiles that are set by annotation, where no field says the same."""
     context = spec.get("securityContext") or {}
     if SECCOMP_POD in annotations and context.get("seccompProfile") is None:
         yield f"{path}[{SECCOMP_POD}]: {_SECCOMP_WORDS}"
@@ -145,7 +145,7 @@ def _addresses(path: str, spec: Spec) -> Iterator[str]:
 
 
 def address(path: str, text: str) -> Iterator[str]:
-    """One IPv6 address has many spellings, and some programs compare them as text."""
+    """Warn of an IPv6 address that is not in canonical form, since some programs compare addresses as text."""
     wanted = "" if names.ip(text) else str(ip_address(text))
     if wanted and wanted != text:
         shown = f"{errors.quote(text)} should be in RFC 5952 canonical format ({errors.quote(wanted)})"
@@ -189,7 +189,7 @@ def _container(path: str, container: Spec) -> Iterator[str]:
 
 
 def fractional(path: str, resources: Mapping[str, Any], name: str) -> Iterator[str]:
-    """A part of a byte."""
+    """Warn of a request or a limit that has a fraction of a byte."""
     for side in ("limits", "requests"):
         yield from _fractions(f"{path}.{side}", resources.get(side) or {}, (name,))
 
@@ -203,7 +203,7 @@ def _fractions(path: str, amounts: Mapping[str, Any], names: tuple[str, ...]) ->
 
 
 def _ports(containers: Containers) -> Iterator[str]:
-    """Ports of all containers are those of one address."""
+    """Warn of duplicate and overlapping ports across all containers, which share one address."""
     listed = [
         (f"{path}.ports[{index}]", port)
         for path, container in containers

@@ -60,15 +60,17 @@ def on_status(*group_resources: str) -> Callable[[UpdateRule], UpdateRule]:
 
 
 def newly_wrong(rule: CreateRule, new: Object, old: Object) -> Errors:
-    """What the rule finds in the new object and not in the old one: what was accepted once, under whatever rules,
-    does not stand in the way of other changes."""
+    """Yield the errors that a rule finds in the new object but not in the old one.
+
+    What was once accepted, under whatever rules, does not block other changes.
+    """
     if found := list(rule(new)):
         known = {str(each) for each in rule(old)}
         yield from (each for each in found if str(each) not in known)
 
 
 def problems(path: str, value: str | int, found: Iterable[str]) -> Errors:
-    """Each complaint about one value."""
+    """Yield an invalid-value error for each problem found with a value."""
     for problem in found:
         yield errors.invalid_value(path, value, problem)
 
@@ -79,13 +81,16 @@ def not_negative(path: str, value: int | None) -> Errors:
 
 
 def immutable(path: str, new: Any, old: Any) -> Errors:
-    """Empty is the same as unset; a zero or false that is there was a pointer, and is a value."""
+    """Yield an error if an immutable value changed.
+
+    Empty equals unset, but a zero or false that is present was a pointer and counts as a value.
+    """
     if new != old and (new or old or 0 in (new, old)):
         yield errors.invalid_value(path, new, IMMUTABLE)
 
 
 def one_of(path: str, value: str | None, valid: Iterable[str]) -> Errors:
-    """An enumeration; unset is an error as well."""
+    """Yield an error unless a value is one of `valid`. An unset value is an error too."""
     if value not in (known := list(valid)):
         yield errors.required(path) if not value else errors.not_supported(path, value, known)
 
@@ -128,7 +133,7 @@ def dig(obj: Any, *path: str) -> Any:
 
 
 def each_container(path: str, spec: Object) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """All of a pod, each with where it stands."""
+    """Yield each container of a pod, including init and ephemeral ones, with its field path."""
     for key in ("containers", "initContainers", "ephemeralContainers"):
         for index, container in enumerate(spec.get(key) or ()):
             yield f"{path}.{key}[{index}]", container

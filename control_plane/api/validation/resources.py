@@ -50,7 +50,7 @@ def pod_level_name(path: str, name: str) -> Errors:
 
 
 def requirements(path: str, resources: Mapping[str, Any], known: NameRule = container_name) -> Errors:
-    """`known` validates the name of a resource."""
+    """Validate resource requests and limits. `known` validates the name of a resource."""
     limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
     for name, amount in limits.items():
         yield from known(f"{path}.limits[{name}]", name)
@@ -85,7 +85,10 @@ def _is_native(name: str) -> bool:
 
 
 def is_extended(name: str) -> bool:
-    """What devices offer; its name must fit into a quota's."""
+    """Tell whether a name is that of an extended resource, such as devices offer.
+
+    It must also fit into a quota's name.
+    """
     return (
         not _is_native(name) and not name.startswith("requests.") and not names.label_key(f"requests.{name}")
     )
@@ -104,7 +107,7 @@ def quantity(path: str, name: str, amount: Any) -> Errors:
 
 
 def _pages(path: str, name: str, amount: Any) -> Errors:
-    """Whole pages of the size that the name tells."""
+    """Check that an amount of huge pages is a whole multiple of the page size in its name."""
     if not name.startswith(HUGE_PAGES):
         return
     size = parse_or_zero(name.removeprefix(HUGE_PAGES)).nanos

@@ -78,7 +78,7 @@ def of_container(path: str, context: Context, spec: Mapping[str, Any]) -> Errors
 
 
 def of_system(path: str, spec: Mapping[str, Any]) -> Errors:
-    """What goes with `spec.os`, where that says anything."""
+    """Validate `spec.os`, and reject the fields that do not apply to that operating system."""
     system = spec.get("os")
     if system is None:
         return
@@ -106,7 +106,7 @@ def _only_linux_has(path: str, spec: Mapping[str, Any]) -> Errors:
 
 
 def _contexts(path: str, spec: Mapping[str, Any]) -> Iterator[tuple[str, Context]]:
-    """The pod's, then those of its containers."""
+    """Yield the pod's security context and then its containers', each with its field path."""
     yield f"{path}.securityContext", spec.get("securityContext") or {}
     for where, container in each_container(path, spec):
         yield f"{where}.securityContext", container.get("securityContext") or {}

@@ -187,7 +187,7 @@ def _of_their_families(path: str, given: list[str], families: list[str]) -> Erro
 
 
 def _source_ranges(spec: Mapping[str, Any], kind: str, annotations: Mapping[str, str]) -> Errors:
-    """Blanks around them are part of the API."""
+    """Validate a load balancer's source ranges. The API allows blanks around them."""
     ranges, annotated = spec.get("loadBalancerSourceRanges") or (), annotations.get(_RANGES_ANNOTATION)
     path = "spec.LoadBalancerSourceRanges" if ranges else f"metadata.annotations[{_RANGES_ANNOTATION}]"
     if (ranges or annotated is not None) and kind != "LoadBalancer":
@@ -226,7 +226,10 @@ def _policies(spec: Mapping[str, Any], kind: str) -> Errors:
 
 @on_update("services")
 def service_update(new: Object, old: Object) -> Errors:
-    """An address, once given, stays as long as the type has one; a second may come and go."""
+    """Validate an update of a service.
+
+    Its first address stays for as long as its type has one; a second may be added or removed.
+    """
     spec, before = spec_of(new), spec_of(old)
     if "ExternalName" not in (spec.get("type"), before.get("type")):
         if not (_headless(spec) and _headless(before)):

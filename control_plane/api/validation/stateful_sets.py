@@ -90,7 +90,9 @@ def _strategy(path: str, strategy: Mapping[str, Any]) -> Errors:
 
 
 def _as_of_a_pod(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """The template as its pods will be: claims are volumes by their names, and each gets a host name of its own."""
+    """Return a StatefulSet's template as its pods will be, with claims as volumes and without the host name that
+    each gets.
+    """
     template = dict(spec.get("template") or {})
     pod = {key: value for key, value in (template.get("spec") or {}).items() if key not in _IDENTITY}
     claimed = {dig(each, "metadata", "name") or "": each for each in spec.get("volumeClaimTemplates") or ()}

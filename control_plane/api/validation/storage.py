@@ -106,7 +106,10 @@ def _is_same_affinity(new: Any, old: Any, key: str = "") -> bool:
 
 
 def _fixed_source(spec: Mapping[str, Any], before: Mapping[str, Any]) -> dict[str, Any]:
-    """How a driver's volume grows can be told later, once."""
+    """Return the part of a volume's source that must not change.
+
+    A CSI volume's expansion secret may be set later, once.
+    """
     source = {
         key: value for key, value in spec.items() if isinstance(value, dict) and key not in _NOT_SOURCES
     }
@@ -183,8 +186,10 @@ def _allocated_name(path: str, name: str) -> Errors:
 def _claimed(
     claim: Object, before: Mapping[str, Any], like: Mapping[str, Any] | None = None
 ) -> dict[str, Any]:
-    """What a claim may not change. A volume and a class may be filled in once; a bound claim may grow and change the
-    attributes of its volume."""
+    """Return the part of a claim's spec that must not change.
+
+    The volume and the class may be filled in once, and a bound claim may grow and change its attributes class.
+    """
     spec = {**spec_of(claim), **both_sources(spec_of(claim))}
     for key in ("dataSource", "dataSourceRef"):
         if spec.get(key) is not None:

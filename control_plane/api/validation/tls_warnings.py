@@ -12,7 +12,7 @@ _CERTIFICATE, _KEY = "CERTIFICATE", "PRIVATE KEY"
 
 
 def key_pair_problem(data: Mapping[str, str]) -> str:
-    """`data` as a secret has it; "" when all is well."""
+    """Return what is wrong with the key pair in a TLS secret's `data`, or "" if nothing is."""
     certificate, key = (_text(data.get(name)) for name in ("tls.crt", "tls.key"))
     labels = _labels(certificate)
     if _CERTIFICATE not in labels:

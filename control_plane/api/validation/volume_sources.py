@@ -83,7 +83,7 @@ _RESERVED = (".kubernetes.io", ".k8s.io")
 
 
 def source(path: str, kind: str, given: Source, volume: str | None = None) -> Errors:
-    """`volume`: the name of the persistent volume that it belongs to; None in a pod."""
+    """Validate a volume source. `volume` is the name of its persistent volume, or None in a pod."""
     if kind == "gcePersistentDisk":  # upstream's errors still have its first name
         path = f"{path.removesuffix(kind)}persistentDisk"
     for key in _REQUIRED.get(kind, ()):
@@ -186,7 +186,7 @@ def _flex_volume(path: str, given: Source, volume: str | None) -> Errors:
 
 
 def _secret(path: str, given: Source, volume: str | None) -> Errors:
-    """That of a persistent volume says in which namespace it is."""
+    """Validate a volume source's secret reference. That of a persistent volume must name its namespace."""
     secret = given.get("secretRef")
     if secret is not None:
         for key in ("name",) if volume is None else ("name", "namespace"):

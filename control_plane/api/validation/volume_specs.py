@@ -42,7 +42,7 @@ def sources(path: str, spec: Mapping[str, Any], name: str) -> Errors:
 
 
 def _attributes(path: str, spec: Mapping[str, Any]) -> Errors:
-    """The class of a volume's attributes is something that its driver knows."""
+    """Validate a volume's attributes class, which needs a CSI driver."""
     name = spec.get("volumeAttributesClassName")
     if name is None:
         return

@@ -112,7 +112,7 @@ def _items(path: str, items: list[Mapping[str, Any]]) -> Errors:
 
 
 def _target(path: str, value: str) -> Errors:
-    """Names that begin with two points are the volume's own."""
+    """Validate a file's path in a volume. Names that begin with two dots are reserved for the volume itself."""
     yield from relative_path(path, value)
     if value.startswith("..") and not value.startswith("../"):
         yield errors.invalid_value(path, value, "must not start with '..'")
@@ -156,7 +156,10 @@ def _projected(path: str, source: Mapping[str, Any]) -> Errors:
 
 
 def _targets(kind: str, part: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """The paths that it names, and what is blamed when they are taken. (A token's path is not looked at.)"""
+    """Yield each path that a projected source writes, with the name to report if it is taken.
+
+    A token's path is not checked.
+    """
     if kind == "clusterTrustBundle":
         yield part.get("path", ""), part.get("path", "")
     for item in part.get("items") or ():
@@ -195,7 +198,7 @@ def _projection(path: str, kind: str, part: Mapping[str, Any], volume_path: str)
 
 
 def _trust(path: str, part: Mapping[str, Any]) -> Errors:
-    """A bundle by its name, or all of a signer's."""
+    """Validate a trust bundle projection, which selects one bundle by name or the bundles of a signer."""
     name, signer, selector = part.get("name"), part.get("signerName"), part.get("labelSelector")
     if name is not None and signer is not None:
         why = "only one of name and signerName may be used"
@@ -212,7 +215,7 @@ def _trust(path: str, part: Mapping[str, Any]) -> Errors:
 
 
 def only_in_pods(path: str, spec: Mapping[str, Any], pod: str) -> Errors:
-    """What depends on the pod's own name and account, which a template does not have."""
+    """Check the volume rules that depend on the pod's own name and service account, which a template lacks."""
     listed = spec.get("volumes") or []
     made = {f"{pod}-{each.get('name', '')}" for each in listed if each.get("ephemeral") is not None}
     for index, volume in enumerate(listed):

@@ -64,13 +64,16 @@ def warnings(resource: Resource, obj: Object, old: Object | None = None) -> list
 
 
 def for_read(resource: Resource) -> list[str]:
-    """A deprecated kind says so whenever it is asked for."""
+    """Return the deprecation warning for any request for a deprecated kind."""
     name = resource.group_resource
     return [_DEPRECATED_KINDS[name]] if name in _DEPRECATED_KINDS else []
 
 
 def _is_new_generation(name: str, obj: Object, old: Object) -> bool:
-    """A DaemonSet counts the generations of its template apart."""
+    """Tell whether an update raised the generation.
+
+    A DaemonSet never counts, since it counts its template's generations separately.
+    """
     now, before = ((each.get("metadata") or {}).get("generation") for each in (obj, old))
     return now != before and name != "daemonsets.apps"
 
@@ -93,7 +96,10 @@ def _annotation(obj: Object, key: str) -> bool:
 
 
 def _finalizers(obj: Object, old: Object) -> Iterator[str]:
-    """New ones of a custom resource; a built-in kind refuses what it does not know."""
+    """Warn of a custom resource's new finalizers that have no domain path.
+
+    A built-in kind rejects those instead.
+    """
     now, before = (set((each.get("metadata") or {}).get("finalizers") or ()) for each in (obj, old))
     for name in sorted(now - before - _FINALIZERS):
         if "/" not in name:

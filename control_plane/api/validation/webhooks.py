@@ -192,7 +192,7 @@ def _resources(path: str, resources: Sequence[str]) -> Errors:
 
 
 def match_conditions(path: str, conditions: Sequence[Mapping[str, Any]]) -> Errors:
-    """That the expressions compile is seen to by admission."""
+    """Validate match conditions. Admission checks that their expressions compile."""
     if len(conditions) > _MAX_CONDITIONS:
         yield errors.too_many(path, len(conditions), _MAX_CONDITIONS)
     taken: set[str] = set()

@@ -22,7 +22,7 @@ _ON_HOST = "hostNetwork must be true if pod contains any hostProcess containers"
 
 
 def options(path: str, given: Mapping[str, Any] | None) -> Errors:
-    """`windowsOptions` of a pod or a container."""
+    """Validate the `windowsOptions` of a pod or a container."""
     if given is None:
         return
     if (name := given.get("gmsaCredentialSpecName")) is not None:
@@ -40,7 +40,7 @@ def options(path: str, given: Mapping[str, Any] | None) -> Errors:
 
 
 def _user_problems(name: str) -> list[str]:
-    """`DOMAIN\\user` or `user`."""
+    """Return what is wrong with a Windows user name, which is `user`, or `DOMAIN`, a backslash and `user`."""
     if not name:
         return [" cannot be an empty string"]
     if _CONTROL.search(name):
@@ -65,7 +65,9 @@ def _user_problems(name: str) -> list[str]:
 
 
 def host_processes(path: str, spec: Mapping[str, Any]) -> Errors:
-    """Containers that are processes of their node are among themselves, on its network."""
+    """Check that a pod's containers are all host processes or none are, and that host processes use the host's
+    network.
+    """
     of_pod = dig(spec, "securityContext", "windowsOptions", "hostProcess")
     on_host = []
     for where, container in each_container(path, spec):

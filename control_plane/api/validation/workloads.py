@@ -47,7 +47,7 @@ _OWNERS = {"deployment": "ReplicaSet", "daemonset": "DaemonSet", "statefulset": 
 
 
 def _for_ever(owner: str, pod: Mapping[str, Any]) -> Errors:
-    """What ends would be made again and again."""
+    """Check that a workload's pods run for ever, since one that ends would be recreated again and again."""
     if pod.get("restartPolicy") not in (None, "", "Always"):
         yield errors.not_supported("spec.template.spec.restartPolicy", pod["restartPolicy"], ("Always",))
     if pod.get("activeDeadlineSeconds") is not None:
@@ -79,7 +79,7 @@ def at_most_all(path: str, value: int | str | None) -> Errors:
 
 
 def is_zero(value: int | str | None) -> bool:
-    """A text that is neither a percentage nor a number counts as zero."""
+    """Tell whether a number or a percentage is zero. Any other text counts as zero too."""
     if isinstance(value, str):
         digits = value.removesuffix("%")
         return not (digits.isascii() and digits.isdecimal() and digits.strip("0"))
