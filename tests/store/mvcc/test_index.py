@@ -70,3 +70,13 @@ def test_a_log_that_drops_nothing_keeps_its_hashes() -> None:
     before = (log.base_hash, log.last_hash, len(log))
     log.drop_first(0)
     assert (log.base_hash, log.last_hash, len(log)) == before
+
+
+def test_changes_that_are_added_together_hash_as_they_do_one_by_one() -> None:
+    records = [Record(b"k", b"v%d" % revision, 5, revision, revision - 4) for revision in (5, 6, 7)]
+    one_by_one, together = RevisionLog(), RevisionLog()
+    for each in records:
+        one_by_one.append(each)
+    for part in ([], records[:2], [], records[2:]):
+        together.extend(part, together.checksums(part))
+    assert (together.last_hash, together.last_revision) == (one_by_one.last_hash, 7)
