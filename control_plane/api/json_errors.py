@@ -49,7 +49,7 @@ def no_object(raw: bytes) -> str:
 
 
 class _NoNumber(Exception):
-    """Python reads NaN and Infinity."""
+    """The text has NaN or Infinity, which Python reads but JSON does not allow."""
 
 
 def _refuse(name: str) -> None:

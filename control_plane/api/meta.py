@@ -177,7 +177,7 @@ def parse_time(text: str | None) -> float | None:
 def nested(obj: Any, *path: str, default: Any = None) -> Any:
     """Return the value at a path, as in `nested(pod, "spec", "nodeName")`, or `default` if any step is unset."""
     for step in path:
-        # the second question costs ten times the first
+        # The isinstance check costs ten times as much as the type check, so it comes second.
         if type(obj) is not dict and not isinstance(obj, Mapping):
             return default
         obj = obj.get(step)

@@ -33,7 +33,10 @@ Object = dict[str, Any]
 
 
 class KubeletClient:
-    """`context` None: no client certificate was configured, and nodes cannot be asked."""
+    """A client for the nodes' kubelet APIs.
+
+    `context` is None if no client certificate is configured; then no node can be reached.
+    """
 
     def __init__(
         self,

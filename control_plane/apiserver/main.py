@@ -128,7 +128,7 @@ async def _follow_members(server: Server, file: Path) -> None:
             if set(urls := file.read_text().split()) != set(server.client.endpoints):
                 server.client.set_endpoints(urls)
                 log.info("the store has other members", store=",".join(urls))
-        # The first is this machine's, whose calls do not wait when another machine is lost.
+        # The first member is this machine's, so calls to it do not stall when another machine is lost.
         await server.client.return_to_first(MEMBERS_INTERVAL_S / 2)
         await tick(MEMBERS_INTERVAL_S)
 

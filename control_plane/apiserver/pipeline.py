@@ -307,7 +307,8 @@ def status_error(error: Exception) -> StatusError:
         case TooManyRequests():
             return errors.too_many_requests("the store is busy, please try again later")
         case Unavailable():
-            # Certainly not applied: clients may send it again, and client-go does when told when.
+            # The write was certainly not applied, so clients may send it again. client-go does so if it gets
+            # Retry-After.
             return errors.service_unavailable(f"the store is not available: {error}", retry_after_s=1)
         case OutcomeUnknown():
             # No Retry-After: a client that blindly repeats a create would read AlreadyExists.

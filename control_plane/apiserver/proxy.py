@@ -51,7 +51,7 @@ class Target:
 
 
 class Proxy:
-    """`egress` None: the cluster shares our network."""
+    """Proxies requests to backends in the cluster. `egress` is None if the cluster shares our network."""
 
     def __init__(self, egress: Egress | None = None) -> None:
         self._egress = egress or Egress(ServiceResolver(_Nothing()))

@@ -20,7 +20,7 @@ log = logs.get("apiserver.config")
 
 
 class ReloadMetrics:
-    """`apiserver_<what>_config_controller_*`."""
+    """The `apiserver_<what>_config_controller_*` metrics of a reloaded configuration."""
 
     def __init__(self, what: str) -> None:
         prefix = f"apiserver_{what}_config_controller_"
@@ -32,7 +32,10 @@ class ReloadMetrics:
 
 
 class Reloading:
-    """`apply` is called with the new contents and raises one of `refusals` for what it cannot use."""
+    """Reloads a configuration file when it changes.
+
+    `apply` gets the new contents, and raises one of `refusals` if it cannot use them.
+    """
 
     def __init__(
         self,

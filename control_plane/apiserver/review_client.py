@@ -30,11 +30,14 @@ Object = dict[str, Any]
 
 
 class ReviewFailed(Exception):
-    """There is no answer to be had."""
+    """The webhook gave no usable answer."""
 
 
 class ReviewClient:
-    """Made without a loop; opens its connections when first used. Raises certs.errors.Unreadable."""
+    """A client for a review webhook.
+
+    It needs no loop to be created, and connects on first use. Raises certs.errors.Unreadable.
+    """
 
     def __init__(self, config: KubeConfig, timeout_s: float = TIMEOUT_S) -> None:
         self._config = config

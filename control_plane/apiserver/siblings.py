@@ -48,7 +48,7 @@ class Siblings:
 
 
 class StoreMonitor:
-    """Looks at the store, and has the server stand back while that is of use to its clients."""
+    """Polls the store, and makes the server stand back from accepting clients while that helps them."""
 
     def __init__(
         self,

@@ -19,8 +19,11 @@ Object = dict[str, Any]
 
 
 class SystemStorage:
-    """Raises StatusError NotFound, AlreadyExists, Conflict, and StoreError. Other API servers make the same writes,
-    so after a Conflict the caller can read again at once, and finds the winner's object."""
+    """Storage for the server's own writes.
+
+    Its methods raise StoreError, and StatusError NotFound, AlreadyExists or Conflict. Other API servers make the
+    same writes, so after a Conflict the caller can read again at once, and finds the winner's object.
+    """
 
     def __init__(self, core: Core) -> None:
         self._core = core

@@ -181,7 +181,9 @@ def _transform(each: Each, predicate: Code | None, what: Sequence[Code]) -> Code
 
 
 class _Failures:
-    """The first one is told at the end: the other elements are looked at, and paid for, all the same."""
+    """Keeps the first failure and raises it at the end, so that the other elements are still evaluated
+    and charged.
+    """
 
     __slots__ = ("_first",)
 

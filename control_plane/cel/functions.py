@@ -41,7 +41,7 @@ Cost = Callable[..., int]
 
 @dataclass(frozen=True, slots=True)
 class Overload:
-    """`cost` takes the arguments; without one call_costs.py knows what it costs."""
+    """One signature of a function. `cost` takes the arguments; if it is missing, call_costs.py has the cost."""
 
     name: str
     is_member: bool

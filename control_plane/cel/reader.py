@@ -24,7 +24,7 @@ _STEPS = frozenset((".", "["))  # after one
 
 
 class Stop(Exception):
-    """What follows cannot be understood."""
+    """Parsing cannot continue after a syntax error."""
 
 
 class Reader:

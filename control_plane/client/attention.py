@@ -15,8 +15,8 @@ from control_plane.client.clock import Clock
 from store.component.ticks import until_tick
 
 LOOK_PERIOD_S = 2.0
-LONGEST_STEP_S = 3.0  # more between two looks is a pause
-SETTLING_S = 5.0  # of informers that catch up and of the loops that act on what they bring
+LONGEST_STEP_S = 3.0  # A longer gap between two checks counts as a pause.
+SETTLING_S = 5.0  # The time for informers to catch up, and for the controllers to act on what they bring.
 ON_DUTY_PERIOD_S = 0.05
 
 

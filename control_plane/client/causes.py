@@ -14,7 +14,8 @@ NONE: Mapping[str, str] = {}
 
 CAUSE: ContextVar[str] = ContextVar("cause", default="")  # a resourceVersion
 
-waking = ""  # while handlers are told: there is one event loop, and they do not wait
+# The cause while handlers run. A global suffices: there is one event loop, and they do not await.
+waking = ""
 
 
 def tell(resource_version: str) -> None:

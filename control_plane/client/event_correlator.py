@@ -26,7 +26,10 @@ V = TypeVar("V")
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Create `event`, or patch the one of that name with its `count`; None means drop it."""
+    """What to do with an event: create `event`, or patch the existing one's `count`.
+
+    None means that it is dropped.
+    """
 
     event: Obj | None
     patch: Obj | None = None
@@ -65,7 +68,10 @@ class _Lru(Generic[V]):
 
 
 class EventCorrelator:
-    """Its keys are hashes: texts would stay in memory long after their objects are gone."""
+    """Combines, counts and rate-limits events.
+
+    Its keys are hashes, since texts would stay in memory long after their objects are gone.
+    """
 
     def __init__(self) -> None:
         self._similar: _Lru[_Similar] = _Lru()

@@ -29,7 +29,7 @@ from store.component import logs
 NORMAL: Literal["Normal"] = "Normal"
 WARNING: Literal["Warning"] = "Warning"
 
-WRITERS = 2  # few: what was done goes before the telling of it
+WRITERS = 2  # Few, so that the actual work goes before its events.
 MAX_QUEUED = 16000  # per recorder: about 16 MiB
 BUSY_REQUESTS = 8  # of the client; with more under way, events wait
 MAX_DEFERRED_S = 2.0
@@ -188,7 +188,7 @@ class EventRecorder:
                 await self._writer.patch(EVENTS, event["metadata"]["name"], patch, namespace)
                 return
             except StatusError as error:
-                if not is_not_found(error):  # it has outlived its time: it is rewritten
+                if not is_not_found(error):  # if the event has expired, it is created again
                     raise
         await self._writer.create(EVENTS, event, namespace)
 

@@ -84,7 +84,10 @@ class _Handler:
 
 
 class Informer:
-    """Made by a factory. `get`, `list` and `by_index` read the local copy and never wait."""
+    """A local copy of objects, kept current by list and watch.
+
+    A factory makes it. `get`, `list` and `by_index` never wait.
+    """
 
     def __init__(
         self,

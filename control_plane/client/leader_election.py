@@ -46,11 +46,12 @@ RETRY_PERIOD_S = 2.0
 FIRST_RETRY_S = 0.2
 JITTER_FACTOR = 1.2  # candidates wait between one and 1 + this many periods
 EXPIRY_SLACK_S = 0.01
-LONGEST_LOOK_PERIODS = 3  # between two looks at a record; what is more was a pause, and counts for no more
+# The most periods that count between two checks of a record. Anything longer was a pause.
+LONGEST_LOOK_PERIODS = 3
 LONGEST_LOOK_S = 1.5  # likewise, where periods are short
 RELEASE_TIMEOUT_S = 2.0  # without a majority of the store, it would hold up the stop
 RELEASE_TRIES = 5
-TRY_S = 5.0  # without an answer: two of them fit into the deadline that is the default
+TRY_S = 5.0  # The timeout of one attempt. Two of them fit into the default deadline.
 LONGEST_TRY_S = 30.0
 
 OnStarted = Callable[[], Coroutine[Any, Any, None]]
@@ -115,7 +116,7 @@ class LeaderElector:
         self._lease: Obj | None = None  # as last read or written
         self._observed = Record("", 0, "", "", 0)
         self._looked_at_s = 0.0
-        self._unchanged_s = 0.0  # so long the record has been looked at
+        self._unchanged_s = 0.0  # for how long the record has been seen unchanged
         self._renewed_at_s = float("-inf")
         self._try_timeout = AdaptiveTimeout(TRY_S, LONGEST_TRY_S)
         self._granted_s = self._duration_s  # the shortest duration that the stored record may have by now
@@ -272,7 +273,7 @@ class LeaderElector:
             return True
         self._saw(lease)
         if self._observed.holder != self.identity and (self._holding or not self._is_vacant()):
-            return False  # who has lost it once has missed what others did since
+            return False  # A leader that has lost the lease once has missed what others did since.
         return await self._write(lease, self._claim(self._observed))
 
     async def _fast_renewal(self) -> bool:
@@ -298,7 +299,8 @@ class LeaderElector:
     def _claim(self, old: Record | None) -> Record:
         now = meta.rfc3339_micro(self._clock.wall())
         duration_s = math.ceil(self._duration_s * self._try_timeout.seconds / TRY_S)
-        self._granted_s = min(self._granted_s, duration_s)  # it may be written, and its answer be lost
+        # The write may succeed even if its response is lost.
+        self._granted_s = min(self._granted_s, duration_s)
         claim = Record(self.identity, duration_s, now, now, 0)
         if old is None:
             return claim

@@ -69,7 +69,7 @@ def elector_from(args: argparse.Namespace, client: Client) -> LeaderElector:
     """
     identity = args.leader_elect_identity or f"{socket.gethostname()}_{uuid.uuid4()}"
     period_s = args.leader_elect_retry_period
-    is_default = period_s is RETRY_PERIOD_S  # and not the same number, typed
+    is_default = period_s is RETRY_PERIOD_S  # This is false if the user typed the same number.
     return LeaderElector(
         client,
         args.leader_elect_resource_name,

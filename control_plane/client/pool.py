@@ -35,7 +35,7 @@ SPARE_S = 4.0  # further idle connections are closed after once to twice this ti
 
 
 class Headers(Mapping[str, str]):
-    """Names in any case."""
+    """Response headers whose names are case-insensitive."""
 
     def __init__(self, raw: Mapping[bytes, bytes]) -> None:
         self._raw = raw

@@ -21,7 +21,7 @@ WORK_S = Histograms("workqueue_work_duration_seconds", "Time to process a key.",
 
 
 class QueueMeter:
-    """Is told what happens to the keys of one queue. It holds no more keys than the queue does."""
+    """Records the metrics of one queue's keys. It holds no more keys than the queue does."""
 
     def __init__(self, name: str, now_s: Callable[[], float]) -> None:
         self._labels = (name,)

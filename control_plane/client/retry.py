@@ -20,7 +20,7 @@ _READS = frozenset({"GET", "HEAD"})
 
 
 class RetryPolicy:
-    """The tries of one request: ask after each failure; None means give up."""
+    """Decides on the retries of one request. Ask it after each failure; None means give up."""
 
     def __init__(self, method: str, random: Random, max_attempts: int = MAX_ATTEMPTS) -> None:
         self._read = method in _READS

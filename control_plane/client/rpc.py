@@ -25,7 +25,7 @@ MAX_RECONNECT_MS = 1000
 
 
 class CallFailed(Exception):
-    """`code`: gRPC's, such as UNAVAILABLE; empty where the answer could not be read."""
+    """A gRPC call failed. `code` is gRPC's, such as UNAVAILABLE, or empty if the response could not be read."""
 
     def __init__(self, code: str, details: str) -> None:
         super().__init__(f"rpc error: code = {go_name(code)} desc = {details}" if code else details)
@@ -33,7 +33,11 @@ class CallFailed(Exception):
 
 
 class Messages:
-    """`package` keeps the names of different tables apart; by its `k8s.` the codec knows messages from scalars."""
+    """A table of protobuf messages.
+
+    `package` keeps the names of different tables apart, and its `k8s.` prefix lets the codec tell messages from
+    scalars.
+    """
 
     def __init__(self, package: str, table: str) -> None:
         self._package = package
@@ -81,8 +85,10 @@ class Messages:
 
 
 class Connection:
-    """To the server behind a unix socket, which may come later. Raises ImportError where gRPC is not installed, and
-    OSError when there is no directory with the socket."""
+    """A gRPC connection to a Unix socket whose server may start later.
+
+    Raises ImportError if gRPC is not installed, and OSError if the socket's directory is missing.
+    """
 
     def __init__(self, path: Path, messages: Messages) -> None:
         import grpc

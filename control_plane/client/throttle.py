@@ -6,7 +6,10 @@ from control_plane.client.clock import Clock
 
 
 class TokenBucket:
-    """`take_s()` takes one token and says how long to wait for it: 0 when there was one."""
+    """A rate limiter.
+
+    `take_s()` takes one token and returns how long to wait for it, which is 0 if one was there.
+    """
 
     def __init__(self, qps: float, burst: int, clock: Clock) -> None:
         self._qps = qps

@@ -106,7 +106,7 @@ class _HttpStream:
 
 
 class HttpTransport:
-    """To one server. Created anywhere, used within one event loop."""
+    """An HTTP transport to one server. It may be created anywhere, but is used within one event loop."""
 
     def __init__(
         self, server: str, ssl_context: ssl.SSLContext | None, token: TokenSource, max_in_flight: int = 0

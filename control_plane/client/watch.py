@@ -29,7 +29,7 @@ from control_plane.client.types import ERROR, Obj, Response, WatchEvent
 MIN_TIMEOUT_S = 300  # the server is asked to end the stream after 5 to 10 minutes, drawn, as client-go does
 IDLE_TIMEOUT_S = 150.0  # apiservers send a bookmark about every minute
 BOOKMARKS_S = 10
-MISSED_BOOKMARKS = 3  # and the server is frozen
+MISSED_BOOKMARKS = 3  # after so many, the server counts as frozen
 PREFERENCE = f"bookmarks={BOOKMARKS_S}"
 FIRST_DELAY_S = 0.02
 MAX_DELAY_S = 10.0
@@ -118,7 +118,8 @@ async def _one_stream(client: Watcher, query: Query) -> AsyncGenerator[list[Watc
                 if not query.managed_fields:
                     lines = list(map(_without_managed_fields, lines))
                 if batch := [_decode(line) for line in lines if line]:
-                    # moved only when the whole batch could be read: what is dropped here comes again
+                    # The version advances only once the whole batch is decoded, so that dropped events are sent
+                    # again.
                     query.resource_version = batch[-1].object["metadata"]["resourceVersion"]
                     yield batch
 

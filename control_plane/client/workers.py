@@ -28,7 +28,7 @@ Reconcile = Callable[[K], Awaitable[float | None]]
 OnDuty = Callable[[], Awaitable[None]]
 REST_FACTOR = 5
 MIN_REST_S, MAX_REST_S = 0.002, 1.0
-BURST_S = 3.0  # of reconciling, which a loop that has been idle does without a rest
+BURST_S = 3.0  # How long a controller that has been idle may reconcile without a rest.
 MALFORMED = frozenset({400, 405, 406, 415})
 
 log = logs.get("workers")
@@ -100,7 +100,7 @@ class _Pace:
 
 
 class Complaints(Generic[K]):
-    """What went wrong last with each key that fails: bounded by what is to be reconciled."""
+    """The last error of each failing key. Its size is bounded by the keys to reconcile."""
 
     def __init__(self, name: str) -> None:
         self._name = name

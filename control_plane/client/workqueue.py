@@ -179,7 +179,7 @@ class WorkQueue(Generic[K]):
             await getter
         except asyncio.CancelledError:
             if getter.done() and not getter.cancelled():
-                self._wake_one()  # the wake-up was ours to pass on
+                self._wake_one()  # pass our wake-up on to another getter
             raise
 
     def _arm(self) -> None:

@@ -20,7 +20,7 @@ class CloudError(Exception): ...
 
 
 class NotYet(CloudError):
-    """Upstream's `api.RetryError`."""
+    """The operation should be retried later. This is upstream's `api.RetryError`."""
 
     def __init__(self, why: str, look_again_s: float) -> None:
         super().__init__(why)
@@ -32,7 +32,7 @@ class NotYet(CloudError):
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """What is worth telling of one; what is empty is not told."""
+    """What the cloud knows of a node's machine. Empty fields are not reported."""
 
     provider_id: str
     type: str = ""
@@ -71,7 +71,7 @@ class Route:
 
 
 class Routes(Protocol):
-    """All may raise CloudError, and all can be repeated."""
+    """A cloud's routes. Every method is idempotent and may raise CloudError."""
 
     async def existing(self, nodes: Sequence[Object]) -> list[Route]:
         """List the routes that lead to a node. A route to a node that is not among `nodes` has an empty name."""
@@ -86,8 +86,11 @@ class Routes(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Balancer:
-    """`ingress`: the service's `status.loadBalancer.ingress`. `remarks`: what the user should know of it.
-    `look_again_s`: after this time it may be had better than now."""
+    """A service's load balancer.
+
+    `ingress` is its `status.loadBalancer.ingress`, and `remarks` are for the user. After `look_again_s`, a better
+    one may be available.
+    """
 
     ingress: list[Object]
     remarks: tuple[str, ...] = ()
@@ -95,7 +98,7 @@ class Balancer:
 
 
 class LoadBalancers(Protocol):
-    """Both can be repeated."""
+    """A cloud's load balancers. Both methods are idempotent."""
 
     async def ensure(self, service: Object) -> Balancer:
         """Make it, or bring it up to date. Raises CloudError."""

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-BURST = 500  # at most so many in one reconcile, as kube-controller-manager
+BURST = 500  # the most in one reconcile, as in kube-controller-manager
 CONCURRENCY = 64
 
 

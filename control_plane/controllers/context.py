@@ -43,14 +43,16 @@ class Options:
     signing_duration_s: float = 365 * 24 * 3600.0
     service_account_key: PrivateKey | None = None
     legacy_token_clean_up_period_s: float = 365 * 24 * 3600.0
-    supervisor_socket: str = ""  # of who starts programs at their first use; empty: nobody does
+    # The socket of the supervisor, which starts programs at their first use. Empty if there is none.
+    supervisor_socket: str = ""
     ingress_nginx: bool = False  # whether the built-in ingress controller stands in for that class
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    client: Client  # for what all loops share
-    client_for: Callable[[str], Client]  # by service account, for what one loop does
+    client: Client  # for what all controllers share
+    # Returns the client with which a controller acts as its service account.
+    client_for: Callable[[str], Client]
     informers: InformerFactory
     recorder: Callable[[Client, str], RecordEvent]  # by component, as `kubectl describe` shows under From
     now: Callable[[], float]  # seconds since the epoch: for time stamps, and times that users have set

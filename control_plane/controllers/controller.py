@@ -18,16 +18,18 @@ from control_plane.client.workers import run_workers
 from control_plane.client.workqueue import WorkQueue
 from control_plane.controllers.context import Context
 
-# A missing event or a lost response costs this much at most: every key is looked at again.
+# Every key is reconciled again after this time, which bounds the cost of a missed event or a lost response.
 RETRY_LIMIT_S = 30.0
 
 
 class Controller(ABC):
     name: ClassVar[str]
     account: ClassVar[str]  # the service account of kube-system whose role it has
-    source: ClassVar[str] = ""  # what its events say they come from; empty: its name with "-controller"
+    # The source named in its events. If empty, that is its name with "-controller".
+    source: ClassVar[str] = ""
     workers: ClassVar[int] = 5
-    is_paced: ClassVar[bool] = False  # for a loop that many pods wake under one key; see `workers`
+    # Set for a controller whose single key is enqueued by many pods; see `workers`.
+    is_paced: ClassVar[bool] = False
     only_ours: ClassVar[bool] = False  # kube-controller-manager has no such loop, and it needs no lease
 
     def __init__(self, context: Context) -> None:

@@ -29,7 +29,7 @@ class Served:
 
 
 class Catalog:
-    """Remembers what is served for a minute, and that something is not served for two seconds."""
+    """A cache of discovery. It remembers a served resource for a minute, and a missing one for two seconds."""
 
     def __init__(self, client: Client, now: Callable[[], float], max_age_s: float = _MAX_AGE_S) -> None:
         self._max_age_s = max_age_s

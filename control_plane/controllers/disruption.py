@@ -166,7 +166,8 @@ class DisruptionController(Controller):
             return None
         unsure_s = self.context.attention.unsure_s()
         if unsure_s and meta.nested(budget, "status", "disruptedPods"):
-            return unsure_s  # they may be gone, and not be waited for in vain
+            # The disrupted pods may be gone already, so wait until the informers have caught up.
+            return unsure_s
         matching = self._labelled.matching(meta.namespace_of(budget), of_label_selector(budget))
         try:
             wanted = await self._expected(budget, matching)

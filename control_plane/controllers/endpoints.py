@@ -18,7 +18,7 @@ HEADLESS_LABEL = "service.kubernetes.io/headless"
 MANAGED_BY_LABEL = "endpoints.kubernetes.io/managed-by"
 MANAGER = "endpoint-controller"
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
-CAPACITY = 1000  # addresses; what does not fit is left out and said, as in Kubernetes
+CAPACITY = 1000  # The most addresses. Any more are left out and an annotation says so, as in Kubernetes.
 
 
 def plan(service: Object, backends: Sequence[Backend], current: Object | None) -> Object:
@@ -138,7 +138,8 @@ class EndpointsController(ServiceFollower):
         backends = service_backends.backends(service, candidates, family)
         wanted = plan(service, backends, current)
         changed_at = self.changes.observe(key, service, [each.pod for each in backends])
-        # A version that we have replaced proves nothing: writing it fails, until the informer has caught up.
+        # A version that we have already replaced proves nothing, and writing it fails until the informer
+        # catches up.
         if wanted == current and meta.resource_version_of(wanted) != self._replaced.get(key):
             return
         trigger_times.annotate(wanted, changed_at)

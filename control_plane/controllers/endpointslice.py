@@ -36,7 +36,7 @@ RESERVED_LABELS = frozenset((SERVICE_LABEL, MANAGED_BY_LABEL, HEADLESS_LABEL))
 LOOK_FOR_NODES_S = 5.0
 BY_SERVICE = "service"
 _AUTO = "topology mode auto"
-ZONES = "zones"  # a key, of no service
+ZONES = "zones"  # a queue key that belongs to no service
 
 
 Ports = tuple[Port, ...]
@@ -243,7 +243,7 @@ class EndpointSliceController(ServiceFollower):
             return None  # the slices belong to the service: the garbage collector takes them
         if not service_backends.selects(service):
             return None
-        # A plan without our last slices would repeat their endpoints.
+        # If the informer does not show our last slices yet, a plan would duplicate their endpoints.
         if not self.expectations.satisfied(key):
             return LOOK_AGAIN_S
         candidates = self.selected_pods(service)
@@ -265,7 +265,7 @@ class EndpointSliceController(ServiceFollower):
             lambda name: bool(self.slices.get(namespace, name)),
         )
         if meta.is_deleting(service):
-            planned.create.clear()  # the garbage collector would take them, again and again
+            planned.create.clear()  # The garbage collector would delete them again each time.
         changed_at = self.changes.observe(key, service, pods)
         for each in (*planned.create, *planned.update):
             trigger_times.annotate(each, changed_at)

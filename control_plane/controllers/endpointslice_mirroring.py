@@ -182,7 +182,7 @@ class EndpointSliceMirroringController(Controller):
         if wanted is not None:
             self._report_skipped(wanted)
             if meta.is_deleting(wanted):
-                planned.create.clear()  # the garbage collector would take them, again and again
+                planned.create.clear()  # The garbage collector would delete them again each time.
         await asyncio.gather(
             *(self.client.create(ENDPOINT_SLICES, each) for each in planned.create),
             *(self.client.update(ENDPOINT_SLICES, each) for each in planned.update),

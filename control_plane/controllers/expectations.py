@@ -26,7 +26,10 @@ class _Expected:
 
 
 class Expectations:
-    """Keyed by the owner's key. Bounded by the number of owners: what is settled is dropped."""
+    """The writes that the informer has yet to show, by the owner's key.
+
+    Satisfied entries are dropped, so there is at most one per owner.
+    """
 
     def __init__(self, informer: Informer) -> None:
         self._informer = informer

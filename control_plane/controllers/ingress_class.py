@@ -38,7 +38,7 @@ class IngressClassController(Controller):
         self._supervisor = context.options.supervisor_socket
         self._stands_in_for = ingress_classes.NGINX if context.options.ingress_nginx else ""
         self._started = not self._supervisor
-        if self._started:  # nobody could start it
+        if self._started:  # there is no supervisor to start it
             return
         self.ingresses = self.informer(INGRESSES)
         self.classes = self.informer(INGRESS_CLASSES)

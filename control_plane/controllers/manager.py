@@ -80,7 +80,10 @@ async def _lead(manager: Manager, elector: LeaderElector | None, lifecycle: Life
 
 
 class Manager:
-    """The loops of one process over one set of informers. Made again for each time it leads."""
+    """The controllers of one process, which share one set of informers.
+
+    It is created anew each time the process leads.
+    """
 
     def __init__(
         self,

@@ -24,7 +24,8 @@ LOOK_AGAIN_S = 0.5
 LOOK_AGAIN_FOR_PODS_S = 1.0
 _LOOK_AGAIN_FOR_APIS_S = 5.0
 _NOT_SERVED = (404, 405)
-_LISTED_A_SECOND = 5000  # a look may list all that is left, so a large namespace is looked at less often
+# A reconcile may list all that is left, so a large namespace is reconciled less often.
+_LISTED_A_SECOND = 5000
 _SAMPLE = 20  # objects, which mostly suffice to see that a collection has to be deleted
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
@@ -66,7 +67,8 @@ class NamespaceController(Controller):
             if meta.finalizers(namespace) or set(meta.nested(namespace, "spec", "finalizers", default=())) - {
                 FINALIZER
             }:
-                namespace = await self._report(namespace, remaining)  # it stays, for somebody else
+                # The namespace stays, because another finalizer holds it.
+                namespace = await self._report(namespace, remaining)
             await self._finalize(namespace)
             return None
         self._counted[key] = remaining.counts

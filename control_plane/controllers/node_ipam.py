@@ -29,7 +29,10 @@ def ranges_of(node: Object) -> list[str]:
 
 
 class Ranges:
-    """The ranges of one size in a cluster's, and which are taken. Bounded by the nodes that there were at once."""
+    """An allocator of equal-sized pod ranges within the cluster's range.
+
+    Its size is bounded by the most nodes that existed at once.
+    """
 
     def __init__(self, cluster: Network, mask_size: int) -> None:
         self._cluster, self._mask_size = cluster, mask_size

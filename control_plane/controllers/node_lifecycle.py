@@ -41,7 +41,8 @@ WATCHED_CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 OURS = frozenset(taint for taints in CONDITION_TAINTS.values() for taint in taints.values()) | {UNSCHEDULABLE}
 _MANAGED = {(key, "NoSchedule") for key in OURS} | {(NOT_READY, "NoExecute"), (UNREACHABLE, "NoExecute")}
 _LABELS_WITH_BETA = ("kubernetes.io/os", "kubernetes.io/arch")
-_STARTUP_GRACE_FACTOR = 1.2  # for a node that has never reported: a minute, by default
+# Lengthens the grace period for a node that has never reported, to a minute by default.
+_STARTUP_GRACE_FACTOR = 1.2
 ASKING_TIMEOUT_S, LONGEST_ASKING_S = 5.0, 30.0
 SILENT = ("NodeStatusUnknown", "Kubelet stopped posting node status.")
 NEVER_SPOKE = ("NodeStatusNeverUpdated", "Kubelet never posted node status.")
@@ -117,7 +118,7 @@ def wanted_taints(node: Object, now: float, evict: bool = True) -> list[Object]:
     current = list(meta.nested(node, "spec", "taints", default=()))
     unwanted = _MANAGED - keys.keys()
     kept = [each for each in current if (each["key"], each["effect"]) not in unwanted]
-    # Where one NoExecute taint takes the place of the other, tolerations go on counting.
+    # When one NoExecute taint replaces the other, it keeps the time, so that tolerations go on counting.
     since = {
         each["effect"]: each.get("timeAdded")
         for each in current

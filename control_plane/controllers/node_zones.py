@@ -23,7 +23,8 @@ from control_plane.controllers.context import Options
 REGION, ZONE = "topology.kubernetes.io/region", "topology.kubernetes.io/zone"
 _OLD_REGION, _OLD_ZONE = "failure-domain.beta.kubernetes.io/region", "failure-domain.beta.kubernetes.io/zone"
 _EXCLUDED = "node.kubernetes.io/exclude-disruption"  # such a node says nothing about its zone
-MANY_NOT_READY = 2  # more are a partial disruption, if they are enough of the zone
+# More unready nodes are a partial disruption, if they are a large enough share of the zone.
+MANY_NOT_READY = 2
 
 
 class State(Enum):

@@ -26,7 +26,7 @@ _TERMINATING = "NamespaceTerminating"
 
 @dataclass(frozen=True, slots=True)
 class Words:
-    """The events' messages; what they may name: {pod}, {owner}, {error}."""
+    """The message templates of the events. They may use {pod}, {owner} and {error}."""
 
     created: str = "Created pod: {pod}"
     not_created: str = "Error creating: {error}"
@@ -35,7 +35,7 @@ class Words:
 
 
 class PodControl:
-    """One per controller. `key` is the owner's, as in its queue."""
+    """Creates and deletes pods for one controller. A `key` is the owner's key in that controller's queue."""
 
     def __init__(self, controller: Controller, pods: Informer, words: Words | None = None) -> None:
         self._controller = controller

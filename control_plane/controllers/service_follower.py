@@ -17,7 +17,10 @@ from control_plane.controllers.controller import Controller
 
 
 class ServiceFollower(Controller):
-    """Keys are those of services. A pod wakes the services that select it, before and after a change."""
+    """A base for controllers whose keys are services.
+
+    A pod enqueues the services that select it, before and after a change.
+    """
 
     is_paced = True
 

@@ -39,7 +39,10 @@ def belongs_to(secret: Object, account: Object) -> bool:
 
 
 class ServiceAccountTokenController(Controller):
-    """Writes as the process itself: no account of its own may touch every Secret."""
+    """The controller of token Secrets.
+
+    It writes as the process itself, since no controller's account may touch every Secret.
+    """
 
     name = "serviceaccount-token"
     account = "service-account-controller"

@@ -83,7 +83,7 @@ class StorageVersionMigrator(Controller):
             await self._migrate(served)
         except StatusError as error:
             if error.code >= 500 or is_conflict(error) or is_gone(error):
-                raise  # from the beginning
+                raise  # the migration starts again from the beginning
             await self._write(migration, FAILED, "StorageVersionMigrationFailed", str(error))
             return None
         await self._write(migration, SUCCEEDED, "StorageVersionMigrationSucceeded", "")

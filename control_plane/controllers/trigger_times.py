@@ -21,7 +21,10 @@ class _Seen:
 
 
 class TriggerTimes:
-    """One entry for each service that is followed; `forget` those that are gone."""
+    """Tracks when each service's endpoints last had a reason to change.
+
+    Call `forget` for a service that is gone.
+    """
 
     def __init__(self) -> None:
         self._seen: dict[str, _Seen] = {}

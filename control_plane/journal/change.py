@@ -13,7 +13,7 @@ from control_plane.journal.format import Kind
 from control_plane.journal.parts import Packed
 from control_plane.journal.sealing import NoKey
 
-# What changes with every write, and says nothing.
+# These fields change with every write, and tell a reader nothing.
 SILENT = frozenset({"metadata.managedFields", "metadata.resourceVersion", "metadata.generation"})
 BY = ("name", "type", "uid", "containerPort", "port", "ip", "key")  # what tells the entries of a list apart
 
@@ -39,8 +39,11 @@ class Reference(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """`before` or `after` None: it was not there. Entries of lists are named by what tells them apart:
-    `spec.containers[web].image`."""
+    """A changed field.
+
+    `before` or `after` is None if it was absent. A list's entries are named by their key, as in
+    `spec.containers[web].image`.
+    """
 
     path: str
     before: Any
@@ -49,7 +52,10 @@ class Difference(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """`cause` is the revision of the change that woke the author; 0: unknown, or the author is a person."""
+    """One change to an object.
+
+    `cause` is the revision of the change that woke its author, or 0 if that is unknown or the author is a person.
+    """
 
     revision: int
     time_ms: int

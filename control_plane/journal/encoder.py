@@ -17,7 +17,11 @@ UNKNOWN = Note(0, 0, "", "")
 
 
 class Recorded(msgspec.Struct, gc=False):
-    """`value` is as the store has it; empty for a deletion. `as_stored`: it is encrypted there, and stays so."""
+    """A change to write.
+
+    `value` is as the store has it, and empty for a deletion. `as_stored` says that it is encrypted there, and stays
+    so.
+    """
 
     object: str
     revision: int
@@ -41,7 +45,7 @@ class _Names(dict[str, int]):
 
 
 class Encoder:
-    """`seal` None: Secrets are left empty."""
+    """Encodes changes as frames. If `seal` is None, Secrets are left empty."""
 
     def __init__(self, revision: int, time_ms: int, seal: Seal | None, *, whole: bool) -> None:
         self.head = frame(Head(FORMAT, revision, time_ms, whole))

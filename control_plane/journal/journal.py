@@ -29,7 +29,7 @@ START, NOW = Moment(0, 0), Moment()
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """`objects` are by `str(Reference)`. `is_last`: the journal has no later change."""
+    """The objects at one moment, keyed by `str(Reference)`. `is_last` says that the journal has no later change."""
 
     revision: int
     time_ms: int

@@ -25,7 +25,11 @@ KEEP_S = 3 * RENEW_S  # and removed when nobody has written to it for so long
 
 
 class Note(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """`cause`: the revision of the change that woke its author; 0: none is known. `agent`: the client program."""
+    """Who made a write.
+
+    `cause` is the revision of the change that woke the author, or 0 if none is known. `agent` is the client
+    program.
+    """
 
     revision: int
     time_ms: int

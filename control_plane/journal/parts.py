@@ -104,7 +104,7 @@ class Part:
 
 
 class Objects(Mapping[str, Packed]):
-    """Those that are there after these parts."""
+    """The objects that exist after these parts."""
 
     def __init__(self, parts: Iterable[Part]) -> None:
         self._parts: dict[str, Part] = {}

@@ -17,7 +17,7 @@ NONCE_BYTES = 12
 
 
 class NoKey(Exception):
-    """What is sealed stays closed; the text says why."""
+    """A sealed value cannot be decrypted. The message says why."""
 
 
 class Seal:

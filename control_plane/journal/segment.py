@@ -30,7 +30,7 @@ Warn = Callable[[str], None]
 
 
 class Entry(msgspec.Struct, frozen=True, gc=False):
-    """A row with its names. `value` None: deleted."""
+    """A row of the journal with its names resolved. `value` is None for a deletion."""
 
     object: str
     revision: int
@@ -56,7 +56,7 @@ class _Read:
 
 
 class Segment:
-    """`first` and `begins_ms` are the revision and the time of which it has everything."""
+    """One file of the journal. It begins with a full snapshot at revision `first` and time `begins_ms`."""
 
     def __init__(self, path: Path, head: Head) -> None:
         self.path = path

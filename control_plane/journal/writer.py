@@ -147,7 +147,7 @@ class JournalWriter:
 
 
 class NewSegment:
-    """A file that is still being filled with what is there; nobody sees it before it is finished."""
+    """A journal file whose initial snapshot is still being written. Readers see it only once it is finished."""
 
     def __init__(self, directory: Path, encoder: Encoder, revision: int, now_ms: int) -> None:
         self.encoder, self.now_ms = encoder, now_ms

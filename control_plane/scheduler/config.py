@@ -59,7 +59,7 @@ _KNOWN = {
 
 
 class ConfigError(ValueError):
-    """The text says what is wrong in which field."""
+    """The configuration is invalid. The message says what is wrong in which field."""
 
 
 @dataclass(frozen=True, slots=True)

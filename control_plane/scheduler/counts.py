@@ -21,7 +21,7 @@ LabelsOf = Callable[[str], Mapping[str, str]]  # of a node
 
 
 class Counter:
-    """Pods of one namespace that match one selector; with or without those that are being deleted."""
+    """Counts the pods of one namespace that match one selector, with or without those being deleted."""
 
     __slots__ = ("_labels_of", "_totals", "by_node", "namespace", "selector", "terminating")
 

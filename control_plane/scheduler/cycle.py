@@ -27,7 +27,7 @@ NODES_PER_PERCENT = 125
 
 SKIPPED = "skipped filters"  # in the state: names of the plugins whose PreFilter said Skip
 EXTENDERS = "extenders"
-NARROWED = "narrowed by"  # in the state: names of those that named nodes
+NARROWED = "narrowed by"  # In the cycle state: the plugins whose PreFilter restricted the nodes.
 
 
 class PluginError(Exception):
@@ -58,7 +58,7 @@ class _Search:
 
 
 class Scheduling:
-    """The algorithm with the little it remembers between cycles: where to start."""
+    """The scheduling algorithm. Between cycles it remembers only the node at which to start the search."""
 
     def __init__(self, cache: Cache, nominator: Nominator, choose: Callable[[Sequence[int]], int]) -> None:
         """Set up the algorithm. `choose` picks one of several equally good node positions."""

@@ -27,7 +27,9 @@ Reviewed = Mapping[str, list[Candidate]]  # by the plugin that proposed them
 
 @dataclass(frozen=True, slots=True)
 class Consulted:
-    """Either nodes with scores to add, or why there are none and what preemption may do about it."""
+    """The result of consulting the extenders: nodes with scores to add, or a refusal with the reviewed preemption
+    candidates.
+    """
 
     among: frozenset[str] = frozenset()
     scores: Mapping[str, int] = field(default_factory=dict)

@@ -55,7 +55,7 @@ log = logs.get("scheduler")
 
 
 class ExtenderError(Exception):
-    """It did not answer, or answered that it failed."""
+    """An extender did not respond, or reported a failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -234,7 +234,7 @@ class Extender:
 
 
 class Extenders:
-    """All of a scheduler's."""
+    """All extenders of a scheduler."""
 
     def __init__(self, configs: Sequence[ExtenderConfig] = ()) -> None:
         self._extenders = [Extender(each) for each in configs]

@@ -68,7 +68,7 @@ class LocalPlugins:
 
 
 class Table:
-    """The rows of one class, by position in the cache's order of nodes."""
+    """The cached filter and score results for one class of pods, by position in the cache's order of nodes."""
 
     __slots__ = ("_generation", "_order", "_plugins", "_positions", "_stamp", "flat", "normalized", "rows")
 

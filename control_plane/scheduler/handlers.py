@@ -59,7 +59,7 @@ class Handlers:
             self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.ADD), None, obj)
         elif self._ours(obj):
             self._wait(pod_info(obj))
-            if group_of(obj) is not None:  # nobody else waits for pods that have no node
+            if group_of(obj) is not None:  # Only a pod's gang waits for pods that have no node.
                 self._queue.happened(ClusterEvent(Kind.UNSCHEDULED_POD, Action.ADD), None, obj)
 
     def pod_updated(self, old: Obj, new: Obj) -> None:

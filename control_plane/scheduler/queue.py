@@ -37,7 +37,7 @@ from control_plane.scheduler.framework.status import Status
 
 INITIAL_BACKOFF_S = 1.0
 MAX_BACKOFF_S = 10.0
-UNSCHEDULABLE_LIMIT_S = 300.0  # then it is tried again anyway: an event may not have been understood
+UNSCHEDULABLE_LIMIT_S = 300.0  # After this time a pod is retried anyway, in case a hint missed an event.
 MAX_REMEMBERED_EVENTS = 4096
 
 ACTIVE, BACKOFF, UNSCHEDULABLE, GATED = "active", "backoff", "unschedulable", "gated"
@@ -58,7 +58,8 @@ class QueuedPod:
     pending_on: frozenset[str] = frozenset()
     where: str = ""
     ticket: int = 0  # of its entry in a heap; older entries are void
-    errors: int = 0  # attempts in a row that ended with one: then only these count for its backoff
+    # Consecutive attempts that ended with an error. If there are any, only they count for its backoff.
+    errors: int = 0
 
 
 @dataclass(slots=True)

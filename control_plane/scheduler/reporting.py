@@ -37,7 +37,8 @@ class Reporter:
         self._events = events
         self._by_profile = by_profile or {}
         self._slots = asyncio.Semaphore(MAX_WRITES_AT_ONCE)
-        self._tasks: dict[str, asyncio.Task[None]] = {}  # by what they are about: the last word counts
+        # The running writes, by subject. The latest one for a subject wins.
+        self._tasks: dict[str, asyncio.Task[None]] = {}
         self._announced: set[str] = set()  # uids of pods whose binding is under way: at most as many as those
         self._victims_left: Counter[str] = Counter()  # by the preemptor's uid, while their tasks run
         self._after_victims: dict[str, Callable[[], None]] = {}  # for some of those preemptors

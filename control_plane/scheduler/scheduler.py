@@ -53,7 +53,7 @@ from store.component.ticks import until_tick
 MAX_BINDINGS_AT_ONCE = 32  # enough to fill the store's batches; each is a connection of its own
 BUSY_BINDINGS = 8  # with more under way, events wait
 CYCLES_PER_TURN = 4  # then bindings and watches get the loop
-MAX_ASKS = 120  # whether a pod is bound; a minute
+MAX_ASKS = 120  # Attempts to learn whether a pod is bound, which take a minute.
 CLEANUP_INTERVAL_S, IDLE_CLEANUP_INTERVAL_S = 1.0, 2.0
 UNFINISHED = "status.phase!=Succeeded,status.phase!=Failed"
 
@@ -63,7 +63,7 @@ MakeProfiles = Callable[["Scheduler"], Mapping[str, Profile]]
 
 
 class Scheduler:
-    """Also the `Handle` that its plugins are given."""
+    """The scheduler, which is also the `Handle` that its plugins get."""
 
     def __init__(
         self,
@@ -316,7 +316,8 @@ class Scheduler:
         self.metrics.algorithm_s.observe(self.clock.monotonic() - started_s)
         assumed = pod.on(placement.node_name)
         self.cache.assume(assumed)
-        self.nominator.forget(pod.uid)  # it counts as a pod of its node from now on, not as a promise as well
+        # From now on it counts as a pod of its node, and must not count as nominated too.
+        self.nominator.forget(pod.uid)
         if not self._reserved(profile, queued, assumed, placement):
             return None
         if self.waiting.holds(pod.uid) or profile.has_pre_bind_work(

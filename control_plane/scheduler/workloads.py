@@ -20,7 +20,7 @@ OWNERS: dict[tuple[str, str], GVR] = {
 
 
 class InformedWorkloads:
-    """From informers that keep the selectors and nothing else."""
+    """Finds a pod's workloads through informers that keep only the selectors."""
 
     def __init__(self, informers: InformerFactory) -> None:
         self._services = SelectorIndex(informers.informer(SERVICES, transform=only_selector), of_set)

@@ -105,7 +105,7 @@ def pull_policy(image: str) -> str:
     """Return an image's default pull policy: Always for `latest`, which no tag and no digest implies, or else
     IfNotPresent.
 
-    An invalid reference counts as having no tag to pull, and gets IfNotPresent.
+    An invalid reference gets IfNotPresent.
     """
     found = _REFERENCE.fullmatch(image)
     if found is None or _HEX_64.fullmatch(image):

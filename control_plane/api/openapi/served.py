@@ -62,7 +62,7 @@ class _OffByDefault:
 
 
 class OpenAPI:
-    """`also`: what is on of what is off by default."""
+    """Serves the OpenAPI documents. `also` lists the enabled groups and versions that are off by default."""
 
     def __init__(self, additions: Additions | None = None, also: Iterable[tuple[str, str]] = ()) -> None:
         self._directory = build.ensure_built() / "openapi"

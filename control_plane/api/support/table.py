@@ -17,7 +17,7 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Nothing:
-    """Kubernetes does nothing with it either, on a node or in a cluster like this one."""
+    """A field on which Kubernetes does not act either, on a node or in a cluster like this one."""
 
     why: str
 

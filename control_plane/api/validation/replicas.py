@@ -21,7 +21,10 @@ _TOKEN_VOLUME = re.compile(rb'"kube-api-access-[a-z0-9]{5}"')
 
 
 class OncePerTemplate(Generic[T]):
-    """`check` may depend on nothing but the spec; the path only goes into its findings."""
+    """Remembers the specs that passed a check.
+
+    `check` may depend only on the spec; the path only appears in its findings.
+    """
 
     def __init__(self, check: Callable[[str, Spec], Iterable[T]]) -> None:
         self._check = check

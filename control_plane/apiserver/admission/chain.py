@@ -95,7 +95,7 @@ PLUGINS: tuple[tuple[Factory, str], ...] = (
 
 
 class UnknownPlugin(ValueError):
-    """A flag names a plugin that there is not."""
+    """A flag names a plugin that does not exist."""
 
 
 class AdmissionChain:

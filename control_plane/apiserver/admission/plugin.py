@@ -48,7 +48,7 @@ class Dependencies:
 
 
 class Plugin:
-    """Overridden where a plugin has something to do."""
+    """The base of admission plugins, which override the steps that they need."""
 
     name = ""
     concerns: ClassVar[frozenset[Kind] | None] = (

@@ -13,7 +13,7 @@ from control_plane.api.registry import Registry, Resource
 from control_plane.apiserver.admission.interface import AdmissionRequest
 
 GROUP = "admissionregistration.k8s.io"
-# The configuration of admission itself: subject to no webhook and no policy, or a bad one could not be removed.
+# No webhook or policy applies to the configuration of admission itself, or a bad one could not be removed.
 _EXEMPT = frozenset(
     {
         "validatingwebhookconfigurations",

@@ -188,7 +188,8 @@ class Controller:
             verdict = availability.by_service(remote, service, slices) or await self._ask(remote)
             passed = verdict.status == "True"
             is_due = passed and (seen != state.seen or self._documents_are_old(state))
-            # Before the condition: a client that has waited for it reads discovery next.
+            # This comes before the condition, since a client that has waited for the condition reads discovery
+            # next.
             discovered = is_due and await self._discover(remote)
             written = await self._write(remote, verdict)
             if is_due:

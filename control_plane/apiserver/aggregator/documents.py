@@ -30,7 +30,7 @@ Object = dict[str, Any]
 
 
 class NoDocument(Exception):
-    """The server does not serve the document, or nonsense in its place."""
+    """The server does not serve the document, or serves an invalid one."""
 
 
 @dataclass(slots=True)

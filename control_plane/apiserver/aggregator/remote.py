@@ -86,7 +86,10 @@ def parse(api_service: Object) -> Remote | None:
 
 
 class Identity:
-    """The TLS contexts for remotes, with the front proxy's client certificate (none: no user can be told of)."""
+    """The TLS contexts for remote servers, with the front proxy's client certificate.
+
+    Without one, no user's identity can be passed on.
+    """
 
     def __init__(self, cert_file: Path | None, key_file: Path | None) -> None:
         self._cert_file = cert_file

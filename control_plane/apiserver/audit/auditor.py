@@ -39,7 +39,7 @@ class Sink(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """A sink, and how: `max_event_bytes` of 0 is no bound."""
+    """An audit sink with its settings. A `max_event_bytes` of 0 means no limit."""
 
     name: str
     sink: Sink
@@ -48,7 +48,7 @@ class Output:
 
 
 class Auditor:
-    """`clock` is wall time."""
+    """Records requests as audit events, as the policy says. `clock` gives wall time."""
 
     def __init__(self, policy: Policy, outputs: Sequence[Output], clock: Callable[[], float]) -> None:
         self._policy = policy

@@ -45,7 +45,10 @@ class Throttle:
 
 
 class Buffer:
-    """`add` from anywhere on the loop; `await run()` for the life of the process, `await drain()` at its end."""
+    """Batches events for a sink.
+
+    Call `add` from anywhere on the loop, `run` for the life of the process, and `drain` at its end.
+    """
 
     def __init__(self, send: Send, options: BatchOptions, failed: Callable[[int, str], None]) -> None:
         self._send = send

@@ -26,7 +26,10 @@ Object = dict[str, Any]
 
 
 class Event:
-    """`body` is the request's, once it has been read; `annotations` are shared with whoever adds to them."""
+    """The audit event of one request.
+
+    `body` is the request's, once it has been read. `annotations` are shared with whoever adds to them.
+    """
 
     def __init__(
         self, verdict: Verdict, request: Request, info: RequestInfo, user: UserInfo, received_s: float

@@ -33,7 +33,7 @@ class FileOptions:
 
 
 class LogFile:
-    """Raises OSError where the file cannot be written."""
+    """An audit log file with rotation. Raises OSError if the file cannot be written."""
 
     def __init__(self, options: FileOptions, clock: Callable[[], float]) -> None:
         self._options = options

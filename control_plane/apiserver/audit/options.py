@@ -44,7 +44,7 @@ class AuditOptions:
 
 @dataclass(slots=True)
 class Audit:
-    """What runs, and what is closed at the end."""
+    """The running parts of auditing, which are closed at shutdown."""
 
     auditor: Auditor
     buffers: list[Buffer]

@@ -22,7 +22,7 @@ Object = Mapping[str, Any]
 
 
 class Level(IntEnum):
-    """Each includes the ones before it."""
+    """How much of a request is recorded. Each level includes the ones before it."""
 
     None_ = 0
     Metadata = 1

@@ -12,7 +12,7 @@ ANONYMOUS_USER = UserInfo(ANONYMOUS, groups=(ALL_UNAUTHENTICATED,))
 
 @dataclass(frozen=True, slots=True)
 class AnonymousConfig:
-    """`paths`: where requests may be anonymous; none are listed where they may everywhere."""
+    """Whether anonymous requests are allowed, and on which `paths`. An empty set allows all paths."""
 
     enabled: bool = True
     paths: frozenset[str] = frozenset()
@@ -22,7 +22,7 @@ class AnonymousConfig:
 
 
 class AnonymousAuthenticator:
-    """`config` may be replaced at any time."""
+    """Authenticates a request as the anonymous user. `config` may be replaced at any time."""
 
     def __init__(self, config: AnonymousConfig) -> None:
         self.config = config

@@ -35,7 +35,7 @@ USER = {
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """Where a value comes from: a claim, or an expression; neither is no value."""
+    """The source of a user's attribute: a claim or an expression. With neither, there is no value."""
 
     claim: str = ""
     prefix: str = ""
@@ -47,7 +47,7 @@ class Source:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What must be true; `message` says so where it is not."""
+    """An expression that must be true, and the `message` for when it is not."""
 
     text: str
     program: cel.Program
@@ -56,7 +56,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class ClaimMapping:
-    """What becomes of claims."""
+    """The rules that map a token's claims to a user."""
 
     username: Source
     groups: Source = field(default_factory=Source)

@@ -22,7 +22,7 @@ NAMES, SOURCES = "_claim_names", "_claim_sources"
 
 
 class DistributedClaim:
-    """One claim by name ("" is none) of the tokens of `issuer`."""
+    """Resolves one distributed claim of the tokens of `issuer`. An empty name means no claim."""
 
     def __init__(self, claim: str, issuer: TokenIssuer) -> None:
         self._claim = claim

@@ -30,8 +30,11 @@ Claims = Mapping[str, Any]
 
 
 class TokenIssuer:
-    """`audiences`: one of them must be among the token's. `discovery_url`: instead of the well-known one. Raises
-    certs.errors.Unreadable for a CA that is none."""
+    """An external issuer of tokens.
+
+    A token must have one of the `audiences`. `discovery_url` replaces the well-known URL. Raises
+    certs.errors.Unreadable for an invalid CA.
+    """
 
     def __init__(
         self,

@@ -23,7 +23,7 @@ KeySet = dict[str, Any]  # RFC 7517
 
 
 class RemoteKeys:
-    """`fetch` raises Unauthenticated."""
+    """An issuer's signing keys, fetched when needed. `fetch` may raise Unauthenticated."""
 
     def __init__(self, fetch: Callable[[], Awaitable[KeySet]], clock: Callable[[], float]) -> None:
         self._fetch = fetch

@@ -29,7 +29,10 @@ _MAX_READ_TOKENS = 512
 
 
 class ServiceAccountAuthenticator:
-    """`issuers`: the first is ours, the others are still accepted. `api_audiences`: whom we are."""
+    """Authenticates service account tokens.
+
+    The first of `issuers` is ours, and the others are still accepted. `api_audiences` identify this server.
+    """
 
     def __init__(
         self,

@@ -68,7 +68,7 @@ class PeerVerifier:
 
 
 class X509Authenticator:
-    """`authorities` are those that sign users."""
+    """Authenticates client certificates. `authorities` are the CAs that sign users' certificates."""
 
     def __init__(
         self, authorities: Sequence[x509.Certificate], clock: Callable[[], float] = time.time

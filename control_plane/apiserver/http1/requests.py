@@ -39,7 +39,7 @@ class Incoming:
 
 
 class _Refused(Exception):
-    """llhttp would take it, and we do not."""
+    """A request that llhttp would accept, but we do not."""
 
 
 class RequestReader:

@@ -13,7 +13,10 @@ from store.client.errors import InvalidArgument
 
 
 class PastClient(StoreClient):
-    """Without any network. What is not here is asked by nobody, and has no endpoint to go to."""
+    """A store client that reads a past state, without any network.
+
+    The other methods are never called, and have no endpoint.
+    """
 
     def __init__(self, state: State) -> None:
         super().__init__(["http://past.invalid"])

@@ -15,7 +15,7 @@ from store.client.client import StoreClient
 
 
 class PastEntry(Entry):
-    """Raises Undecodable when it is read."""
+    """A cache entry that is decoded from a past state when it is read, which may raise Undecodable."""
 
     __slots__ = ("_key", "_shown", "_state")
 
@@ -46,7 +46,7 @@ def read(state: State, key: bytes, revision: int) -> bytes:
 
 
 class PastFeed(Feed):
-    """`run` is never called: there is nothing to follow."""
+    """A feed of a past state. `run` is never called, since there is nothing to follow."""
 
     def __init__(self, client: StoreClient, state: State) -> None:
         super().__init__(client)

@@ -14,7 +14,7 @@ from store.client.types import KeyValue
 
 
 class KeptState:
-    """`values` decrypts what is encrypted in the store too."""
+    """A past state from the journal. `values` decrypts what is encrypted in the store too."""
 
     def __init__(self, state: State, seal: Seal | None, values: Values | None = None) -> None:
         self.revision = state.revision

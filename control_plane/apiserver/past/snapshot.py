@@ -45,7 +45,7 @@ declare(_Stored, "key:1 create_revision:2 mod_revision:3 version:4 value:5 lease
 
 
 class SnapshotState:
-    """Raises UnreadableState. `values` decrypts."""
+    """A past state from a snapshot of the store. `values` decrypts. Raises UnreadableState."""
 
     def __init__(self, path: Path, values: Values | None = None) -> None:
         self._values = values

@@ -42,7 +42,10 @@ class SnapshotSource:
 
 
 class JournalSource:
-    """`wanted` has a `revision` or a `time_ms`. A view is named by its revision and its second."""
+    """Opens views from the journal.
+
+    `wanted` has a `revision` or a `time_ms`. A view is named by its revision and its second.
+    """
 
     def __init__(
         self, directory: Path, key_file: Path | None, encryption_config: Path | None, client_ca_file: Path

@@ -13,7 +13,7 @@ class UnreadableState(Exception):
 
 
 class State(Protocol):
-    """`revision`: the last one that it holds."""
+    """The store's contents at one time. `revision` is the last revision that it includes."""
 
     @property
     def revision(self) -> int: ...

@@ -53,7 +53,10 @@ Object = dict[str, Any]
 
 
 class View:
-    """`what` names the state in refusals. `clock` is its wall time: objects have the age that they had then."""
+    """Serves the API for one past state.
+
+    `what` names the state in errors. `clock` gives its wall time, so that objects have the age they had then.
+    """
 
     def __init__(
         self, state: State, client_ca_file: Path, what: str, clock: Callable[[], float] = time.time

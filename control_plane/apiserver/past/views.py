@@ -24,7 +24,7 @@ MAX_VIEWS = 4  # beside those whose commands still run; each has the objects tha
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """`facts` are for the command that asked."""
+    """An open view. `facts` are returned to the command that asked for it."""
 
     name: str
     view: View
@@ -32,7 +32,7 @@ class Opened:
 
 
 class Source(Protocol):
-    """What there is to be seen."""
+    """A provider of past states to view."""
 
     async def name(self, wanted: Mapping[str, Any]) -> str:
         """Return the name of the view that is meant. Raises UnreadableState."""
@@ -42,7 +42,7 @@ class Source(Protocol):
 
 
 class Views:
-    """`forgotten` is told of each view that had to make room."""
+    """The open views. `forgotten` is called for each view that is closed to make room."""
 
     def __init__(self, source: Source, forgotten: Callable[[str], None]) -> None:
         self.token = secrets.token_hex(4)

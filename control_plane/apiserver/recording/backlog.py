@@ -18,7 +18,10 @@ Seen = tuple[bytes, int, int, Kind, bytes]  # key, revision, time_ms (0: it was 
 
 
 class Backlog:
-    """`last_ms` is the time of the last change that was taken. Times in the journal never go back."""
+    """The changes that wait to be written to the journal.
+
+    `last_ms` is the time of the last one taken, since times in the journal never go back.
+    """
 
     def __init__(self, encrypt: Encrypt | None) -> None:
         self.last_ms = 0

@@ -44,7 +44,7 @@ def key_of(name: str) -> bytes:
 
 
 class Heartbeats:
-    """Leases that are renewed are kept once a minute; whatever else happens to them, at once."""
+    """Thins out lease renewals to one a minute. Any other change to a lease is recorded at once."""
 
     def __init__(self) -> None:
         self._kept: dict[bytes, tuple[float, bytes]] = {}

@@ -14,7 +14,7 @@ Caches = Mapping[bytes, ResourceCache]  # by the prefix of their keys
 
 
 class Past(NamedTuple):
-    """`entry` None: deleted."""
+    """A change from a cache's history. `entry` is None for a deletion."""
 
     key: bytes
     revision: int

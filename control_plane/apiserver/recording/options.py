@@ -30,7 +30,7 @@ class JournalOptions:
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """What a server has that takes part in writing the journal."""
+    """The parts of a server that write the journal."""
 
     authors: Authors
     recorder: Recorder

@@ -47,7 +47,7 @@ log = logs.get("apiserver.journal")
 
 
 class Recorder:
-    """`await run()` for the life of the process."""
+    """Writes the cluster's changes to the journal. Await `run` for the life of the process."""
 
     def __init__(
         self,

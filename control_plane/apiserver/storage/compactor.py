@@ -24,8 +24,10 @@ log = logs.get("apiserver.compactor")
 
 
 class Horizon:
-    """`revision`: what is older cannot be read any more, whoever has compacted the store. Caches may know more, but
-    clients wait for a list to expire, and every apiserver is to say the same."""
+    """The `revision` before which nothing can be read any more, whoever compacted the store.
+
+    Caches may know more, but clients wait for a list to expire, and every apiserver must give the same answer.
+    """
 
     def __init__(self) -> None:
         self.revision = 0

@@ -23,7 +23,7 @@ Object = dict[str, Any]
 
 
 class Also(msgspec.Struct, frozen=True):
-    """More of a transaction: what must hold besides, and what else is done."""
+    """Extra conditions and operations for the transaction that writes an object."""
 
     compares: Sequence[Compare] = ()
     operations: Sequence[Operation] = ()

@@ -35,7 +35,7 @@ class _Span:
 
 
 class Tracing:
-    """Raises BadTracing where the SDK is not installed."""
+    """Exports traces with OpenTelemetry. Raises BadTracing if the SDK is not installed."""
 
     def __init__(self, configuration: TracingConfiguration, instance: str) -> None:
         try:

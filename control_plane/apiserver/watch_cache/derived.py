@@ -14,7 +14,7 @@ Object = dict[str, Any]
 
 
 class Derived(Generic[T]):
-    """`make` gets an object of its own."""
+    """Caches a value derived from each object of a resource. `make` gets its own copy of the object."""
 
     def __init__(self, cache: ResourceCache, make: Callable[[Object], T]) -> None:
         self._cache = cache

@@ -37,7 +37,10 @@ log = logs.get("apiserver.cache")
 
 
 class Feed:
-    """`await run()` for the life of the process; `synced` is set once the caches are filled."""
+    """Fills the caches from the store and keeps them current.
+
+    Await `run` for the life of the process; `synced` is set once they are filled.
+    """
 
     def __init__(self, client: StoreClient) -> None:
         self.revision = 0

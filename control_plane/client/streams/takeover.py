@@ -88,7 +88,7 @@ class TakenConnection:
 
 
 class Taken(web.StreamResponse):
-    """What a handler returns when it has answered by itself: aiohttp adds nothing and closes."""
+    """The response of a handler that has taken over the connection. aiohttp writes nothing and closes it."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -14,7 +14,7 @@ STOP_GRACE_S = 1.0
 
 
 class Refused(Exception):
-    """`code`: gRPC's, such as NOT_FOUND."""
+    """A call is refused. `code` is gRPC's, such as NOT_FOUND."""
 
     def __init__(self, code: str, why: str) -> None:
         super().__init__(why)
@@ -23,7 +23,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """`asked` and `answered` name the messages. `work` raises Refused."""
+    """A gRPC method. `asked` and `answered` name its request and response messages. `work` may raise Refused."""
 
     asked: str
     answered: str

@@ -28,7 +28,7 @@ ANSWER_BYTES, TIMEOUT_S = 1 << 16, 5.0
 
 
 class LocalRoutes:
-    """All but the constructor take microseconds."""
+    """The routes of the cluster's network namespace. Every method but the constructor takes microseconds."""
 
     def __init__(self, namespace: str) -> None:
         self._namespace = namespace

@@ -24,7 +24,7 @@ LOOK_AGAIN_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """New ones of a part take so long, and then fail if there is an `error`."""
+    """An injected fault: creating something takes `delay_s`, and then fails if there is an `error`."""
 
     delay_s: float = 0.0
     error: str = ""
@@ -61,7 +61,7 @@ def save(path: Path, state: State) -> None:
 
 
 class StateFile:
-    """Reads it again when it has changed."""
+    """The file with the cloud's state, which is read again when it has changed."""
 
     def __init__(self, path: Path | None) -> None:
         self._path = path
@@ -88,7 +88,7 @@ class StateFile:
 
 
 class Faults:
-    """Lets what is made new fail, as the user wants it."""
+    """Injects the delays and failures that the user has asked for when something is created."""
 
     def __init__(self, state: StateFile, clock_s: Callable[[], float]) -> None:
         self._state = state

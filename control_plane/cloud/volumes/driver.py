@@ -16,7 +16,10 @@ RETRY_S, BUSY_RETRY_S = 5.0, 1.0
 
 
 class Driver(Protocol):
-    """`endpoint`: of its controller service. `objects`: its CSIDriver and StorageClass."""
+    """A CSI driver.
+
+    `endpoint` is that of its controller service, and `objects` are its CSIDriver and StorageClass.
+    """
 
     name: str
     endpoint: Path

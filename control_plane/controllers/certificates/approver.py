@@ -14,7 +14,8 @@ from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
 
 SELF = "Auto approving self kubelet client certificate after SubjectAccessReview."
-_ASK_AGAIN_S = 15.0  # a role may be bound later; the cleaner ends this after a day
+# A role may be bound later, so the request is checked again. The cleaner ends this after a day.
+_ASK_AGAIN_S = 15.0
 NEW = "Auto approving kubelet client certificate after SubjectAccessReview."
 
 
@@ -31,7 +32,7 @@ def permissions(request: Object) -> list[tuple[str, str]]:
     try:
         subject = requests.subject_of(request)
     except ValueError:
-        return []  # the signer says so
+        return []  # the signer reports the error
     if requests.refusal(requests.KUBELET_CLIENT, subject, spec.get("usages") or ()):
         return []
     own = [("selfnodeclient", SELF)] if spec.get("username") == subject.common_name else []

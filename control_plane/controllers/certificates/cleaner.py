@@ -17,7 +17,7 @@ from control_plane.controllers.controller import Controller, named
 
 ENDED_S = 3600.0
 PENDING_S = 24 * 3600.0
-LOOK_AGAIN_S = 3600.0  # at the latest
+LOOK_AGAIN_S = 3600.0  # the longest time between two checks of a request
 
 
 def due_in_s(request: Object, now: float) -> float:

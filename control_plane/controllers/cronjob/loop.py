@@ -79,8 +79,10 @@ class CronJobController(Controller):
                 last_schedule = meta.rfc3339(started) if started is not None else last_schedule
         finally:
             await self._write_status(cron_job, found, last_schedule)
-            for job in planning.history_to_delete(cron_job, jobs):  # a quota may be waiting for this
-                with suppress(StatusError):  # it has left an event, and is tried again with the next run
+            # A quota may be waiting for these deletions.
+            for job in planning.history_to_delete(cron_job, jobs):
+                # The failure is recorded as an event, and retried with the next run.
+                with suppress(StatusError):
                     await self._delete(cron_job, job)
         return wait_s
 

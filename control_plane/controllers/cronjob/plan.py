@@ -18,7 +18,7 @@ from control_plane.controllers.cronjob.schedule import Every, Schedule
 
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 MANY_MISSED = 100
-LATE_S = 0.1  # look a little after the moment rather than a little before
+LATE_S = 0.1  # Wake up a little after the scheduled time rather than a little before.
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +29,7 @@ class Due:
 
 @dataclass(slots=True)
 class Active:
-    """The status's list of running jobs, brought up to date, and what is to be told of it."""
+    """A cron job's updated list of running jobs, and the findings to report about them."""
 
     references: list[Object]
     last_successful: str | None

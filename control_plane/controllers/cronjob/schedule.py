@@ -43,7 +43,7 @@ class Schedule(ABC):
 
 @dataclass(frozen=True, slots=True)
 class Every(Schedule):
-    """A constant delay in whole seconds."""
+    """A schedule with a constant delay in whole seconds."""
 
     delay_s: int
 

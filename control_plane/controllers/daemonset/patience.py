@@ -6,7 +6,7 @@ from __future__ import annotations
 FIRST_S = 1.0
 LIMIT_S = 900.0
 
-Key = tuple[str, str]  # uid of the set, its generation and node
+Key = tuple[str, str]  # the set's uid, and its generation with the node
 
 
 class Patience:

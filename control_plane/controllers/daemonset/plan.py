@@ -23,7 +23,7 @@ from control_plane.controllers.daemonset.update import (
 class Plan:
     create: list[str] = field(default_factory=list)  # nodes
     delete: list[Object] = field(default_factory=list)  # pods
-    ended: list[Object] = field(default_factory=list)  # pods that go too, but not too often
+    ended: list[Object] = field(default_factory=list)  # Ended pods, which are deleted with a backoff.
 
 
 def by_node(owned: Sequence[Object]) -> dict[str, list[Object]]:

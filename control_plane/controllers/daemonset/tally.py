@@ -17,11 +17,15 @@ from control_plane.controllers.daemonset.update import Quiet, is_current, min_re
 
 
 class Tally:
-    """Good for one spec and revision of one set. Bounded by the nodes and the set's pods."""
+    """The state of each node for a DaemonSet, valid for one spec and revision.
+
+    Its size is bounded by the nodes and the set's pods.
+    """
 
     def __init__(self, daemon_set: Object, digest: str, nodes: Iterable[str]) -> None:
         self._daemon_set, self._digest = daemon_set, digest
-        self._changed = dict.fromkeys(nodes)  # apart from `_open`, since events come during a reconcile too
+        # This is separate from `_open`, since events also arrive during a reconcile.
+        self._changed = dict.fromkeys(nodes)
         self._open: dict[str, None] = {}
         self._done: set[str] = set()
         self._starting: set[str] = set()

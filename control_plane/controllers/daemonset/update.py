@@ -17,11 +17,11 @@ TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 GENERATION_LABEL = "pod-template-generation"
 
 _Predicate = Callable[[Object], bool]
-Pair = tuple[Object | None, Object | None]  # of an old revision, of the newest
+Pair = tuple[Object | None, Object | None]  # a node's old pod and its new pod
 
 
 class Quiet(NamedTuple):
-    """How many nodes that should run a daemon, and have one pod, are left out of a plan."""
+    """The counts of the nodes that a plan leaves out. Each of them should run a daemon and has one pod."""
 
     done: int = 0  # of the newest revision, and available
     starting: int = 0  # of the newest revision, and not ready

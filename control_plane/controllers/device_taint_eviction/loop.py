@@ -129,7 +129,7 @@ class DeviceTaintEvictionController(Controller):
             try:
                 await self.client.patch(DEVICE_TAINT_RULES, name, patch, "", "strategic", "status")
             except StatusError as error:
-                if not (is_not_found(error) or is_conflict(error)):  # it is gone, or another one
+                if not (is_not_found(error) or is_conflict(error)):  # the pod is gone or was replaced
                     raise
         evicts = rule["spec"]["taint"]["effect"] == NO_EXECUTE
         return STATUS_PERIOD_S if counts.pods and evicts else None

@@ -40,7 +40,7 @@ class Eviction:
 
 @dataclass(frozen=True, slots=True)
 class Counts:
-    """The counts of one rule."""
+    """The numbers of pods and devices that one taint rule affects."""
 
     pods: int = 0  # to be evicted
     namespaces: int = 0
@@ -120,7 +120,7 @@ def condition(rule: Object, counts: Counts, now: float) -> Object | None:
     status, reason, message = _verdict(rule["spec"]["taint"]["effect"], counts)
     before = reported(rule)
     if before is not None and reason == "NotStarted" and before["reason"] == "Completed":
-        return None  # by this loop's predecessor
+        return None  # an earlier run of this controller completed it
     evicted = (
         f"{_many(counts.evicted, 'pod')} evicted since starting the controller." if counts.evicted else ""
     )

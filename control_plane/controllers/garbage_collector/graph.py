@@ -17,7 +17,7 @@ from control_plane.api.meta import Object
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"
-_NONE: frozenset[str] = frozenset()  # each new one has 216 bytes
+_NONE: frozenset[str] = frozenset()  # shared, since each new one takes 216 bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,9 +75,11 @@ class Node:
 
 @dataclass(slots=True)
 class Changed:
-    """Uids whose verdict may have changed: of the object itself or its dependents, of owners that are waiting, and
-    of owners whose dependents are to be orphaned. `strangers`: dependent and owner, where the owner is in another
-    namespace."""
+    """The uids to check again after a change to the graph.
+
+    `look` has the object, its dependents and waiting owners. `orphan` has the owners whose dependents are to be
+    orphaned. `strangers` has pairs of dependent and owner where the owner is in another namespace.
+    """
 
     look: set[str] = field(default_factory=set)
     orphan: set[str] = field(default_factory=set)
@@ -85,7 +87,10 @@ class Changed:
 
 
 class Graph:
-    """Bounded by the number of objects that exist: a removed node without dependents is forgotten."""
+    """The graph of owners and dependents.
+
+    A removed node without dependents is forgotten, so its size is bounded by the objects that exist.
+    """
 
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}

@@ -40,10 +40,10 @@ from store.component.ticks import until_tick
 SYNC_PERIOD_S = 5.0
 QUIET_SYNC_PERIOD_S = 30.0  # when nothing that brings kinds has changed for so long
 BRING_KINDS = ("CustomResourceDefinition", "APIService")
-MAX_STARTING = 8  # kinds that are listed for the first time
-START_TIMEOUT_S = 1.0  # for one that cannot be listed
+MAX_STARTING = 8  # the most kinds whose first list runs at once
+START_TIMEOUT_S = 1.0  # the wait for a kind that cannot be listed
 UNSEEN_OWNER_PERIOD_S = 5.0
-_FIRST_LIST_TIMEOUT_S = 30.0  # for which owners wait until a new kind shows its dependents
+_FIRST_LIST_TIMEOUT_S = 30.0  # How long owners wait for a new kind's first list, which may show dependents.
 _LOOK_FOR_LISTS_S = 0.2
 IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 ORPHAN_WORK = "orphan:"
@@ -55,8 +55,11 @@ log = logs.get("garbage-collector")
 
 
 class GarbageCollector(Controller):
-    """Keys are uids: of an object to check, or with the prefix `orphan:` of an owner whose dependents are to be let
-    go. The key `sync` looks for kinds that have come or gone."""
+    """The controller that deletes objects whose owners are gone.
+
+    A key is the uid of an object to check or, with the prefix `orphan:`, of an owner whose dependents are to be
+    orphaned. The key `sync` looks for kinds that were added or removed.
+    """
 
     name = "garbage-collector"
     account = "generic-garbage-collector"

@@ -20,8 +20,11 @@ class OwnerState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`delete`: the propagation policy, "" for no deletion. `cut`: uids of references to remove. `unblock`: uids of
-    references that must not hold their owner back any more."""
+    """What to do with an object.
+
+    `delete` is the propagation policy, or "" for no deletion. `cut` has the uids of the references to remove, and
+    `unblock` those of references that must no longer block their owner.
+    """
 
     delete: str = ""
     cut: frozenset[str] = field(default_factory=frozenset)

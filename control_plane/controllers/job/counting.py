@@ -21,7 +21,7 @@ UNCOUNTED_LIMIT = 500
 
 @dataclass(slots=True)
 class Counted:
-    """The job's status with this round's pods in it."""
+    """A job's counts, including the pods seen in this reconcile."""
 
     succeeded: int
     failed: int
@@ -139,7 +139,7 @@ def _add_pod(job: Object, pod: Object, counted: Counted, known: set[str]) -> Non
 def _add_success(job: Object, pod: Object, counted: Counted, known: set[str]) -> None:
     uid, index = meta.uid_of(pod), per_index.index_of(pod)
     if is_indexed(job) and index is not None:
-        counted.completed.add(index)  # the index itself is the proof: no uid is kept
+        counted.completed.add(index)  # The index itself records the success, so no uid is kept.
     elif uid not in known:
         counted.uncounted["succeeded"].append(uid)
         known.add(uid)

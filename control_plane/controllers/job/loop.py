@@ -136,7 +136,7 @@ class JobController(Controller):
 
     async def _carry_out(self, key: str, job: Object, owned: Sequence[Object], planned: Plan) -> None:
         if planned.over is None:
-            await self._release(planned.delete)  # it does not count as a failure that we take a pod away
+            await self._release(planned.delete)  # A pod that we delete must not count as a failure.
         failure = await self.pod_control.delete_all(key, job, planned.delete)
         creating = [pod_for(job, index, owned) for index in planned.create[: batch.BURST]]
         error = await self.pod_control.create_all(key, job, creating.__getitem__, len(creating))
@@ -156,7 +156,7 @@ class JobController(Controller):
         with missing_is_fine():
             await self.client.patch(PODS, meta.name_of(pod), patch, meta.namespace_of(pod), "strategic")
 
-    # Pods that no job will count must not be held by a finalizer that nobody serves any more.
+    # Pods that no job will count must lose the finalizer, since nothing else would remove it.
 
     def _pod_seen(self, pod: Object) -> None:
         if self._is_orphan(pod):

@@ -59,7 +59,7 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class Limited:
-    """What was made of the wanted number, and why: a reason of the condition ScalingLimited, or ""."""
+    """A replica count after the limits were applied. `reason` is that of the condition ScalingLimited, or ""."""
 
     replicas: int
     reason: str = ""

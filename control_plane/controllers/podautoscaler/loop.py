@@ -160,7 +160,8 @@ class HorizontalPodAutoscalerController(Controller):
             return Decision(current, conds, shown, has_failed=True)
         text = f"the HPA was able to successfully calculate a replica count from {best.name}"
         conds = conditions.put(conds, "ScalingActive", True, "ValidMetricFound", text, now)
-        awake_s = self.context.attention.awake_s()  # what was not looked at is no part of a window
+        # Time in which this process was paused does not count towards a window.
+        awake_s = self.context.attention.awake_s()
         limited = behavior.limit(autoscaler, current, best.replicas, self._history(autoscaler), awake_s)
         reason = f"{best.name} above target" if limited.replicas > current else "All metrics below target"
         return Decision(limited.replicas, _say_limits(conds, limited, now), shown, reason)

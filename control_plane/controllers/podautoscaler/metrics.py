@@ -140,7 +140,7 @@ async def _pods(source: Object, target: Target, sources: MetricSources) -> Found
 async def _object(source: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
     described = source["describedObject"]
     field = {"Value": "value", "AverageValue": "averageValue"}.get(source["target"]["type"], "")
-    if source["target"].get(field) is None:  # here the type decides, whichever values are given
+    if source["target"].get(field) is None:  # Here the target's type decides, whichever values are given.
         text = "invalid object metric source: neither a value target nor an average value target was set"
         raise MetricError("FailedGetObjectMetric", text)
     about = f"{source['metric']['name']}: {described['kind']} on {target.namespace} {described['name']}"

@@ -22,7 +22,7 @@ NO_PODS = "no pods returned by selector while calculating replica count"
 
 @dataclass(frozen=True, slots=True)
 class Tolerances:
-    """How far the ratio may be from 1 on either side."""
+    """How far the ratio of measured to target value may be from 1, on either side, without scaling."""
 
     down: float = DEFAULT_TOLERANCE
     up: float = DEFAULT_TOLERANCE

@@ -19,7 +19,7 @@ _FAILED = "FailedGetResourceMetric"
 
 
 class MetricError(Exception):
-    """A metric cannot be had, or says nothing. The message is shown in the condition ScalingActive."""
+    """A metric is unavailable or unusable. The message is shown in the condition ScalingActive."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)

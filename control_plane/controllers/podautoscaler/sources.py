@@ -38,7 +38,7 @@ class MetricSources:
                 for each in pod.get("containers") or ()
                 if container in ("", each["name"])
             ]
-            if used and None not in used:  # a part of a pod says nothing about the whole
+            if used and None not in used:  # the usage of some containers does not give the pod's
                 found[meta.name_of(pod)] = _sample(
                     pod, sum(quantity.parse(each).milli_value() for each in used)
                 )
@@ -60,7 +60,7 @@ class MetricSources:
 
         `resource` is the plural and the group, such as `services` or `ingresses.networking.k8s.io`.
         """
-        # A Namespace is always the autoscaler's own, whichever it names.
+        # A metric of a Namespace is always read for the autoscaler's own, whichever one it names.
         described = "metrics" if resource == "namespaces" else f"{resource}/{quote(name)}"
         path = f"{CUSTOM}/namespaces/{quote(namespace)}/{described}/{quote(metric['name'])}"
         query = {"metricLabelSelector": _selector(metric)}

@@ -106,7 +106,7 @@ class Plan:
     """The writes to a claim. They are made in this order, and the claim is checked again between them."""
 
     status: Object | None = None
-    release: bool = False  # the finalizer
+    release: bool = False  # whether to remove the finalizer
     delete: bool = False
 
 

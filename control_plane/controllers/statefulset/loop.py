@@ -208,7 +208,8 @@ class StatefulSetController(Controller):
                 await self._ensure_claims(stateful_set, number)
             for made in identity.make_claims(stateful_set, number):
                 claim = self.claims.get(meta.namespace_of(made), meta.name_of(made))
-                if claim is None and number not in identity.ordinals(stateful_set):  # its last chance
+                # This is the last chance to set the owner before the pod is deleted.
+                if claim is None and number not in identity.ordinals(stateful_set):
                     claim = await self.client.find(
                         PERSISTENT_VOLUME_CLAIMS, meta.name_of(made), meta.namespace_of(made)
                     )

@@ -228,7 +228,7 @@ class PersistentVolumeBinder(Controller):
             await self._write_claim_status(claim, "Pending")
             return None
         claim = await self._name_provisioner(claim, provisioner)
-        if provisioner != local_path.PROVISIONER:  # that one needs no waiting for
+        if provisioner != local_path.PROVISIONER:  # The built-in provisioner needs no event about waiting.
             self.record(claim, NORMAL, "ExternalProvisioning", WAITING_FOR_PROVISIONER.format(provisioner))
         await self._write_claim_status(claim, "Pending")
         return None

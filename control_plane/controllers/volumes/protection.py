@@ -27,7 +27,7 @@ def uses(pod: Object, claim: Object) -> bool:
         for volume in pod["spec"]["volumes"]
     ):
         return True
-    # The claim of an ephemeral volume: a pod that is deleted in the foreground waits for it in turn.
+    # This is the claim of an ephemeral volume. A pod that is deleted in the foreground waits for it in turn.
     return meta.is_controlled_by(claim, pod) and not _is_shut_down(pod)
 
 

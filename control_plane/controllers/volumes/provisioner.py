@@ -19,7 +19,10 @@ _BY_HOSTNAME, _DELETING = "hostname", "deleting"
 
 
 class LocalPathProvisioner(Controller):
-    """A key with a namespace is a claim's, one without a volume's."""
+    """Provisions local directories as volumes.
+
+    A key with a namespace names a claim, and one without names a volume.
+    """
 
     name = "local-path-provisioner"
     source = local_path.PROVISIONER

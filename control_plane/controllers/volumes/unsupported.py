@@ -28,7 +28,10 @@ _FINDERS: dict[GVR, Callable[[Object], list[Finding]]] = {
 
 
 class UnsupportedStorageController(Controller):
-    """A key is the resource, a space, and the object's key. Only objects with a finding are queued."""
+    """Reports unsupported storage features.
+
+    A key is the resource, a space and the object's key. Only objects with a finding are queued.
+    """
 
     name = "unsupported-storage"
     account = "persistent-volume-binder"

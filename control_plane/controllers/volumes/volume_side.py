@@ -60,7 +60,7 @@ class VolumeSide:
         if not uid:
             return None
         found = self._claims.get(namespace, name)
-        if found is None or meta.uid_of(found) != uid:  # before anything is deleted: is it so?
+        if found is None or meta.uid_of(found) != uid:  # Ask the API before anything is deleted.
             found = await self._client.find(PERSISTENT_VOLUME_CLAIMS, name, namespace)
         return found if found is not None and meta.uid_of(found) == uid else None
 

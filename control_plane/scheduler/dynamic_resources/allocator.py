@@ -46,7 +46,7 @@ class _Outcome(Enum):
 
 @dataclass(slots=True)
 class _Wanted:
-    """An alternative on this node."""
+    """One alternative of a request, resolved for this node."""
 
     alternative: Alternative
     count: int

@@ -17,7 +17,7 @@ MAX_RESERVED = 256  # users of one claim, as the API allows
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """An entry of a pod's `resourceClaims`. No claim: its template asked for none."""
+    """An entry of a pod's `resourceClaims`. `claim` is empty if its template needed no claim."""
 
     entry: str
     claim: str

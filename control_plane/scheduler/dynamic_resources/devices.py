@@ -36,7 +36,7 @@ class NodeChoice:
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """In nanos. What is asked of it is rounded up as the policy says (KEP 5075)."""
+    """A device's capacity, in nanos. A requested amount is rounded up as its policy says (KEP 5075)."""
 
     value: int
     default: int | None = None

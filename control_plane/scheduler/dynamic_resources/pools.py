@@ -29,7 +29,7 @@ class Pool:
 
 @dataclass(slots=True, eq=False)
 class PoolView:
-    """What of a pool can be used from one node."""
+    """The part of a pool that one node can use."""
 
     pool: Pool
     devices: tuple[Device, ...]

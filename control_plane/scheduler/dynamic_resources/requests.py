@@ -39,7 +39,7 @@ class Alternative:
 
 
 Values = frozenset[tuple[str, Any]]  # with their type: a number is not its text
-Request = tuple[Alternative, ...]  # the first that can be had
+Request = tuple[Alternative, ...]  # the alternatives in order of preference
 
 
 def requests_of(claim: Obj) -> list[Request]:
@@ -86,8 +86,10 @@ def _of(claim: Obj, request: str) -> str:
 
 
 class Constraint(ABC):
-    """Over the devices chosen so far for the requests that it names; no names: for all. What a device has of an
-    attribute is a set, of one value where the attribute is no list (KEP 5491)."""
+    """A constraint on the devices chosen for the requests that it names, or for all if it names none.
+
+    A device's attribute is a set of values, with one member unless it is a list (KEP 5491).
+    """
 
     def __init__(self, requests: Sequence[str], attribute: str) -> None:
         self._requests = frozenset(requests)
@@ -120,14 +122,14 @@ class Constraint(ABC):
 
 
 class MatchAttribute(Constraint):
-    """Some value is common to all: what is left of them is remembered."""
+    """Requires a value that all devices have in common, and remembers the values that still qualify."""
 
     def _with(self, values: Values) -> Values:
         return values & self._sets[-1] if self._sets else values
 
 
 class DistinctAttribute(Constraint):
-    """No two have a value in common."""
+    """Requires that no two devices have a value in common."""
 
     def _with(self, values: Values) -> Values:
         return values if all(values.isdisjoint(each) for each in self._sets) else frozenset()

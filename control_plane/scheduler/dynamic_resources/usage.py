@@ -13,7 +13,10 @@ from control_plane.scheduler.dynamic_resources.devices import DeviceId
 
 @dataclass(slots=True)
 class Usage:
-    """Counted, so that claims can come and go one by one. Administrators' access takes nothing."""
+    """The devices and capacities in use.
+
+    They are counted, so that claims can be added and removed singly. Admin access uses nothing.
+    """
 
     taken: Counter[DeviceId] = field(default_factory=Counter)
     consumed: dict[DeviceId, Counter[str]] = field(default_factory=dict)  # nanos by capacity

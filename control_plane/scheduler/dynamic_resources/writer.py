@@ -21,7 +21,7 @@ from control_plane.scheduler.dynamic_resources.errors import ClaimError
 if TYPE_CHECKING:
     from control_plane.scheduler.framework.interface import Handle
 
-MAX_TRIES = 5  # at writing one claim, when others write it as well or answers are lost
+MAX_TRIES = 5  # Attempts to write one claim, when others write it too or responses are lost.
 TRY_AGAIN_S = 0.5
 
 

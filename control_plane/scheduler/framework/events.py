@@ -59,13 +59,13 @@ class ClusterEvent:
         return (self.kind is Kind.ANY or self.kind is other.kind) and bool(self.action & other.action)
 
 
-# (pod that waits, object before, object after) -> may it help?
+# A hint gets the waiting pod and the object before and after an event, and tells whether the event may help.
 Hint = Callable[[PodInfo, Obj | None, Obj | None], bool]
 
 
 @dataclass(frozen=True, slots=True)
 class Interest:
-    """A plugin's: this event, if the hint agrees."""
+    """A plugin's interest in an event, optionally narrowed by a hint."""
 
     event: ClusterEvent
     hint: Hint | None = None

@@ -16,10 +16,11 @@ NO_NODES_AT_ALL = "no nodes available to schedule pods"
 
 @dataclass(slots=True)
 class Diagnosis:
-    """`statuses` holds the nodes that were looked at; the others were ruled out by a PreFilter."""
+    """Why a pod fits nowhere. `statuses` has the nodes that were evaluated; a PreFilter ruled out the others."""
 
     statuses: dict[str, Status] = field(default_factory=dict)
-    plugins: set[str] = field(default_factory=set)  # that rejected: their events may bring the pod back
+    # The plugins that rejected the pod. Their events may requeue it.
+    plugins: set[str] = field(default_factory=set)
     pending_plugins: set[str] = field(default_factory=set)
     pre_filter_message: str = ""
     post_filter_message: str = ""

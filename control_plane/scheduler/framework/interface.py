@@ -111,7 +111,7 @@ class Filters(Protocol):
 
 
 class Handle(Protocol):
-    """What plugins get of the scheduler."""
+    """The parts of the scheduler that plugins may use."""
 
     client: Client
     clock: Clock

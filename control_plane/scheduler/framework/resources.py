@@ -32,7 +32,7 @@ Amounts = dict[str, int]
 
 @dataclass(slots=True)
 class Resources:
-    """A vector: the three that every node has by name, the others by theirs."""
+    """Amounts of resources. The three that every node has are fields, and the others are in `scalars` by name."""
 
     milli_cpu: int = 0
     memory: int = 0

@@ -78,7 +78,7 @@ class DefaultPreemption(PostFilterPlugin):
     def _ineligible(self, pod: PodInfo, statuses: Mapping[str, Status]) -> str:
         if (pod.pod.get("spec") or {}).get("preemptionPolicy") == "Never":
             return NEVER
-        if self.handle.awaits_preemption(pod):  # its victims do not show yet that they are leaving
+        if self.handle.awaits_preemption(pod):  # Its victims do not show yet that they are terminating.
             return WAITING
         nominated = self.handle.nominator.node_of(pod.uid) or pod.nominated_node
         node = self.handle.nodes.get(nominated) if nominated else None

@@ -10,7 +10,7 @@ from control_plane.scheduler.framework.node_info import NodeInfo
 from control_plane.scheduler.framework.pod_info import PodInfo
 
 MEGABYTE = 1024 * 1024
-MIN_THRESHOLD_BYTES = 23 * MEGABYTE  # less is not worth it
+MIN_THRESHOLD_BYTES = 23 * MEGABYTE  # smaller images do not affect the score
 MAX_CONTAINER_THRESHOLD_BYTES = 1000 * MEGABYTE  # per container, more makes no difference
 
 

@@ -33,7 +33,7 @@ SERVERS = "monitors"  # of a disk that several serve: the same one when they hav
 
 @dataclass(slots=True)
 class _State:
-    """`held`: on which nodes a claim for one pod is used by another, and by how many."""
+    """The filter's state. `held` counts, by node, the other pods that use a claim which allows only one pod."""
 
     claims: frozenset[str]
     held: dict[str, int] = field(default_factory=dict)

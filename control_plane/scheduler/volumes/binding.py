@@ -43,7 +43,7 @@ class Claims:
 
 @dataclass(slots=True)
 class Plan:
-    """For one node: volumes for claims, and claims to provision for."""
+    """A pod's volume plan for one node: the existing volumes to bind to claims, and the claims to provision."""
 
     static: list[tuple[Obj, Obj]] = field(default_factory=list)  # claim, volume
     provision: list[Obj] = field(default_factory=list)
@@ -257,7 +257,8 @@ def assumed(volume: Obj, claim: Obj) -> Obj:
         "resourceVersion": metadata.get("resourceVersion"),
     }
     annotations = dict(meta.annotations(volume))
-    if volume["spec"].get("claimRef") is None:  # what a user has reserved, the volume binder must not undo
+    # The volume binder must not undo a reservation that a user has made.
+    if volume["spec"].get("claimRef") is None:
         annotations[BOUND_BY_CONTROLLER] = "yes"
     return {
         **volume,

@@ -14,7 +14,7 @@ UNKNOWN = "UNSPECIFIED"
 
 
 class Place(NamedTuple):
-    """Where a volume is attached, and as what."""
+    """A volume's CSI driver and its handle there."""
 
     driver: str
     handle: str

@@ -56,7 +56,9 @@ class CertificateSigning(Plugin):
 
 
 class ClusterTrustBundleAttest(Plugin):
-    """Who writes a signer's bundle of trust anchors vouches for them."""
+    """Checks that the writer of a signer's trust bundle may attest for that signer, since writing it vouches for
+    the anchors.
+    """
 
     name = "ClusterTrustBundleAttest"
     concerns = frozenset({(GROUP, BUNDLES)})

@@ -27,7 +27,7 @@ _LONGEST_S = int(LEAF_LIFETIME.total_seconds())
 
 
 class RemoteNodeRestriction:
-    """Its methods raise StatusError."""
+    """Restricts the requests of nodes on other machines. Its methods raise StatusError."""
 
     def __init__(self, reader: Reader, local: LocalNodes) -> None:
         self._reader, self._local = reader, local

@@ -17,12 +17,12 @@ from control_plane.cel.policies.authorizer import Answer, Question
 
 
 class _Waits(Exception):
-    """The authorizer has to ask somebody else."""
+    """The authorizer cannot answer without waiting for another server."""
 
 
 @dataclass(slots=True)
 class Asking:
-    """Who may, by whom; answers are kept for the request."""
+    """The authorizer and the user for an expression's authorization checks. Answers are cached for the request."""
 
     authorizer: Authorizer
     user: UserInfo

@@ -26,7 +26,7 @@ MAX_COMPILED = 1024
 
 
 class ConditionFailed(Exception):
-    """Whether the conditions hold cannot be told."""
+    """The match conditions could not be evaluated."""
 
 
 def all_hold(conditions: Sequence[Expression], values: Mapping[str, Any]) -> bool:
@@ -50,7 +50,7 @@ def all_hold(conditions: Sequence[Expression], values: Mapping[str, Any]) -> boo
 
 
 class WebhookConditions:
-    """Those of webhooks; expressions are compiled once and kept."""
+    """Evaluates the match conditions of webhooks, compiling each expression once."""
 
     def __init__(self, authorizer: Authorizer, reader: Reader) -> None:
         self._authorizer = authorizer

@@ -57,7 +57,10 @@ class Policy(Generic[T]):
 
 
 class Policies(Generic[T]):
-    """`compile_body` makes of a policy's spec and the names that it may use what the policy does."""
+    """The parsed policies of one kind.
+
+    `compile_body` compiles what a policy does from its spec and the names that it may use.
+    """
 
     def __init__(
         self,

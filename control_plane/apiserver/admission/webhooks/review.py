@@ -23,7 +23,7 @@ Object = dict[str, Any]
 
 
 class BadAnswer(ValueError):
-    """The webhook's answer is none."""
+    """The webhook's response is not a valid AdmissionReview."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Answer:
 
 
 class BadPatch(BadAnswer):
-    """The answer is one, but its patch is none."""
+    """The webhook's response is valid, but its patch is not."""
 
 
 # Go's types. A value of another type fails the call, so that the failurePolicy decides; null is the zero value.

@@ -16,8 +16,10 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Manager:
-    """Who is told apart. An applier is the same whatever version it applies; who updates is another manager in
-    each version."""
+    """A field manager's identity.
+
+    An applier is the same in every API version, but an updater is a different manager in each.
+    """
 
     name: str
     operation: str
@@ -27,7 +29,7 @@ class Manager:
 
 @dataclass(frozen=True, slots=True)
 class Owned:
-    """What a manager owns, in the words of the version that it used last."""
+    """The paths that a manager owns, in the API version that it used last."""
 
     paths: Paths
     api_version: str = ""

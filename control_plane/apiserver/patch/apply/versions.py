@@ -23,7 +23,7 @@ Pair = tuple[Object, Object, Node | None]
 
 
 class Versions:
-    """How to see objects of the version `api_version`, whose schema is `node`, in others."""
+    """Converts objects of `api_version`, whose schema is `node`, to the kind's other versions."""
 
     def __init__(self, api_version: str, node: Node | None, show: Show | None) -> None:
         self._api_version = api_version

@@ -25,7 +25,7 @@ log = logs.get("apiserver.encryption")
 
 
 class Values:
-    """Values on their way in and out. `transformers` may be replaced at any time."""
+    """Encrypts and decrypts the store's values. `transformers` may be replaced at any time."""
 
     def __init__(self, transformers: Transformers) -> None:
         self.transformers = transformers

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 
 class EncryptionError(Exception):
-    """The root."""
+    """The root of this package's errors."""
 
 
 class BadConfiguration(EncryptionError):

@@ -56,7 +56,10 @@ class Service(Protocol):
 
 
 class KmsProvider(Provider):
-    """`await refresh()` now and then; it says when to come again."""
+    """An encryption provider backed by a KMS plugin.
+
+    Await `refresh` periodically; it returns when to call it again.
+    """
 
     def __init__(
         self,

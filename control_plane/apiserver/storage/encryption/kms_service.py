@@ -15,7 +15,7 @@ SERVICE = "/v2.KeyManagementService/"
 
 
 class GrpcService:
-    """Raises KmsFailed where gRPC is not installed."""
+    """A KMS plugin reached over gRPC. Raises KmsFailed if gRPC is not installed."""
 
     def __init__(self, endpoint: str, timeout_s: float) -> None:
         try:

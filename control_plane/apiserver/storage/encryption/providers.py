@@ -32,7 +32,10 @@ _TOO_SHORT = "the stored data was shorter than the required size"
 
 
 class Provider(ABC):
-    """Values are without their prefix; `path` is the key in the store."""
+    """One way to encrypt stored values.
+
+    Values are passed without their prefix, and `path` is the key in the store.
+    """
 
     prefix: bytes
 

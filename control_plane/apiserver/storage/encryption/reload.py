@@ -17,7 +17,7 @@ METRICS = ReloadMetrics("encryption")
 
 
 class Encryption:
-    """`values` is what the client uses. Raises BadConfiguration."""
+    """The encryption configuration in use. The store's client uses its `values`. Raises BadConfiguration."""
 
     def __init__(self, path: Path, *, reloads: bool = True) -> None:
         try:

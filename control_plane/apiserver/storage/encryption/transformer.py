@@ -46,7 +46,7 @@ class Transformer:
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """`secrets`, `deployments.apps`, `*.apps`, `*.` (the core group), `*.*`."""
+    """A pattern of resources, such as `secrets`, `deployments.apps`, `*.apps`, `*.` (the core group) or `*.*`."""
 
     group: str
     resource: str
@@ -63,7 +63,7 @@ class Scope:
 
 
 class Transformers:
-    """`configured` is in the order of the file."""
+    """The transformers for each scope of resources. `configured` is in the order of the file."""
 
     def __init__(
         self, configured: Sequence[tuple[Scope, Transformer]], services: Sequence[KmsProvider] = ()

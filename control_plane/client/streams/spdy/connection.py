@@ -58,7 +58,7 @@ class DataReceived:
 
 @dataclass(frozen=True, slots=True)
 class StreamEnded:
-    """The peer sends no more; we still may."""
+    """The peer has ended its side of a stream. We may still send."""
 
     stream_id: int
 
@@ -155,7 +155,7 @@ class Connection:
         if stream is None:
             if not self._is_past(stream_id):
                 self._send(RstStream(stream_id, Reset.INVALID_STREAM))
-            return  # else it crossed our reset or our last frame
+            return  # otherwise it crossed our reset or our last frame
         if not stream.receiving:
             self.reset(stream_id, Reset.PROTOCOL_ERROR)
             events.append(StreamGivenUp(stream_id, Reset.PROTOCOL_ERROR))

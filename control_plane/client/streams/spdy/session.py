@@ -99,9 +99,12 @@ class Stream:
 
 
 class Session:
-    """`on_stream` is called with each stream that the peer opens; it must not block. `gives_back`: the peer hears
-    what was consumed. Not for one that hangs up as soon as it has said all: what meets its closed socket makes the
-    kernel forget what is not read yet."""
+    """A SPDY session over a connection.
+
+    `on_stream` is called with each stream that the peer opens, and must not block. `gives_back` sends window
+    updates for what was consumed. Turn it off for a peer that closes right after its last data: writing to its
+    closed socket makes the kernel discard what we have not read yet.
+    """
 
     def __init__(
         self,
