@@ -59,7 +59,10 @@ class Codec(ABC):
 
 
 class CacheCodec(Codec):
-    """Also answers from the watch cache without decoding. `raw` is an object's JSON, and `item` its key there."""
+    """A codec that can also answer from the watch cache without decoding.
+
+    `raw` is an object's JSON, and `item` its key there.
+    """
 
     @abstractmethod
     def cached_object(self, ctx: Context, raw: bytes) -> bytes: ...

@@ -48,7 +48,7 @@ metrics.note_build(VERSION)
 
 
 class Documents:
-    """Answers what is no resource. `debug` are further pages by their prefix."""
+    """Serves the non-resource paths. `debug` has further pages by their prefix."""
 
     def __init__(
         self,

@@ -44,7 +44,7 @@ class Reader(Protocol):
 
 
 class ServiceResolver(AbstractResolver):
-    """From `name.namespace.svc` and a service port to the addresses of ready endpoints, one chosen at random."""
+    """Resolves `name.namespace.svc` and a service port to a ready endpoint, chosen at random."""
 
     def __init__(self, reader: Reader, choose: random.Random | None = None) -> None:
         self._reader = reader

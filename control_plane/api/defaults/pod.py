@@ -102,10 +102,9 @@ def pod_spec(spec: Object) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Return an image's default pull policy: Always for `latest`, which no tag and no digest implies, or else
-    IfNotPresent.
+    """Return an image's default pull policy: Always for the tag `latest`, and otherwise IfNotPresent.
 
-    An invalid reference gets IfNotPresent.
+    A reference with neither a tag nor a digest means `latest`. An invalid one gets IfNotPresent.
     """
     found = _REFERENCE.fullmatch(image)
     if found is None or _HEX_64.fullmatch(image):

@@ -147,7 +147,8 @@ class RemoteClient:
                 connector=self._egress.to_services(),
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,
-                cookie_jar=aiohttp.DummyCookieJar(),  # cookies are their user's, and the session is everybody's
+                # Cookies belong to one user, and all users share this session.
+                cookie_jar=aiohttp.DummyCookieJar(),
                 skip_auto_headers=("Accept-Encoding", "User-Agent", "Accept", "Content-Type"),
             )
         return await self._session.request(

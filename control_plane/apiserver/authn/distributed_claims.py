@@ -17,7 +17,8 @@ import jwt
 from control_plane.apiserver.authn.external_issuer import Claims, TokenIssuer
 from control_plane.apiserver.authn.interface import Unauthenticated
 
-MAX_ISSUERS = 32  # whose keys are kept; of more, those that were asked for longest ago are looked up again
+# The most issuers whose keys are kept. The least recently used are dropped, and looked up again.
+MAX_ISSUERS = 32
 NAMES, SOURCES = "_claim_names", "_claim_sources"
 
 

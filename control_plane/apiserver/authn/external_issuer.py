@@ -23,7 +23,7 @@ from store.component.answers import read_up_to
 FETCH_TIMEOUT_S = 10.0
 MAX_DOCUMENT_SIZE_BYTES = 1024 * 1024
 NOT_BEFORE_LEEWAY_S = 60.0
-GOOGLE = "accounts.google.com"  # some tokens of https://accounts.google.com call their issuer so
+GOOGLE = "accounts.google.com"  # Some tokens of https://accounts.google.com name their issuer like this.
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
 
 Claims = Mapping[str, Any]

@@ -79,7 +79,8 @@ class ServiceAccountAuthenticator:
         if token.pod is not None:
             pod = await self._get("pods", token.namespace, token.pod.name)
             rules.check_bound_object("pod", pod, token.pod, now_s)
-        elif token.node is not None:  # beside a pod the node is told, not checked: it may go first
+        # In a pod's token the node is only informative and not checked, since it may be deleted first.
+        elif token.node is not None:
             node = await self._get("nodes", "", token.node.name)
             rules.check_bound_object("node", node, token.node, now_s)
         return TokenResult(user, matching)

@@ -31,7 +31,7 @@ DEFAULT_MODES = ("Node", "RBAC")
 
 
 class UnknownMode(ValueError):
-    """`--authorization-mode` names a mode that there is not, or one twice."""
+    """`--authorization-mode` names an unknown mode, or one twice."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,10 @@ BINDINGS = {"rolebindings": "RoleBinding", "clusterrolebindings": "ClusterRoleBi
 
 
 class EscalationCheck:
-    """`authorizer` is the server's whole authorizer, asked for `escalate` and `bind`."""
+    """Prevents privilege escalation through RBAC objects.
+
+    `authorizer` is the server's whole authorizer, which is asked for `escalate` and `bind`.
+    """
 
     def __init__(self, rbac: RBACAuthorizer, authorizer: Authorizer, reader: Reader) -> None:
         self._rbac = rbac

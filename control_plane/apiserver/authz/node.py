@@ -68,7 +68,8 @@ class NodeAuthorizer:
         special = self._special.get((attributes.group, attributes.resource))
         if special is not None:
             answer = special(node, attributes)
-            if answer[1].startswith(_UNRELATED):  # the node may have heard of its pod from a quicker server
+            # The node may have learned of its pod from a server whose cache is ahead.
+            if answer[1].startswith(_UNRELATED):
                 await self._reader.catch_up()
                 answer = special(node, attributes)
             return answer

@@ -28,7 +28,7 @@ Subject = tuple[str, str]  # ("User" or "Group", name); service accounts are use
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """The rules that one binding gives its subjects, and how it is called."""
+    """The rules that one binding gives its subjects, with the names of the role and the binding."""
 
     rules: tuple[Rule, ...]
     role: str

@@ -23,7 +23,10 @@ METRICS = ReloadMetrics("authorization")
 
 
 class StructuredAuthorizer:
-    """`builtin` makes the authorizers that are no webhooks, by their type. Raises BadAuthorization, CertsError."""
+    """The authorizer chain of a configuration file.
+
+    `builtin` makes the authorizers other than webhooks, by type. Raises BadAuthorization or CertsError.
+    """
 
     def __init__(self, path: Path, builtin: Callable[[str], Authorizer]) -> None:
         self._builtin = builtin

@@ -22,7 +22,7 @@ log = logs.get("apiserver.authz")
 
 
 class ConditionsFailed(Exception):
-    """Whether a webhook's conditions hold cannot be told."""
+    """A webhook's match conditions could not be evaluated."""
 
 
 class Conditions(Protocol):

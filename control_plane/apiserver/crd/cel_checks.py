@@ -43,11 +43,14 @@ class _Total:
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """`times`: how often there may be a value here in one object; None where nothing limits it."""
+    """A position in a schema.
+
+    `times` is how often a value may occur there in one object, or None if nothing limits it.
+    """
 
     path: str
     times: int | None = 1
-    uncorrelated: str = ""  # the outermost list around it whose elements have no past
+    uncorrelated: str = ""  # The outermost enclosing list whose elements cannot be matched with old ones.
     is_root: bool = False
 
     def below(self, step: str, most: int | None = 1) -> _Place:

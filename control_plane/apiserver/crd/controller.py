@@ -39,7 +39,10 @@ log = logs.get("apiserver.crd")
 
 
 class Controller:
-    """`await run()` for the life of the process. `delete_instance` takes resource, namespace and name."""
+    """The controller of CustomResourceDefinitions.
+
+    Await `run` for the life of the process. `delete_instance` takes a resource, a namespace and a name.
+    """
 
     def __init__(self, core: Core, follower: Follower, delete_instance: DeleteInstance) -> None:
         self._core = core

@@ -31,7 +31,10 @@ log = logs.get("apiserver.crd")
 
 
 class Follower:
-    """`await run()` for the life of the process. `on_change` is told of each (before, after)."""
+    """Keeps the served custom resources in step with their definitions.
+
+    Await `run` for the life of the process. `on_change` is called with each (before, after).
+    """
 
     def __init__(self, core: Core, webhook_for: WebhookFor, on_change: OnChange) -> None:
         self._core = core

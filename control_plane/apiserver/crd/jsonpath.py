@@ -22,7 +22,7 @@ CACHED_PATHS = 512
 
 
 class JSONPathError(ApiError):
-    """It is no JSONPath, or uses what is not supported."""
+    """A path is not valid JSONPath, or uses an unsupported feature."""
 
 
 class _Impossible(Exception):

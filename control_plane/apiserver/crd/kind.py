@@ -38,7 +38,10 @@ _UNCHECKED = (
 
 
 class CustomVersion:
-    """`declared` is the entry of `spec.versions`, of which nothing large is kept."""
+    """One version of a custom resource.
+
+    `declared` is its entry of `spec.versions`, of which nothing large is kept.
+    """
 
     def __init__(
         self, declared: Mapping[str, Any], source: Source, converter: Converter, group: str, kind: str
@@ -112,7 +115,7 @@ class CustomVersion:
         found = list(self._by_schema(new, old, subresource))
         if subresource != "status":  # as in Kubernetes
             found += objectmeta.validate_embedded(new, schema)
-        # A list that had doubles before may keep them: they cannot all be repaired at once.
+        # A list that had duplicates before may keep them, since they cannot all be repaired at once.
         if old is None or not any(listtypes.validate(old, schema)):
             found += listtypes.validate(new, schema)
         rules = self.rules

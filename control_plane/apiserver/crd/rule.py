@@ -61,7 +61,10 @@ def compiled(schema: Schema, declared: Sequence[Mapping[str, Any]], is_resource:
 
 
 class Rule:
-    """`problem` and `message_problem` say why it, or its messageExpression, does not compile."""
+    """A compiled validation rule.
+
+    `problem` and `message_problem` say why it, or its messageExpression, does not compile.
+    """
 
     def __init__(self, declared: Mapping[str, Any], schema: Schema, is_resource: bool) -> None:
         self.text: str = declared.get("rule", "")

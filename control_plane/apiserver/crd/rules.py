@@ -90,7 +90,7 @@ class _Stop(Exception):
 
 
 class _Walk:
-    """Through one object."""
+    """One pass that evaluates the rules on one object."""
 
     def __init__(self, rules: Rules, budget: Budget) -> None:
         self._rules = rules

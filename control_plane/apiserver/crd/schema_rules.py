@@ -41,7 +41,7 @@ _AT_ROOT_KEYS = {
 
 @dataclass(frozen=True, slots=True)
 class Where:
-    """What a schema's place forbids."""
+    """A position in a schema, with what is forbidden there."""
 
     path: str
     is_root: bool = False

@@ -66,7 +66,7 @@ class InUse:
             self._kept.move_to_end(key)
             return found[1]
         parsed, size = Parsed(source.schema(version)), len(source.raw)
-        self._kept[key] = (source, parsed, size)  # which keeps the id from being another's
+        self._kept[key] = (source, parsed, size)  # Holding the source keeps its id from being reused.
         self._bytes += size
         while self._bytes > self._max_bytes and len(self._kept) > 1:
             self._bytes -= self._kept.popitem(last=False)[1][2]

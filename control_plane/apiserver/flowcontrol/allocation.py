@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-_MIN_TARGET = 0.001  # who wants nothing still has a proportion
+_MIN_TARGET = 0.001  # so that a level without demand still has a proportion
 
 
 @dataclass(frozen=True, slots=True)
 class Wish:
-    """One level's: at least `lower`, at most `upper`, and ideally in proportion to `target`."""
+    """One priority level's demand for seats: at least `lower`, at most `upper`, and ideally in proportion to
+    `target`.
+    """
 
     lower: float
     upper: float

@@ -32,7 +32,7 @@ log = logs.get("apiserver.flowcontrol")
 
 
 class Controller:
-    """`await run()` for the life of the process, once the caches are filled."""
+    """Maintains the flow control objects. Await `run` for the life of the process, once the caches are filled."""
 
     def __init__(
         self, fairness: Fairness, storage: Storage, schemas: ResourceCache, levels: ResourceCache

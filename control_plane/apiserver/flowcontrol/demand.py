@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import math
 
-SMOOTHING = 0.977  # of what was remembered stays each period: half of it is gone after five minutes
+# The share of the smoothed demand that stays each period. Half of it is gone after five minutes.
+SMOOTHING = 0.977
 
 
 class Integrator:

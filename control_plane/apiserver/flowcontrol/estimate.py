@@ -15,7 +15,7 @@ BYTES_PER_SEAT = 100_000
 MAX_LIMIT_DIGITS = 10
 CACHED_LIST_MAX_BYTES = 1_000_000  # lists from the cache are written out piece by piece
 WATCHES_PER_SEAT = 10.0
-EVENT_S = 0.005  # what WATCHES_PER_SEAT watches are kept busy for by one write
+EVENT_S = 0.005  # how long one write keeps WATCHES_PER_SEAT watches busy
 
 _WRITES = frozenset({"create", "update", "patch", "delete"})
 
@@ -33,7 +33,7 @@ ONE = Work()
 
 
 class Watches:
-    """How many watches there are on what; those of pods by a node's name wake for their own node only."""
+    """Counts the watches by what they select. Watches of pods by node name wake only for their own node."""
 
     def __init__(self) -> None:
         self._count: dict[tuple[str, str, str, str], int] = {}

@@ -41,7 +41,7 @@ class _Schema(NamedTuple):
 
 
 class _Flow(NamedTuple):
-    """What a request comes to."""
+    """A request's classification: its priority level, its hand of queues and its flow."""
 
     level: Level
     hand: tuple[int, ...]
@@ -85,7 +85,7 @@ class Seat(Admitted):
 
 
 class Fairness:
-    """`schemas` and `levels` are the caches of the two resources."""
+    """Admits requests by API Priority and Fairness. `schemas` and `levels` are the caches of the two resources."""
 
     def __init__(
         self,
@@ -218,7 +218,7 @@ class Fairness:
             raise self._refusal(level)
 
     def _abandon(self, ticket: Ticket, level: Level, *, timed_out: bool) -> None:
-        if ticket.state is State.EXECUTING:  # it was served in the very moment
+        if ticket.state is State.EXECUTING:  # it was dispatched at that very moment
             self.finish(ticket, level)
             return
         wake(level.queues.cancel(ticket, self._clock(), timed_out=timed_out))

@@ -31,7 +31,7 @@ class Broken(ValueError):
 
 
 class Level:
-    """`quiescing`: its object is gone, its requests are not."""
+    """One priority level. `quiescing` means that its object is gone, but it still has requests."""
 
     def __init__(self, config: Object, now_s: float) -> None:
         self.name: str = config["metadata"]["name"]
@@ -73,7 +73,7 @@ class Level:
 
 
 class Levels:
-    """`seats`: how many requests the server is to serve at once."""
+    """All priority levels. `seats` is how many requests the server serves at once."""
 
     def __init__(self, seats: int) -> None:
         self._seats = seats

@@ -80,7 +80,10 @@ class Ticket:
 
 
 class QueueSet:
-    """`queues`: how many (or UNLIMITED, NO_QUEUES); each holds at most `max_length` waiting requests."""
+    """The fair queues of one priority level.
+
+    `queues` is their number, UNLIMITED or NO_QUEUES. Each holds at most `max_length` waiting requests.
+    """
 
     def __init__(self, queues: int, max_length: int, limit: int, now_s: float) -> None:
         self.limit = limit

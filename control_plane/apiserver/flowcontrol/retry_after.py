@@ -8,7 +8,10 @@ MAX_RETRY_AFTER_S = 32
 
 
 class RetryAfter:
-    """The Retry-After of one priority level. `note` for each refusal; `seconds` is what the refused are told."""
+    """Computes the Retry-After of one priority level.
+
+    Call `note` for each rejection; `seconds` is the value to send.
+    """
 
     __slots__ = ("_count", "_history", "_raised_at", "_second", "seconds")
 

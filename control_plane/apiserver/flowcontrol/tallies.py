@@ -11,7 +11,7 @@ SEATS_BUCKETS = (1, 2, 4, 8, 16, 32, 64, 100)
 
 
 class Tally:
-    """`schema` at `level`. Lives as long as the process, as a series does."""
+    """The metrics of one FlowSchema at one priority level. Like a series, it lives as long as the process."""
 
     __slots__ = (
         "dispatched",

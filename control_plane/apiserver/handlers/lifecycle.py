@@ -80,7 +80,10 @@ def may_be_removed(obj: Object) -> bool:
 
 @dataclass(slots=True)
 class Deletion:
-    """`object` (marked) is written, if `changed`. `remove`: then it goes at once."""
+    """The outcome of a delete request.
+
+    The marked `object` is written if `changed`, and then removed at once if `remove`.
+    """
 
     object: Object
     remove: bool
@@ -136,7 +139,7 @@ def _end_of_grace(metadata: Object, grace_s: int, now_s: float) -> tuple[float, 
     before_s = metadata.get("deletionGracePeriodSeconds") or 0
     ends_s = meta.parse_time(metadata.get("deletionTimestamp")) if before_s else None
     until_s = (ends_s - before_s if ends_s else now_s) + grace_s
-    if until_s < now_s:  # it is over, but the node is still the one to end the pod
+    if until_s < now_s:  # The grace period is over, but the node must still end the pod.
         return now_s, min(grace_s, 1)
     return until_s, grace_s
 

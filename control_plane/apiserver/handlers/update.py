@@ -79,7 +79,7 @@ async def plan(
     if prepare is not None:
         prepare(new, old)
     is_whole = ctx.info.subresource in ("", "scale")
-    if is_whole:  # what admission and the strategy add is not the writer's
+    if is_whole:  # What admission and the strategy add does not belong to the writer's manager.
         await managers.record(ctx, new, old, options)
     await ctx.core.admission.mutate(request)
     write.check_admitted_namespace(ctx, new)

@@ -48,7 +48,8 @@ BOOKMARK_BEFORE_END_S = 2.0
 MIN_TIMEOUT_S = 1800  # when the client names none: between this and twice this, as kube-apiserver
 MAX_SILENCE_S = 30.0  # how often an idle watch looks whether it should end
 TICK_S = 10.0
-WITHOUT_STORE_S = 15.0  # a server that has lost the store ends watches of this age: another one may know more
+# A server that has lost the store ends watches of this age, since another server may be more current.
+WITHOUT_STORE_S = 15.0
 
 BOOKMARK, ERROR = "BOOKMARK", "ERROR"
 INITIAL_EVENTS_END = "k8s.io/initial-events-end"
@@ -58,8 +59,10 @@ Object = dict[str, Any]
 
 @dataclass(slots=True)
 class Start:
-    """Where a watch begins: at `position` in the history, with the `initial` objects. What is not newer than
-    `revision` the client knows; it may have read it from a replica that is ahead of this one."""
+    """Where a watch begins: at `position` in the history, with the `initial` objects.
+
+    The client knows everything up to `revision`, possibly from a replica that is ahead of this one.
+    """
 
     position: int
     initial: list[tuple[str, Entry]]
@@ -219,7 +222,8 @@ class Session:
         if not changes:
             return False
         self._position += len(changes)
-        # Watchers with the same selection are mostly at the same place too: the first works for all of them.
+        # Watchers with the same selection are usually at the same position too, so the first does the work for
+        # all.
         shares = self._encoder.is_shared and changes[0].revision > self._start.revision
         batch = (self._position, len(changes), self._alike)
         last, events, sent = self._cache.last_batch

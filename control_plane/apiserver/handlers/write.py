@@ -32,7 +32,7 @@ Object = dict[str, Any]
 
 @dataclass(slots=True)
 class Plan:
-    """What an update comes to: the new object, or its removal, and what goes with it in one transaction."""
+    """The outcome of an update: the new object or its removal, and what else is written in the same transaction."""
 
     new: Object
     remove: bool = False
@@ -197,7 +197,8 @@ def _unchanged(new: Object, current: Stored) -> bool:
     old = current.object
     if current.stale or meta.is_deleting(new) != meta.is_deleting(old):
         return False
-    # Most writes change one of these. JSON decides, since Python tells a tuple from a list, and not 1 from true.
+    # Most writes change one of these. They are compared as JSON, since Python tells a tuple from a list but not
+    # 1 from true.
     for key in ("spec", "status"):
         if new.get(key) != old.get(key) and _sorted_json(new.get(key)) != _sorted_json(old.get(key)):
             return False

@@ -23,7 +23,7 @@ class NamespaceLifecycle(Plugin):
         if of_namespace or not request.namespace or request.operation is not Operation.CREATE:
             return
         if (request.group, request.resource) == ("authorization.k8s.io", "localsubjectaccessreviews"):
-            return  # an answer would tell which namespaces there are
+            return  # An error would reveal which namespaces exist.
         namespace = await self._namespace(request.namespace)
         if (namespace.get("status") or {}).get("phase") == "Terminating" or (
             namespace["metadata"].get("deletionTimestamp")

@@ -47,7 +47,8 @@ class ResourceQuota(Plugin):
         async with lock:
             quotas = self._quotas(request.namespace)
             for quota in quotas if len(quotas) > 1 else ():
-                self._charged(request, quota, new, now_s)  # what one refuses is charged to none
+                # Check all quotas first, so that a request that one rejects is charged to none.
+                self._charged(request, quota, new, now_s)
             for quota in quotas:
                 await self._charge(request, quota, new, now_s)
 

@@ -86,7 +86,7 @@ def _json_patched(shown: Object, operations: Any) -> Object:
         result = apply_json_patch(shown, [_plain(each) for each in operations])
     except PatchDoesNotApply as error:
         if str(error).endswith("test failed"):
-            return deepcopy(shown)  # a test that fails means: nothing to do
+            return deepcopy(shown)  # a failed test means that there is nothing to do
         raise BadMutation(f"JSON Patch: {error}") from error
     except PatchError as error:
         raise BadMutation(f"JSON Patch: {error}") from error

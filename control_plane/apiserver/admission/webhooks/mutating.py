@@ -38,7 +38,7 @@ class _Calls:
     """What is kept between the two runs of one request."""
 
     invoked: set[str] = field(default_factory=set)  # webhooks that want to be called again
-    again: set[str] = field(default_factory=set)  # of those, whom something has changed behind
+    again: set[str] = field(default_factory=set)  # those of them after which the object was changed
     output: bytes = b""  # the object as the first run left it
 
     def changed(self) -> None:
