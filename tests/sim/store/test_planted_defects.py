@@ -37,7 +37,7 @@ FOUND_BY = {
     "read-without-a-quorum": 16,
     "read-before-it-is-applied": 32,
     "read-before-the-term-began": 1,
-    "vouched-before-the-sync": 170,
+    "vouched-before-the-sync": 340,
     "vouched-among-five": 24,
     "duplicate-proposal-applied-twice": 1,
     "proposed-again-in-a-later-term": 0,
