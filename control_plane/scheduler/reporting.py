@@ -58,6 +58,11 @@ class Reporter:
         else:
             self._announced.add(pod.uid)
 
+    async def settle(self, pod: PodInfo) -> None:
+        """Wait until the pod's earlier failures are written. Later, they would call a bound pod unschedulable."""
+        if (writing := self._tasks.get(f"condition {pod.uid}")) is not None:
+            await asyncio.wait([writing])
+
     def scheduled(self, pod: PodInfo, node_name: str) -> None:
         self._announced.discard(pod.uid)
         message = f"Successfully assigned {pod.namespace}/{pod.name} to {node_name}"

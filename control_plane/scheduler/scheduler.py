@@ -348,6 +348,8 @@ class Scheduler:
         node_name, state = placement.node_name, placement.state
         CAUSE.set(str(pod.pod["metadata"].get("resourceVersion", "")))
         try:
+            if queued.attempts > 1:
+                await self._reporter.settle(pod)
             if is_slow := pod.uid in self._preparations:
                 await self._reporter.announce(queued.pod, node_name)
             status = await self._unslotted(self.waiting.wait(pod.uid), self.waiting.holds(pod.uid))

@@ -438,3 +438,22 @@ async def test_a_pod_that_waits_says_where_it_will_go(decide: str) -> None:
         assert not cluster.pod("a")["status"].get("nominatedNodeName")
         assert not cluster.scheduler.nominator.on("n1")
     await cluster.stop()
+
+
+async def test_a_late_condition_does_not_call_a_bound_pod_unschedulable(cluster: Cluster) -> None:
+    reporter, is_answered = cluster.scheduler._reporter, asyncio.Event()
+    write = reporter._patch_status
+
+    async def write_late(*arguments) -> None:
+        await is_answered.wait()
+        await write(*arguments)
+
+    reporter._patch_status = write_late
+    cluster.add(node("small", cpu="1"), pod("p", cpu="2"))
+    await settle()
+    cluster.add(node("large", cpu="4"))
+    await settle()
+    is_answered.set()
+    await settle()
+    writes = [each.path.rpartition("/")[2] for each in cluster.api.log if "/pods/p/" in each.path]
+    assert (writes, cluster.node_of("p")) == (["status", "binding"], "large")
