@@ -22,7 +22,9 @@ def draw(seed: int) -> list[Step]:
     kind = WORKLOADS[seed % len(WORKLOADS)]
     spec = _SPECS[kind](rng)
     steps: list[Step] = [_around(rng) for _ in range(rng.randrange(3))]
-    steps += [("volumes",)] if "volumeClaimTemplates" in spec else []
+    if "volumeClaimTemplates" in spec:
+        spec.pop("podManagementPolicy", None)  # claims that are made at once get their volumes in any order
+        steps.append(("volumes",))
     steps += [("workload", kind, "web", spec), ("run_all",)]
     while len(steps) < STEPS:
         steps += rng.choices((_change, _fate, _companion), (4, 4, 3))[0](rng, kind, spec)
