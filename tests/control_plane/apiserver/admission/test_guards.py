@@ -69,19 +69,22 @@ STORED = {
     ),
     "resourcequotas": named(spec={"hard": NONE_AT_ALL}, status={"hard": NONE_AT_ALL, "used": NONE_AT_ALL}),
 }
+STORED["resourcequotas"]["metadata"]["resourceVersion"] = (
+    "1"  # a claim's status is charged, and never refused
+)
 
 
 class Stored:
     """A reader with one object of each resource."""
 
     def get(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
-        return STORED.get(resource)
+        return copy.deepcopy(STORED.get(resource))
 
     def list(self, group: str, resource: str, namespace: str = "") -> Sequence[Object]:
         return [STORED[resource]] if resource in STORED else []
 
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
-        return STORED.get(resource)
+        return copy.deepcopy(STORED.get(resource))
 
 
 def pod(requests: Object | None = None, metadata: Object | None = None, **spec: Any) -> Object:
