@@ -158,11 +158,8 @@ def test_one_machine_grows_to_three_and_no_request_fails(lan: Lan) -> None:
         assert SURVIVES in third.join(invitation)
     assert machines(first) == dict.fromkeys(("m10", "m11", "m12"), "voter")
     assert sorted(each.name for each in (first.home / "store").iterdir()) == ["store-1"]
-    assert third.kubectl("get", "nodes", f"-l{ROLE}", "-oname").split() == [
-        "node/m11",
-        "node/m12",
-        "node/node-1",
-    ]
+    labelled = ["node/m11", "node/m12", "node/node-1"]
+    until(lambda: third.kubectl("get", "nodes", f"-l{ROLE}", "-oname").split(), wanted=labelled.__eq__)
     assert third.get("secret", "password")["data"] == {"word": base64.b64encode(b"sesame").decode()}
     context = next(
         each for each in second.kubectl("config", "get-contexts", "-o", "name").split() if "@m12" in each
