@@ -13,6 +13,7 @@ import pytest
 
 from node.agent import image_pulls, run_as
 from node.agent.errors import ConfigError
+from node.images import credentials
 from node.images.credentials import Credentials
 from node.runtime.interface import ImageError, ImageStatus
 from tests.control_plane.virtual_clock import VirtualClock
@@ -228,3 +229,9 @@ async def test_a_new_password_in_the_same_secret_keeps_the_image(
     wanted = image_pulls.Wanted("app", "Never", False)
     with nullcontext() if may_use else pytest.raises(ImageError, match="not present"):
         await image_pulls.ensure(world.parts, pod, pod["spec"]["containers"][0], wanted)
+
+
+def test_a_document_cannot_name_its_own_secret() -> None:
+    document = {"auths": {"r.example": {"username": "me"}}, "balsa.dev/source": "default/mine/first"}
+    (found,) = credentials.lookup([credentials.from_secret(document, {})], "r.example/app")
+    assert found.fingerprints == (found.fingerprint,)

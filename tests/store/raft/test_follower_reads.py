@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from store.raft.membership import Change, Operation
 from tests.store.raft.simulated import Outcome, SimulatedCluster
+from tests.store.raft.test_membership import join, member
 
 
 def led_by_a(names: str = "ABC") -> SimulatedCluster:
@@ -57,3 +59,30 @@ def test_the_read_sees_what_the_other_follower_has_helped_to_commit() -> None:
     read = ask_once(cluster)
     cluster.run(0.2, until=lambda: read.done)
     assert read.result == cluster.members["A"].core.log.last_index
+
+
+def test_a_learner_and_the_leader_are_no_quorum() -> None:
+    cluster = led_by_a()
+    cluster.members["A"].change(Change(Operation.ADD, member("D", learner=True)))
+    cluster.settle()
+    learner = join(cluster, "D")
+    cluster.run(3)
+    cluster.held |= {("B", "A"), ("C", "A")}
+    read = learner.read()
+    cluster.run(0.2)
+    assert not read.done
+    cluster.heal()
+    cluster.run(0.5, until=lambda: read.succeeded)
+
+
+def test_a_new_leader_answers_only_once_an_entry_of_its_term_is_committed() -> None:
+    cluster = led_by_a()
+    a, b = cluster.members["A"], cluster.members["B"]
+    a.core.step_down(a.core.term)
+    cluster.run(10, until=lambda: cluster.leader)
+    leader = cluster.leader
+    other = b if leader is a else a
+    assert leader.core.commit < leader.core.noop_index
+    request = {"type": "read_request", "term": leader.core.term, "number": 7}
+    leader.replica.requests.on_read_request(other.id, request, known_index=leader.core.commit)
+    assert not leader.replica.requests.rounds.idle
