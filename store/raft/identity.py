@@ -12,19 +12,17 @@ such a log holds was promised, and is still there: it counts. If it holds nothin
 
 from __future__ import annotations
 
-import struct
-import zlib
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgpack
 
+from store.raft import small_file
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted
 
 NAME = "identity"
-TEMPORARY_SUFFIX = ".tmp"
-_CRC = struct.Struct("<I")
+TEMPORARY_SUFFIX = small_file.TEMPORARY_SUFFIX
 
 
 @dataclass(slots=True)
@@ -49,27 +47,34 @@ class Identity:
         self.met[member] = data_id
         self.write()
 
+    def pack(self) -> bytes:
+        packed: bytes = msgpack.packb((self.data_id, self.joined, self.since, self.founded, self.met))
+        return packed
+
     def write(self) -> None:
-        """Write the identity file atomically and durably."""
-        data = msgpack.packb((self.data_id, self.joined, self.since, self.founded, self.met))
+        """Write the identity file atomically and durably. The spare copy comes first, so it is never older."""
         self.disk.make_dir(self.directory)
-        path = self.directory / NAME
-        aside = path.with_suffix(TEMPORARY_SUFFIX)
-        file = self.disk.create(aside)
-        file.write(_CRC.pack(zlib.crc32(data)) + data)
-        file.sync()
-        file.close()
-        self.disk.rename(aside, path)
-        self.disk.sync_dir(self.directory)
+        small_file.write(self.disk, small_file.spare_identity(self.directory), self.pack())
+        small_file.write(self.disk, self.directory / NAME, self.pack())
 
 
 def read(disk: Disk, directory: Path) -> Identity | None:
     """Read the identity file, or return None if there is none. Raises Corrupted."""
-    if NAME not in disk.list(directory):
-        return None
-    path = directory / NAME
-    data = disk.read(path)
-    if len(data) < _CRC.size or zlib.crc32(data[_CRC.size :]) != _CRC.unpack_from(data)[0]:
-        raise Corrupted(path, 0, "it does not match its checksum")
-    data_id, joined, since, founded, met = msgpack.unpackb(data[_CRC.size :], strict_map_key=False)
+    data = small_file.read(disk, directory / NAME)
+    return None if data is None else _unpack(data, disk, directory)
+
+
+def replacement(disk: Disk, directory: Path) -> Identity | None:
+    """Return the spare copy if the identity file is damaged, else None. Raises Corrupted if both are."""
+    try:
+        read(disk, directory)
+    except Corrupted:
+        if (data := small_file.read_spare(disk, small_file.spare_identity(directory))) is None:
+            raise
+        return _unpack(data, disk, directory)
+    return None
+
+
+def _unpack(data: bytes, disk: Disk, directory: Path) -> Identity:
+    data_id, joined, since, founded, met = msgpack.unpackb(data, strict_map_key=False)
     return Identity(data_id, joined, since, founded, met, disk, directory)

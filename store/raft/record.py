@@ -43,7 +43,7 @@ class Kind(IntEnum):
     HARD_STATE = 2  # msgpack: term, vote
     COMMIT = 3  # u64 index
     START = 4  # u64 index, u64 term of the entry before the segment's first
-    ENTRY = 5  # u64 index, u64 term, data
+    ENTRY = 5  # u64 index, u64 term, data; behind the data of a no-op, u64 term of the entry before
     TRUNCATE = 6  # u64 index of the first entry dropped, u64 term of the one before it
     RESET = 7  # u64 index, u64 term: the log is this (a snapshot's end) and nothing else
 

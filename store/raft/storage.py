@@ -4,6 +4,7 @@
     data-dir/member/identity  see `identity`
     data-dir/member/wal/      see `wal`
     data-dir/member/snap/     see `snapshot`
+    data-dir/member/spare/    see `small_file`
 
 The snapshot and the log may disagree after a crash in one way only: a snapshot that came from the leader is in
 place, and the log was not cut yet. The log's entries behind a snapshot that it matches are kept (stock pysyncobj
@@ -23,6 +24,7 @@ from typing import Any
 import msgpack
 
 from store.raft import identity as identities
+from store.raft import small_file
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted, DataDirLocked, Forgotten, WrongMember
@@ -102,6 +104,8 @@ def _opened(
     log.appended_bytes = log.bytes_after(index)  # or each restart would put the next snapshot off
     if identity is None:
         identity = _identity_of_older_log(disk, directory, data_id, log, is_first)
+    small_file.keep_spare(disk, small_file.spare_identity(directory), identity.pack())
+    small_file.keep_spare(disk, small_file.spare_metadata(directory), state.metadata)
     return Storage(
         cluster, member, identity, membership, log, snapshots, newest, index, index or log.base_index
     )

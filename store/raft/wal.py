@@ -29,6 +29,7 @@ import msgpack
 from store.component import logs
 from store.raft import watermark
 from store.raft.disk import Disk, File
+from store.raft.entry import Kind as EntryKind
 from store.raft.errors import Corrupted, DiskFailed, EndLost
 from store.raft.record import (
     HEADER_BYTES,
@@ -47,7 +48,8 @@ TEMPORARY_SUFFIX = ".tmp"
 
 _NAME = re.compile(rf"[0-9a-f]{{16}}\{SUFFIX}")
 _PAIR = struct.Struct("<QQ")
-_INDEX = struct.Struct("<Q")
+_INDEX = _TERM = struct.Struct("<Q")
+_NO_OP = bytes([EntryKind.NO_OP])
 
 _log = logs.get("store.raft")
 
@@ -113,10 +115,9 @@ class Wal:
         wal._open_mark(wal._next_mark(batch)._replace(boot_id=CLOSED))
         wal._close_mark()
         wal._last = state.entries[0][1:]
-        entries = [
-            Record(Kind.ENTRY, _PAIR.pack(index, term) + data) for data, index, term in state.entries[1:]
-        ]
-        wal._begin_segment(segment_numbers(disk, directory)[-1] + 1, entries)
+        pairs = itertools.pairwise(state.entries)
+        records = [Record(Kind.ENTRY, _pack_entry(entry, before[2])) for before, entry in pairs]
+        wal._begin_segment(segment_numbers(disk, directory)[-1] + 1, records)
         wal._file.close()
 
     @classmethod
@@ -174,9 +175,8 @@ class Wal:
         return self._must_sync
 
     def append(self, entry: Entry) -> None:
-        data, index, term = entry
-        self._add(Kind.ENTRY, _PAIR.pack(index, term) + data)
-        self._last = (index, term)
+        self._add(Kind.ENTRY, _pack_entry(entry, self._last[1]))
+        self._last = entry[1:]
 
     def truncate(self, index: int, previous_term: int) -> None:
         """Forget the entries from `index` on."""
@@ -390,6 +390,25 @@ def _check_torn(path: Path, found: Scan, is_last: bool) -> None:
         raise Corrupted(path, HEADER_BYTES, "the segment's first records do not match their checksums")
 
 
+def _pack_entry(entry: Entry, previous_term: int) -> bytes:
+    """Build the payload of an entry's record.
+
+    Each term begins with a no-op, whose record names the term before it. So a repair can tell which entry precedes
+    it, even if no member has both intact. Earlier releases wrote no such term, and ignore it when they read.
+    """
+    data, index, term = entry
+    return _PAIR.pack(index, term) + (data + _TERM.pack(previous_term) if data == _NO_OP else data)
+
+
+def unpack_entry(payload: bytes) -> tuple[Entry, int | None]:
+    """Read an entry's record. The second result is the term of the entry before, if the record names it."""
+    index, term = _PAIR.unpack_from(payload)
+    data = payload[_PAIR.size :]
+    if len(data) == len(_NO_OP) + _TERM.size and data.startswith(_NO_OP):
+        return (_NO_OP, index, term), _TERM.unpack_from(data, len(_NO_OP))[0]
+    return (data, index, term), None
+
+
 def replay(path: Path, records: list[Record], state: WalState) -> int:
     """Apply a segment's records to `state`; return the index before the segment's first entry."""
     if not records or records[0].kind is not Kind.METADATA:
@@ -415,10 +434,10 @@ def replay(path: Path, records: list[Record], state: WalState) -> int:
 
 
 def _replay_entry(path: Path, state: WalState, payload: bytes) -> None:
-    index, term = _PAIR.unpack_from(payload)
+    (data, index, term), _ = unpack_entry(payload)
     if index != state.entries[-1][1] + 1 or term < state.entries[-1][2]:
         raise Corrupted(path, HEADER_BYTES, f"entry {index} (term {term}) follows {state.entries[-1][1:]}")
-    state.entries.append((payload[_PAIR.size :], index, term))
+    state.entries.append((data, index, term))
 
 
 def _replay_truncate(state: WalState, index: int, previous_term: int) -> None:

@@ -139,7 +139,7 @@ async def test_a_lone_member_tells_a_torn_tail_from_a_lost_end(
         assert KEYS[-1] not in left
 
 
-async def test_a_damaged_identity_is_refused_and_a_needless_snapshot_dropped(
+async def test_a_lone_member_repairs_its_identity_and_drops_a_needless_snapshot(
     tmp_path: Path, tls: TlsFiles, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with balsa_cluster(tmp_path, tls, flags=["--snapshot-count=20"]) as cluster:
@@ -148,18 +148,20 @@ async def test_a_damaged_identity_is_refused_and_a_needless_snapshot_dropped(
         await eventually(lambda: "took a snapshot" in member.log.read_text())
         await member.terminate()
         files = directory_of(member) / "member"
-        for path in (files / "identity", max(files.glob("snap/*.snap"))):
+        for pattern in ("snap/*.snap", "identity"):
+            path = max(files.glob(pattern))
             good = path.read_bytes()
             path.write_bytes(good[:-12] + bytes([good[-12] ^ 1]) + good[-11:])
             assert verify(member) == 1
             assert f"{path} is corrupt" in capsys.readouterr().err
             await member.start()
-            if path.name == "identity":
-                assert re.search(rf"{path} is corrupt.*store-recovery.md", await last_words(member))
-                path.write_bytes(good)
-        assert await keys_at(cluster, member) == KEYS
-        await member.terminate()
-        assert verify(member) == 0
+            assert await keys_at(cluster, member) == KEYS
+            await member.terminate()
+            assert verify(member) == 0
+        for name in ("identity", "spare/identity"):
+            (files / name).write_bytes(b"no identity")
+        await member.start()
+        assert re.search(rf"{files}/identity is corrupt.*store-recovery.md", await last_words(member))
 
 
 def flip_key(member: BalsaMember, key: bytes) -> None:
@@ -191,7 +193,8 @@ async def test_rejoin_replaces_a_member_that_is_beyond_repair(tmp_path: Path, tl
     async with balsa_cluster(tmp_path, tls, size=3, flags=["--rejoin"]) as cluster:
         await put_keys(cluster)
         await (member := cluster.members[0]).kill()
-        (directory_of(member) / "member" / "identity").write_bytes(b"no identity")
+        for name in ("identity", "spare/identity"):
+            (directory_of(member) / "member" / name).write_bytes(b"no identity")
         await member.start()
         await eventually(lambda: "serving clients" in member.log.read_text().partition("beyond repair")[2])
         assert await keys_at(cluster, member) == KEYS

@@ -15,7 +15,7 @@ from store.raft.wal import Entry
 from store.raft.watermark import Position
 
 UNKNOWN = -1
-"""In place of the term of the entry before, where damage lies between the two."""
+"""In place of the term of the entry before, where damage lies between the two and the record does not name it."""
 
 Piece = tuple[bytes, int, int, int]
 """An entry's data, index and term, and the term of the entry before it."""
@@ -66,7 +66,8 @@ class Pool:
             data, previous_term = self._by_index[index][term]
             entries.append((data, index, term))
             if previous_term == UNKNOWN:
-                # A leader's entries follow one another, and begin with one that does nothing.
+                # A leader's entries follow one another, and begin with a no-op. Only a no-op that an earlier
+                # release wrote can lack the term before it.
                 if data[0] == Kind.NO_OP and self._first_of_term[term] == index:
                     return Assembled([], index)
                 previous_term = term

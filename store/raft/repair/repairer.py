@@ -51,7 +51,7 @@ class Repairer:
     def __init__(self, config: RaftConfig, disk: Disk) -> None:
         """Read what is intact. Raises Corrupted if no other member could make the rest good."""
         self._config, self._disk, self._directory = config, disk, config.data_dir / "member"
-        identity.read(disk, self._directory)
+        self._spare_identity = identity.replacement(disk, self._directory)
         self._found = salvage.read(disk, self._directory / "wal")
         assert self._found.end is not None
         self._own_end = self._found.end
@@ -117,6 +117,8 @@ class Repairer:
         self._empty(self._directory / "fetched")
         Wal.rewrite(self._disk, wal, state, max(found.floor, self._own_end), found.last_batch + 1)
         self._move(old, kept)
+        if self._spare_identity is not None:
+            self._spare_identity.write()
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
 
     def _learn_from_heads(self) -> None:

@@ -15,12 +15,12 @@ from typing import NamedTuple
 
 import msgpack
 
-from store.raft import watermark
+from store.raft import small_file, watermark
 from store.raft.disk import Disk
 from store.raft.errors import Corrupted
 from store.raft.record import FRAME_BYTES, Found, Gap, Kind, check_version, intact_records
 from store.raft.repair.pool import UNKNOWN, Pool
-from store.raft.wal import segment_numbers, segment_path
+from store.raft.wal import segment_numbers, segment_path, unpack_entry
 from store.raft.watermark import CLOSED, NOWHERE, Mark, Position
 
 _PAIR = struct.Struct("<QQ")
@@ -55,7 +55,8 @@ def read(disk: Disk, directory: Path) -> Salvage:
         [mark.batch if mark else 0, *(each.batch for each in items if isinstance(each, Found))]
     )
     records = (each.record for each in items if isinstance(each, Found))
-    found.metadata = next((payload for kind, payload in records if kind is Kind.METADATA), b"")
+    spare = small_file.read_spare(disk, small_file.spare_metadata(directory.parent)) or b""
+    found.metadata = next((payload for kind, payload in records if kind is Kind.METADATA), spare)
     synced, tail = _split_tail(items, mark.batch if mark else -1)
     if not is_exact and any(isinstance(each, Gap) and each.is_garbled for each in tail):
         synced = items
@@ -139,11 +140,12 @@ def _replay_record(found: Salvage, kind: Kind, payload: bytes) -> None:
         found.promises = _Promises(*msgpack.unpackb(payload))
     elif kind is Kind.COMMIT:
         found.commit = max(found.commit, int.from_bytes(payload, "little"))
+    elif kind is Kind.ENTRY:
+        (data, index, term), previous_term = unpack_entry(payload)
+        if previous_term is None:
+            previous_term = found.end[0] if found.end and found.end[1] == index - 1 else UNKNOWN
+        found.pool.add(data, index, term, previous_term)
+        found.end = (term, index)
     else:
         index, term = _PAIR.unpack_from(payload)
-        if kind is Kind.ENTRY:
-            is_next = found.end is not None and found.end[1] == index - 1
-            found.pool.add(
-                payload[_PAIR.size :], index, term, found.end[0] if found.end and is_next else UNKNOWN
-            )
         found.end = (term, index - 1 if kind is Kind.TRUNCATE else index)

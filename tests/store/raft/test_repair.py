@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Corrupted, offline, record, watermark
+from store.raft import Corrupted, offline, record, wal, watermark
 from store.raft.codec import LENGTH, decode, encode
 from store.raft.errors import NewerFormat
 from store.raft.repair import answers
@@ -226,10 +226,70 @@ def test_entries_that_were_overwritten_do_not_come_back_when_the_truncation_is_d
     for path in store.files(name, "wal"):
         for start, end, found in places(store.disks[name].read(path)):
             is_successor = any(each in found.payload for each in store.acknowledged[30:32])
-            if found.kind is record.Kind.TRUNCATE or is_successor or found.payload[16:] == NO_OP:
+            if found.kind is record.Kind.TRUNCATE or is_successor or found.payload[16:17] == NO_OP:
                 store.disks[name].zero(path, start, end - start)
     store.start()
     store.assert_whole()
+
+
+def split_at_the_change_of_leader(store: Store) -> None:
+    """Stop all members. Leave the last entry of a term intact on A alone, and the next term's first on B alone."""
+    store.cluster.boot("A", store.cluster.kill("A"))
+    store.cluster.run(10, until=lambda: store.cluster.leader)
+    store.write(3)
+    store.stop()
+    for name in "AC":
+        disk = store.disks[name]
+        records = [(path, *each) for path in store.files(name, "wal") for each in places(disk.read(path))]
+        entries = [each for each in records if each[3].kind is record.Kind.ENTRY]
+        path, start, *_ = [each for each in entries if each[3].payload[16:17] == NO_OP][-1]
+        disk.corrupt(path, start)
+    for name in "BC":
+        store.damage(name, 29)
+
+
+def test_two_terms_are_joined_though_no_member_has_both_entries(store: Store) -> None:
+    split_at_the_change_of_leader(store)
+    store.start()
+    store.assert_whole()
+
+
+def test_in_the_log_of_an_earlier_release_two_terms_are_not_joined_by_a_guess(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(wal, "_NO_OP", b"never")
+    (store := Store()).write(30)
+    split_at_the_change_of_leader(store)
+    store.start()
+    assert {each.missing() for each in store.repairers.values()} == {
+        "entry 33, or a snapshot that includes it"
+    }
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_every_member_loses_its_identity_and_the_metadata_of_its_log(is_upgraded: bool) -> None:
+    (store := Store()).write(3)
+    if is_upgraded:
+        store.stop()
+        for name, disk in store.disks.items():
+            for path in store.files(name, "spare"):
+                disk.remove(path)
+        store.start()
+    store.stop()
+    for name, disk in store.disks.items():
+        [segment] = store.files(name, "wal")
+        disk.corrupt(segment, record.HEADER_BYTES + record.FRAME_BYTES)
+        disk.corrupt(Path("/", name, "member", "identity"), 6)
+    store.start()
+    store.assert_whole()
+
+
+def test_a_member_that_has_lost_both_copies_of_its_identity_is_not_repaired(store: Store) -> None:
+    store.stop()
+    for name in ("identity", "spare/identity"):
+        store.disks["A"].corrupt(Path("/A/member", name), 6)
+    with pytest.raises(Corrupted, match="member/identity is corrupt"):
+        Repairer(store.configs["A"], store.disks["A"])
 
 
 def test_a_record_inside_a_value_is_not_taken_for_one() -> None:
@@ -349,9 +409,7 @@ def test_nothing_is_lost_while_one_member_has_each_entry_intact(seed: int) -> No
 
 
 def damage_all(store: Store, rng: random.Random, keeper: str) -> None:
-    """Damage snapshots, and records of every kind. One copy of each entry stays. So do the keeper's snapshot, and
-    its records from a leader's last entry to the next leader's first, which alone prove that the two belong
-    together."""
+    """Damage snapshots, and records of every kind. One copy of each entry stays, and the keeper's snapshot."""
     copies: dict[bytes, int] = {}
     found = [
         (name, path, *place)
@@ -361,18 +419,9 @@ def damage_all(store: Store, rng: random.Random, keeper: str) -> None:
     ]
     for *_, each in found:
         copies[each.payload] = copies.get(each.payload, 0) + 1
-    spared, since = set(), []
-    for _, path, start, _, each in (row for row in found if row[0] == keeper):
-        since.append((path, start))
-        if each.kind is record.Kind.ENTRY:
-            spared.update(since if each.payload[16:] == NO_OP else ())
-            since = since[-1:]
-    found = [row for row in found if row[1:3] not in spared]
-    share, whose = rng.choice([0.02, 0.1, 0.4]), set()
+    share = rng.choice([0.02, 0.1, 0.4, 1])
     for name, path, start, end, each in rng.sample(found, len(found)):
-        if each.kind is record.Kind.METADATA and name not in whose:
-            whose.add(name)
-        elif rng.random() < share and (each.kind is not record.Kind.ENTRY or copies[each.payload] > 1):
+        if rng.random() < share and (each.kind is not record.Kind.ENTRY or copies[each.payload] > 1):
             copies[each.payload] -= 1
             if rng.random() < 0.7:
                 store.disks[name].corrupt(path, rng.randrange(start, end))
@@ -381,3 +430,6 @@ def damage_all(store: Store, rng: random.Random, keeper: str) -> None:
     for name in sorted(store.disks.keys() - {keeper}):
         for path in store.files(name, "snap") if rng.random() < 0.5 else ():
             store.disks[name].corrupt(path, rng.randrange(10, store.disks[name].size(path)))
+    for name, disk in store.disks.items():
+        if rng.random() < share:
+            disk.corrupt(Path("/", name, "member", rng.choice(["identity", "spare/identity"])), 6)
