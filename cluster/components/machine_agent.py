@@ -6,6 +6,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import node
 from cluster.components.component import LOCAL, Component, Count, Leaf, Place
 from cluster.role import Role
+from control_plane.api import releases
 
 NAME, COUNT = "machine-agent", "machine_agents"
 OF_VXLAN = "vxlan-agent"  # on a joined control-plane machine, the process that any joined machine has
@@ -17,6 +18,9 @@ def _flags(place: Place) -> tuple[str, ...]:
     home, spec = place.home, place.spec
     address, port = spec.outside()
     chosen = [each for each in spec.flags.get("node", ()) if each.startswith(FOR_ALL_NODES)]
+    minor = releases.MINORS.get(spec.kubernetes_version(), releases.NEWEST)
+    # A machine with an earlier Balsa may lack the flag, and reports this release without it.
+    common = [each for each in node.cluster_flags(spec) if each != f"{releases.FLAG}=1.{releases.UNRECORDED}"]
     return (
         f"--kubeconfig={home.pki / NAME}.kubeconfig",
         f"--network-directory={home.network}",
@@ -26,7 +30,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--image-dir={home.images}",
         f"--cluster-cidr={spec.cluster_cidr}",
         f"--local-nodes={spec.counts['nodes']}",
-        *(f"--node-flag={each}" for each in (*node.cluster_flags(spec), *chosen)),
+        *(f"--node-flag={each}" for each in (*common, *chosen)),
+        *([f"--kubernetes-minor={minor}"] if minor > releases.UNRECORDED else []),
         f"--cluster-signing-cert-file={home.pki}/ca.crt",
         f"--cluster-signing-key-file={home.pki}/ca.key",
         f"--secure-port={place.port}",

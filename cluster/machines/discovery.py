@@ -43,7 +43,7 @@ def discover(server: str, token: str, pinned: str) -> KubeConfig:
         raise ClusterError(
             f"the cluster's CA is not valid at {now:%Y-%m-%d %H:%M} UTC; set this machine's clock"
         )
-    check_version(str(_get(trusted.server, "/version", trusted.ssl_context()).get("gitVersion")))
+    check_version(_implemented(_get(trusted.server, "/version", trusted.ssl_context())))
     return trusted
 
 
@@ -76,18 +76,26 @@ def authority(data: dict[str, str], token: str, pinned: str) -> bytes:
     return pem
 
 
+def _implemented(document: dict[str, Any]) -> str:
+    """Return the newest release that the cluster's Balsa implements, whichever it passes for."""
+    shown = str(document.get("gitVersion"))
+    if shown.endswith("+balsa") and "binaryVersion" not in document:
+        return releases.git_version(f"1.{releases.UNRECORDED}")
+    return str(document.get("binaryVersion", shown))
+
+
 def check_version(theirs: str, ours: str = version.GIT_VERSION) -> None:
-    """Raise ClusterError unless this machine can be a node of the cluster, whose release it may pass for."""
+    """Raise ClusterError unless this machine can be a node of a cluster whose Balsa implements `theirs`."""
     minors = [re.match(r"v1\.(\d+)\..*\+balsa", each) for each in (theirs, ours)]
     if not (minors[0] and minors[1]):
         raise ClusterError(
             f"the cluster is Kubernetes {theirs}, and `balsa join` needs one that Balsa has started"
         )
-    can_pass = int(minors[0][1]) in releases.MINORS.values()
-    if not (can_pass or 0 <= int(minors[0][1]) - int(minors[1][1]) <= MOST_RELEASES_BEHIND):
+    if not 0 <= int(minors[0][1]) - int(minors[1][1]) <= MOST_RELEASES_BEHIND:
         raise ClusterError(
-            f"the cluster has version {theirs} and this machine {ours}; a node may be up to "
-            f"{MOST_RELEASES_BEHIND} releases older than its cluster, and never newer"
+            f"the cluster's Balsa implements Kubernetes {theirs} and this machine's {ours}; a node may be up to "
+            f"{MOST_RELEASES_BEHIND} releases older than its cluster, and never newer. "
+            "Upgrade Balsa on the older machine"
         )
 
 

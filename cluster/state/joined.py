@@ -11,6 +11,7 @@ from cluster.components import machine_agent, node
 from cluster.components.plan import Process
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
+from control_plane.api import releases
 from node.machine.membership import Membership
 
 NODE, DIRECTORY = node.JOINED, "node-joined"
@@ -73,6 +74,7 @@ def processes(home: Home, own: Membership, kubelet_port: int) -> list[Process]:
         f"--external-ips={own.address}",
         f"--image-source={files.image_socket}",
         *node.THRESHOLDS,
+        *_release(own.settings.minor),
         *own.settings.node_flags,
         *own.own_flags,
     )
@@ -80,3 +82,8 @@ def processes(home: Home, own: Membership, kubelet_port: int) -> list[Process]:
         Process(machine_agent.NAME, machine_agent.NAME, of_agent, own.port, of_agent),
         Process(NODE, NODE, of_node, kubelet_port, of_node),
     ]
+
+
+def _release(minor: int) -> list[str]:
+    """Return the flag that holds the node at the cluster's release, if that is older than this machine's newest."""
+    return [f"{releases.FLAG}=1.{minor}"] if minor < releases.NEWEST else []

@@ -2,6 +2,7 @@
 
     _build/<digest>/schema.json      the table behind `schema`
     _build/<digest>/openapi/…        the OpenAPI documents, ready to be sent (see `openapi.documents`)
+    _build/<digest>/openapi-1.N/…    those of each older release that is emulated
 
 The files are derived data and never committed. The directory's name is the digest of everything they are
 made from (the versions of the input packages, the code of the compilers), so that it is either right or
@@ -22,6 +23,7 @@ from typing import Any
 
 import orjson
 
+from control_plane.api import releases
 from store.component import user_directories
 
 PACKAGE = Path(__file__).parent
@@ -31,6 +33,7 @@ _COMPILERS = (
     "build.py",
     "resources.py",
     "registry.py",
+    "releases.py",
     "schema_table.py",
     "schema_types.py",
     "sources.py",
@@ -39,7 +42,7 @@ _COMPILERS = (
 
 
 def ensure_built() -> Path:
-    """Return the directory of the compiled files, building them first if they are missing, which takes about half a
+    """Return the directory of the compiled files, building them first if they are missing, which takes about a
     second.
     """
     target = build_directory()
@@ -73,6 +76,11 @@ def stamp() -> str:
     for path in compilers:
         digest.update(path.read_bytes())
     return digest.hexdigest()
+
+
+def openapi_directory(minor: int) -> str:
+    """Return the name of the directory with the OpenAPI documents that a server of this release publishes."""
+    return "openapi" if minor == releases.NEWEST else f"openapi-1.{max(minor, releases.OLDEST_EMULATED)}"
 
 
 def load_schema_table() -> dict[str, Any]:
@@ -112,7 +120,10 @@ def _compile(directory: Path) -> None:
     messages = sources.protobuf_messages()
     table = schema_table.compile_table(definitions, messages)
     (directory / "schema.json").write_bytes(orjson.dumps(table))
-    documents.write(directory / "openapi", Registry.builtin(), definitions)
+    for minor in releases.EMULATED:
+        published = definitions if minor == releases.NEWEST else sources.definitions(minor)
+        listed = releases.known_to(minor, Registry.builtin())
+        documents.write(directory / openapi_directory(minor), listed, published, f"v1.{minor}.0")
 
 
 def main() -> int:

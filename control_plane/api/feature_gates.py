@@ -1,22 +1,32 @@
-"""The feature gates of Kubernetes 1.36 that Balsa knows, and the flag `--feature-gates` of its components.
+"""The feature gates of Kubernetes that Balsa knows, and the flag `--feature-gates` of its components.
 
 A gate is accepted at its default, where Balsa behaves as that says, and at the other value only if Balsa can switch
-it. Everything else is refused: no gate is accepted and then has no effect.
+it. Everything else is refused: no gate is accepted and then has no effect. The default of a gate in `ON_SINCE` follows
+the release that the process emulates.
 """
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
+from control_plane.api.registry import Registry, Resource
 from control_plane.api.version import MINOR
 
-SWITCHABLE = {  # all are off by default; each with the gates that it needs
-    "ClusterTrustBundle": (),
+ON_SINCE = {  # the release from which each is on by default
+    "ClusterTrustBundle": 37,
+    "ClusterTrustBundleProjection": 37,
+}
+SWITCHABLE: dict[str, tuple[str, ...]] = {  # each with the gates that it needs
+    **dict.fromkeys(ON_SINCE, ()),
     "ClusterTrustBundleProjection": ("ClusterTrustBundle",),
     "ContainerStopSignals": (),
 }
-APIS = {"ClusterTrustBundle": ("certificates.k8s.io", "v1beta1")}  # served while the gate is on
+APIS = {
+    "ClusterTrustBundle": ("certificates.k8s.io", "v1beta1")
+}  # served where the user switches the gate on
+MISSING = ("MemoryQoS", "NativeHistograms", "PodCertificateRequest", "VolumeLimitScaling")  # on in Kubernetes
+_RESOURCES = {"clustertrustbundles": "ClusterTrustBundle"}
 _ON = """
     APIResponseCompression APIServerTracing ConstrainedImpersonation ContainerRestartRules
     CRDObservedGenerationTracking CRDValidationRatcheting KubeletEnsureSecretPulledImages KubeletPSI
@@ -24,6 +34,7 @@ _ON = """
     CustomResourceFieldSelectors DeploymentReplicaSetTerminatingReplicas DRAAdminAccess DRAPrioritizedList
     DynamicResourceAllocation EnvFiles ExecProbeTimeout HostnameOverride HPAConfigurableTolerance ImageVolume
     InPlacePodLevelResourcesVerticalScaling InPlacePodVerticalScaling InPlacePodVerticalScalingInitContainers
+    MaxUnavailableStatefulSet NodeControllerLeaseCircuitBreaker DRADeviceTaintRules StorageVersionMigrator
     JobBackoffLimitPerIndex JobManagedBy JobPodReplacementPolicy JobSuccessPolicy
     KubeletFineGrainedAuthz MatchLabelKeysInPodAffinity MatchLabelKeysInPodTopologySpread MultiCIDRServiceAllocator
     MutatingAdmissionPolicy NFTablesProxyMode NodeDeclaredFeatures NodeInclusionPolicyInPodTopologySpread
@@ -33,37 +44,48 @@ _ON = """
     StructuredAuthenticationConfiguration SupplementalGroupsPolicy TranslateStreamCloseWebsocketRequests WatchList
 """
 _OFF = """
-    CBORServingAndStorage CoordinatedLeaderElection CrossNamespaceVolumeDataSource CSIVolumeHealth GenericWorkload
-    MemoryQoS NativeHistograms PodCertificateRequest QOSReserved VolumeLimitScaling
+    CBORServingAndStorage ContainerStopSignals CoordinatedLeaderElection CrossNamespaceVolumeDataSource
+    CSIVolumeHealth GenericWorkload QOSReserved
 """
-DEFAULTS = {**dict.fromkeys(_ON.split(), True), **dict.fromkeys([*_OFF.split(), *SWITCHABLE], False)}
+DEFAULTS = {
+    **dict.fromkeys([*_ON.split(), *ON_SINCE], True),
+    **dict.fromkeys([*_OFF.split(), *MISSING], False),
+}
 _VALUES = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 
-_switched_on: set[str] = set()  # in this process
+_switched_on: set[str] = set(ON_SINCE)  # the switchable gates that are on in this process
+_switched_off: set[str] = set()  # by the user
 
 
 def parse(text: str) -> frozenset[str]:
     """Return the gates that `A=true,B=false` switches on. Raises ValueError, which names all that are refused."""
+    return frozenset(name for name, is_on in chosen(text).items() if is_on)
+
+
+def chosen(text: str) -> dict[str, bool]:
+    """Return the switchable gates that `A=true,B=false` sets, by name or because another needs them.
+
+    Raises ValueError, which names all that are refused.
+    """
     wanted = dict(_pair(each) for each in text.split(",") if each.strip())
-    switched = frozenset(name for name, is_on in wanted.items() if is_on and name in SWITCHABLE)
     reasons = [
         f"{name} is always {'on' if DEFAULTS[name] else 'off'} in Balsa"
         for name, is_on in wanted.items()
         if DEFAULTS.get(name, is_on) != is_on and name not in SWITCHABLE
     ]
-    reasons += [
-        f"{name} needs {other}=true"
-        for name in sorted(switched)
-        for other in SWITCHABLE[name]
-        if other not in switched
-    ]
+    for name, needed in SWITCHABLE.items():
+        for other in needed:
+            if wanted.get(name) and not wanted.setdefault(other, True):
+                reasons.append(f"{name} needs {other}=true")
+            elif wanted.get(other) is False:
+                wanted[name] = False
     if unknown := [name for name in wanted if name not in DEFAULTS]:
         reasons.insert(
             0, f"not among the gates of Kubernetes 1.{MINOR} that Balsa knows: {', '.join(unknown)}"
         )
     if reasons:
         raise ValueError(f"{'; '.join(reasons)}; it can switch {', '.join(SWITCHABLE)}")
-    return switched
+    return {name: is_on for name, is_on in wanted.items() if name in SWITCHABLE}
 
 
 def _pair(text: str) -> tuple[str, bool]:
@@ -84,18 +106,34 @@ def add_flag(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _argument(text: str) -> frozenset[str]:
+def _argument(text: str) -> dict[str, bool]:
     try:
-        return parse(text)
+        return chosen(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
-def switch_on(gates: Iterable[str]) -> None:
-    """Have exactly these gates switched on in this process."""
+def choose(gates: Mapping[str, bool], minor: int = MINOR) -> None:
+    """Set these gates in this process, and give all others their default in Kubernetes 1.`minor`."""
+    values = {**{name: since <= minor for name, since in ON_SINCE.items()}, **gates}
     _switched_on.clear()
-    _switched_on.update(gates)
+    _switched_on.update(name for name, is_on in values.items() if is_on)
+    _switched_off.clear()
+    _switched_off.update(name for name, is_on in gates.items() if not is_on)
+
+
+def switch_on(gates: Iterable[str]) -> None:
+    """Have exactly these gates switched on in this process, besides those that are on by default."""
+    choose(dict.fromkeys(gates, True))
 
 
 def is_switched_on(gate: str) -> bool:
+    """Tell whether a switchable gate is on in this process."""
     return gate in _switched_on
+
+
+def switched_off(registry: Registry) -> list[Resource]:
+    """Return the resources whose gate the user has switched off, unless `--runtime-config` asks for them."""
+    found = [each for each in registry if _RESOURCES.get(each.resource) in _switched_off]
+    asked = {each.resource for each in found if not each.is_storage_version}
+    return [each for each in found if each.resource not in asked]

@@ -2,7 +2,8 @@
 `--kubernetes-version`.
 
 Clients learn the release from `/version`, and its kinds from discovery, so these two follow it. The paths of newer
-kinds stay, since the cluster's own loops use them; so do newer fields."""
+kinds stay, since the cluster's own loops use them; so do newer fields. The OpenAPI documents and the defaults of feature
+gates follow it back to `OLDEST_EMULATED`."""
 
 from __future__ import annotations
 
@@ -17,11 +18,15 @@ NEWEST = version.MINOR
 OLDEST = 30
 MINORS = {f"1.{minor}": minor for minor in range(OLDEST, NEWEST + 1)}
 UNRECORDED = 36  # of clusters from before they recorded their release; it does not rise with NEWEST
+OLDEST_EMULATED = (
+    36  # the first release that Balsa implemented; older ones have its gates and OpenAPI documents
+)
+EMULATED = range(OLDEST_EMULATED, NEWEST + 1)
 FLAG = "--emulated-version"
 
 _VERSION = re.compile(r"v?1\.([0-9]{1,4})(\.[0-9]+([-+].*)?)?")
 
-_STABLE_SINCE: Mapping[str, int] = {
+_STABLE_SINCE: Mapping[str, int] = {  # by resource, or by group
     "ipaddresses": 33,
     "servicecidrs": 33,
     "deviceclasses": 34,
@@ -31,6 +36,10 @@ _STABLE_SINCE: Mapping[str, int] = {
     "volumeattributesclasses": 34,
     "mutatingadmissionpolicies": 36,
     "mutatingadmissionpolicybindings": 36,
+    "clustertrustbundles": 37,
+    "devicetaintrules": 37,
+    "metrics.k8s.io": 37,
+    "storageversionmigrations": 37,
 }
 
 
@@ -58,4 +67,6 @@ def known_to(minor: int, registry: Registry) -> Registry:
 
 
 def _since(resource: Resource) -> int:
-    return 0 if resource.custom or resource.version != "v1" else _STABLE_SINCE.get(resource.resource, 0)
+    if resource.custom or resource.version != "v1":
+        return 0
+    return _STABLE_SINCE.get(resource.resource) or _STABLE_SINCE.get(resource.group, 0)

@@ -1,6 +1,6 @@
-"""Every resource that kube-apiserver 1.36 serves by default, as one table.
+"""Every resource that kube-apiserver serves by default, as one table.
 
-Only versions that are generally available: alpha and beta groups are off by default upstream too. Two of the beta
+Only versions that are generally available: alpha and beta groups are off by default upstream too. Three of the beta
 ones can be had with `--runtime-config`.
 `metrics.k8s.io` is no built-in; an aggregated server brings it. A test holds this table against what
 lightkube-models generated from the published API.
@@ -9,7 +9,7 @@ lightkube-models generated from the published API.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 ALL_VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 READ_VERBS = ("get", "list")
@@ -158,6 +158,7 @@ TABLE: Mapping[tuple[str, str], tuple[Row, ...]] = {
             "csr",
             sub=(Subresource("approval", ITEM_VERBS), STATUS),
         ),
+        _cluster("clustertrustbundles", "ClusterTrustBundle"),
     ),
     ("networking.k8s.io", "v1"): (
         _cluster("ingressclasses", "IngressClass"),
@@ -202,6 +203,7 @@ TABLE: Mapping[tuple[str, str], tuple[Row, ...]] = {
     ("discovery.k8s.io", "v1"): (Row("endpointslices", "EndpointSlice"),),
     ("resource.k8s.io", "v1"): (
         _cluster("deviceclasses", "DeviceClass"),
+        _cluster("devicetaintrules", "DeviceTaintRule", sub=(STATUS,)),
         Row("resourceclaims", "ResourceClaim", sub=(STATUS,)),
         Row("resourceclaimtemplates", "ResourceClaimTemplate"),
         _cluster("resourceslices", "ResourceSlice"),
@@ -210,23 +212,31 @@ TABLE: Mapping[tuple[str, str], tuple[Row, ...]] = {
         _cluster("flowschemas", "FlowSchema", sub=(STATUS,)),
         _cluster("prioritylevelconfigurations", "PriorityLevelConfiguration", sub=(STATUS,)),
     ),
+    ("storagemigration.k8s.io", "v1"): (
+        _cluster("storageversionmigrations", "StorageVersionMigration", sub=(STATUS,)),
+    ),
 }
 """In the order in which discovery lists groups, and within a group the preferred version first."""
 
-_DEVICES = ("resource.k8s.io", "v1")
+
+def _beta(group: str, *resources: str) -> tuple[Row, ...]:
+    """Return the rows of a beta version whose resources are also in v1, where they are stored."""
+    return tuple(
+        replace(row, stored_as=(group, "v1")) for row in TABLE[group, "v1"] if row.resource in resources
+    )
+
 
 OFF_BY_DEFAULT: Mapping[tuple[str, str], tuple[Row, ...]] = {
-    ("certificates.k8s.io", "v1beta1"): (_cluster("clustertrustbundles", "ClusterTrustBundle"),),
-    ("resource.k8s.io", "v1beta2"): (
-        Row("deviceclasses", "DeviceClass", namespaced=False, stored_as=_DEVICES),
-        _cluster("devicetaintrules", "DeviceTaintRule", sub=(STATUS,)),
-        Row("resourceclaims", "ResourceClaim", sub=(STATUS,), stored_as=_DEVICES),
-        Row("resourceclaimtemplates", "ResourceClaimTemplate", stored_as=_DEVICES),
-        Row("resourceslices", "ResourceSlice", namespaced=False, stored_as=_DEVICES),
+    ("certificates.k8s.io", "v1beta1"): _beta("certificates.k8s.io", "clustertrustbundles"),
+    ("resource.k8s.io", "v1beta2"): _beta(
+        "resource.k8s.io",
+        "deviceclasses",
+        "devicetaintrules",
+        "resourceclaims",
+        "resourceclaimtemplates",
+        "resourceslices",
     ),
-    ("storagemigration.k8s.io", "v1beta1"): (
-        _cluster("storageversionmigrations", "StorageVersionMigration", sub=(STATUS,)),
-    ),
+    ("storagemigration.k8s.io", "v1beta1"): _beta("storagemigration.k8s.io", "storageversionmigrations"),
 }
 """Served where `--runtime-config` says so, as upstream."""
 

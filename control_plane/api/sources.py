@@ -52,9 +52,9 @@ def inputs_version() -> dict[str, str]:
     return {"kubernetes": KUBERNETES_VERSION, _SCHEMA_PACKAGE: importlib.metadata.version(_SCHEMA_PACKAGE)}
 
 
-def definitions() -> dict[str, Definition]:
-    """Return every OpenAPI definition by name. A `$ref` holds the bare name of another."""
-    found = orjson.loads(_definitions_file().read_bytes())["$defs"]
+def definitions(minor: int = version.MINOR) -> dict[str, Definition]:
+    """Return every OpenAPI definition of a release by name. A `$ref` holds the bare name of another."""
+    found = orjson.loads(_definitions_file(minor).read_bytes())["$defs"]
     restored: dict[str, Definition] = {name: _restore(schema) for name, schema in found.items()}
     restored |= _RESTORED
     for schema in restored.values():
@@ -86,11 +86,11 @@ def message_name(definition: str) -> str:
     return "k8s.io." + definition.removeprefix("io.k8s.").replace("-", "_")
 
 
-def _definitions_file() -> Path:
+def _definitions_file(minor: int) -> Path:
     import kubernetes_validate
 
     root = Path(kubernetes_validate.__file__).parent / "kubernetes-json-schema"
-    return root / f"{KUBERNETES_VERSION}-local" / "_definitions.json"
+    return root / f"v1.{minor}.0-local" / "_definitions.json"
 
 
 def _restore(schema: Any) -> Any:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-MINOR = 36
+MINOR = 37
 RELEASE = f"1.{MINOR}"
 UPSTREAM = f"v{RELEASE}.0"
 GIT_VERSION = f"{UPSTREAM}+balsa"

@@ -180,7 +180,7 @@ def parser() -> Parser:
     add(
         "--emulated-version",
         choices=releases.MINORS,
-        help="older release of Kubernetes that /version and discovery show",
+        help="older release of Kubernetes that /version, discovery, OpenAPI and feature gates follow",
     )
     add("--event-ttl", type=parse_duration, default=3600.0, help="how long events are kept")
     add(
@@ -318,7 +318,7 @@ def config(args: argparse.Namespace) -> Config:
 
 
 def _optional_apis(args: argparse.Namespace) -> tuple[tuple[str, str], ...]:
-    of_gates = (api for gate, api in feature_gates.APIS.items() if gate in args.feature_gates)
+    of_gates = (api for gate, api in feature_gates.APIS.items() if args.feature_gates.get(gate))
     return tuple(dict.fromkeys((*args.runtime_config, *of_gates)))
 
 

@@ -36,6 +36,7 @@ VERSION = {
     "minCompatibilityMajor": "1",
     "minCompatibilityMinor": str(MINOR - 1),
     "gitVersion": GIT_VERSION,
+    "binaryVersion": GIT_VERSION,  # Balsa's own addition, which no emulated release changes
     "gitCommit": "unknown",
     "gitTreeState": "clean",
     "buildDate": "1970-01-01T00:00:00Z",

@@ -51,7 +51,7 @@ def preload() -> None:
 
 async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     settings = config(args)
-    feature_gates.switch_on(args.feature_gates)
+    feature_gates.choose(args.feature_gates, settings.emulated_minor)
     try:
         server = build(settings)
     except CertsError as error:

@@ -1,7 +1,7 @@
-"""metrics.k8s.io/v1beta1, built in: what `kubectl top` and the horizontal pod autoscaler ask for.
+"""metrics.k8s.io, built in: what `kubectl top` and the horizontal pod autoscaler ask for.
 
 Nothing is stored: each answer is made from what the node agents say (see `node_usage`). Who installs metrics-server
-takes the group over with its APIService, as with any other aggregated group.
+takes a version over with its APIService, as with any other aggregated group. v1 and v1beta1 have the same fields.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ Object = dict[str, Any]
 Handler = Callable[[Context], Awaitable[Response]]
 
 
-def _resource(plural: str, kind: str, namespaced: bool) -> Resource:
+def _resource(version: str, plural: str, kind: str, namespaced: bool) -> Resource:
     return Resource(
         group=GROUP,
-        version=VERSION,
+        version=version,
         resource=plural,
         kind=kind,
         singular="",
@@ -37,11 +37,15 @@ def _resource(plural: str, kind: str, namespaced: bool) -> Resource:
         verbs=("get", "list"),
         list_kind=f"{kind}List",
         storage_group=GROUP,
-        storage_version=VERSION,
+        storage_version=version,
     )
 
 
-RESOURCES = (_resource("nodes", "NodeMetrics", False), _resource("pods", "PodMetrics", True))
+RESOURCES = tuple(
+    _resource(version, *each)
+    for version in ("v1", VERSION)
+    for each in (("nodes", "NodeMetrics", False), ("pods", "PodMetrics", True))
+)
 
 
 def handler(resource: Resource) -> Handler | None:
@@ -116,12 +120,14 @@ def _wall_offset_s(ctx: Context) -> float:
 
 
 def _answer(ctx: Context, shown: list[Object]) -> Response:
+    api_version = ctx.resource.api_version
+    shown = [each | {"apiVersion": api_version} for each in shown]
     if ctx.info.verb == "get":
         if not shown:
             raise errors.not_found(GROUP, ctx.resource.resource, ctx.info.name)
         return respond.plain_object(ctx, shown[0])
     kind = f"{ctx.resource.kind}List"
-    document = {"kind": kind, "apiVersion": API_VERSION, "metadata": {}, "items": shown}
+    document = {"kind": kind, "apiVersion": api_version, "metadata": {}, "items": shown}
     return respond.plain_object(ctx, document)
 
 

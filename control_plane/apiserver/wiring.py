@@ -13,7 +13,7 @@ from random import SystemRandom
 from typing import TYPE_CHECKING, Any
 
 from certs import tls
-from control_plane.api import errors
+from control_plane.api import errors, feature_gates
 from control_plane.api.discovery import Discovery
 from control_plane.api.openapi.served import OpenAPI
 from control_plane.api.registry import Registry
@@ -112,6 +112,7 @@ def build(config: Config) -> Server:
     kubelet_tls = _kubelet_context(config)
     encryption, client = _store(config, store_tls)
     registry = Registry.builtin(config.runtime_config)
+    registry.remove(*feature_gates.switched_off(registry))
     if config.has_add_ons:
         registry.add(*metrics_api.RESOURCES)
     feed = Feed(client)
@@ -174,7 +175,9 @@ def build(config: Config) -> Server:
     if encryption is not None:
         ready["encryption-provider-config"] = encryption.values.check
         ready["kms-providers"] = encryption.healthy
-    openapi = lru_cache(maxsize=1)(lambda: OpenAPI(aggregation.openapi, config.runtime_config))
+    openapi = lru_cache(maxsize=1)(
+        lambda: OpenAPI(aggregation.openapi, config.runtime_config, config.emulated_minor)
+    )
     debug = _debug(config, flow)
     metrics.StorageCollector(feed.sizes)
     own_address = config.advertise_address if config.listens_on_advertised else ""

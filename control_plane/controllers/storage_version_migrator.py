@@ -3,7 +3,7 @@ now: in the newest version, encrypted with the newest key.
 
 A StorageVersionMigration names the resource. Each object gets a patch that changes nothing, with its uid and
 resourceVersion: who has changed it meanwhile has written it again already. What was done is not noted, since doing
-it again does no harm. The API is off by default.
+it again does no harm.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from certs import tls
 from certs.ca import LEAF_LIFETIME, CertificateAuthority, Validity
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
-from control_plane.api import machines, meta, remote_nodes
+from control_plane.api import machines, meta, releases, remote_nodes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.client import failover
@@ -79,6 +79,13 @@ def parser() -> Parser:
     add("--cluster-cidr", metavar="CIDR", help="on a control-plane machine: the range of all pods")
     add("--local-nodes", type=int, default=0, metavar="N", help="there: how many nodes it has")
     add("--node-flag", action="append", default=[], metavar="FLAG", help="there: a flag for joined nodes")
+    add(
+        "--kubernetes-minor",
+        type=int,
+        default=releases.UNRECORDED,
+        metavar="N",
+        help="there: the cluster is 1.N",
+    )
     add("--cluster-signing-cert-file", type=Path, metavar="FILE", help="there: the CA that certifies them")
     add("--cluster-signing-key-file", type=Path, metavar="FILE", help="private key of that CA")
     add_serving_flags(flags, 0)
@@ -137,7 +144,14 @@ async def _server(
         """Build the enrolment with settings that are the same whichever machine writes them."""
         first = [each.is_relayed for each in servers.known if not each.number]
         is_relayed = any(first) if servers.known else overlay is not None and overlay.is_relayed
-        settings = Settings(args.cluster_cidr, args.mtu, is_relayed, tuple(args.node_flag), servers.known)
+        settings = Settings(
+            args.cluster_cidr,
+            args.mtu,
+            is_relayed,
+            tuple(args.node_flag),
+            servers.known,
+            args.kubernetes_minor,
+        )
         return Enrolment(client, authority, settings, args.address, args.local_nodes)
 
     async def connect() -> None:

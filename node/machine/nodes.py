@@ -9,7 +9,7 @@ from itertools import islice
 
 import msgspec
 
-from control_plane.api import machines, meta
+from control_plane.api import machines, meta, releases
 from control_plane.api.machines import MOST_NODES, POD_PREFIX, Server, node_ip
 from control_plane.api.meta import Object
 from control_plane.api.remote_nodes import has_joined
@@ -18,13 +18,14 @@ from node.network.overlay.peers import Peer, first_machine
 
 class Settings(msgspec.Struct, frozen=True, omit_defaults=True):
     """What the control plane tells the joined machines. `servers` is empty while only the first machine can run
-    it."""
+    it. `minor` is the cluster's release of Kubernetes; it is no node flag, which an older Balsa would refuse."""
 
     cluster_cidr: str
     mtu: int
     is_relayed: bool
     node_flags: tuple[str, ...]
     servers: tuple[Server, ...] = ()
+    minor: int = releases.UNRECORDED
 
     def text(self) -> str:
         return msgspec.json.encode(self).decode()

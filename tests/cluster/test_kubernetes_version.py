@@ -109,3 +109,17 @@ def test_the_tag_of_kinds_image_names_the_version(
     found = read(tmp_path, f"kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\nnodes:\n{nodes}")
     assert found.chosen.get(KEY) == release
     assert [warning in each for each in found.warnings] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    ("release", "told"),
+    [("1.33", ["--node-flag=--emulated-version=1.33"]), ("1.36", []), ("1.37", ["--kubernetes-minor=37"])],
+)
+def test_joined_machines_get_no_flag_that_their_earlier_balsa_would_refuse(
+    release: str, told: list[str]
+) -> None:
+    spec = spec_file.create(kubernetes_version=release, listen="192.0.2.1")
+    agent = next(
+        each for each in plan.preview(spec, Home(Path("/state"))) if each.component == "machine-agent"
+    )
+    assert [each for each in agent.argv if releases.FLAG in each or "minor" in each] == told

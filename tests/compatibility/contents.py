@@ -56,7 +56,7 @@ def _lists(api: Api) -> Iterator[tuple[str, str]]:
     versions = {"/api/v1"} | {
         f"/apis/{group['preferredVersion']['groupVersion']}" for group in api.get("/apis")["groups"]
     }
-    for version in sorted(versions - {"/apis/metrics.k8s.io/v1beta1"}):
+    for version in sorted(versions - {"/apis/metrics.k8s.io/v1", "/apis/metrics.k8s.io/v1beta1"}):
         for resource in api.get(version)["resources"]:
             if "list" in resource["verbs"] and resource["name"] not in VOLATILE:
                 yield f"{resource['name']}{version}", f"{version}/{resource['name']}"

@@ -13,7 +13,7 @@ import yaml
 from control_plane.api import feature_gates, version
 from tests.kubernetes_api import modules, news, table
 
-RELEASE = f"{version.RELEASE}.6"  # from which the table is derived
+RELEASE = f"{version.RELEASE}.2"  # from which the table is derived
 TABLE = Path(version.__file__).with_name("data") / "protobuf-fields.json"
 CLASSIFIED = Path(__file__).with_name("classified.yaml")
 
@@ -35,7 +35,10 @@ def _compare(release: str, lists_all: bool) -> int:
     api, gates = table.derive(modules.of_types(release)), _gates(release, is_needed=minor != version.MINOR)
     items = [*news.of_types(json.loads(TABLE.read_text()), api), *news.of_gates(gates, version.MINOR, minor)]
     open_items = news.unclassified(items, yaml.safe_load(CLASSIFIED.read_text()))
-    wrong = list(news.wrong_defaults(gates, version.MINOR, feature_gates.DEFAULTS))
+    built = {
+        name: is_on for name, is_on in feature_gates.DEFAULTS.items() if name not in feature_gates.MISSING
+    }
+    wrong = list(news.wrong_defaults(gates, version.MINOR, built))
     for line in (*(items if lists_all else open_items), *wrong):
         print(line)
     print(f"{release}: {len(api.table)} messages, {len(items)} differences, {len(open_items)} not classified")

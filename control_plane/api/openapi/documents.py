@@ -28,35 +28,38 @@ _UNIONS = {
 }
 
 
-def write(directory: Path, registry: Registry, definitions: Definitions) -> None:
+def write(
+    directory: Path, registry: Registry, definitions: Definitions, release: str = KUBERNETES_VERSION
+) -> None:
     """Write all OpenAPI documents, and an index of the v3 ones with the hashes that clients cache by.
 
     For an API that is off by default, write its v3 documents and its additions to the v2 document.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    spec = v2(registry, definitions)
+    info = {"info": INFO | {"version": release}}
+    spec = v2(registry, definitions) | info
     (directory / V2_JSON).write_bytes(orjson.dumps(spec))
     (directory / V2_PROTOBUF).write_bytes(gnostic.document(spec))
-    (directory / V3_INDEX).write_bytes(orjson.dumps(_write_v3(directory, registry, definitions)))
+    (directory / V3_INDEX).write_bytes(orjson.dumps(_write_v3(directory, registry, definitions, info)))
     optional = {}
     for group, version in OPTIONAL:
         alone = Registry.optional([(group, version)])
         addition = v2(alone, definitions)
         more = addition["definitions"].items()
         optional[group_version_key(group, version)] = {
-            "v3": _write_v3(directory, alone, definitions),
+            "v3": _write_v3(directory, alone, definitions, info),
             "paths": addition["paths"],
             "definitions": {name: each for name, each in more if name not in spec["definitions"]},
         }
     (directory / OFF_BY_DEFAULT).write_bytes(orjson.dumps(optional))
 
 
-def _write_v3(directory: Path, registry: Registry, definitions: Definitions) -> dict[str, str]:
+def _write_v3(directory: Path, registry: Registry, definitions: Definitions, info: Json) -> dict[str, str]:
     """Write the v3 documents, and return the hash of each by its key."""
     index = {}
     for group in ["", *registry.groups()]:
         for version in registry.versions(group):
-            body = orjson.dumps(v3(registry, group, version, definitions))
+            body = orjson.dumps(v3(registry, group, version, definitions) | info)
             key = group_version_key(group, version)
             (directory / file_name(key)).write_bytes(body)
             index[key] = digest(body)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import orjson
 
-from control_plane.api import build
+from control_plane.api import build, releases
 from control_plane.api.discovery import Rendered
 from control_plane.api.openapi import documents
 from control_plane.api.openapi.additions import Additions, Nothing, Piece
@@ -64,8 +64,13 @@ class _OffByDefault:
 class OpenAPI:
     """Serves the OpenAPI documents. `also` lists the enabled groups and versions that are off by default."""
 
-    def __init__(self, additions: Additions | None = None, also: Iterable[tuple[str, str]] = ()) -> None:
-        self._directory = build.ensure_built() / "openapi"
+    def __init__(
+        self,
+        additions: Additions | None = None,
+        also: Iterable[tuple[str, str]] = (),
+        minor: int = releases.NEWEST,
+    ) -> None:
+        self._directory = build.ensure_built() / build.openapi_directory(minor)
         self._hashes: dict[str, str] = orjson.loads((self._directory / documents.V3_INDEX).read_bytes())
         self._additions = additions or Nothing()
         if wanted := list(also):

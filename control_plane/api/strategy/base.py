@@ -165,6 +165,7 @@ class Strategy:
             _keep(new, old, key)
         for key in self.kept_by_status:
             _keep(new["metadata"], old["metadata"], key)
+        gates.drop_disabled_of_status(self.resource.group_resource, new, old)
         if self.hooks.status_update:
             self.hooks.status_update(new, old)
 

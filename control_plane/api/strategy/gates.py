@@ -1,9 +1,9 @@
-"""Fields behind feature gates that are closed in Kubernetes 1.36.
+"""Fields behind feature gates that are closed, in the newest release of Kubernetes or in an emulated one.
 
 Whoever sends such a field gets an object without it. Where the object has it already, wherever in it, it is in use:
 then it stays, and may change. A path leads from the object through structs and, by `[]`, through the items of lists.
 
-A gate that opens by default is a row that goes; `feature_gates` has those that a user can switch on.
+A row goes when its gate is open in every emulated release; `feature_gates` says which are open in this process.
 """
 
 from __future__ import annotations
@@ -34,34 +34,124 @@ class Gated:
     prunes: bool = False
 
 
+_CONTAINERS = ("containers.[]", "initContainers.[]", "ephemeralContainers.[]")
+_PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
+_FILE_OWNERS = (
+    *(f"{volume}.defaultUser" for volume in ("configMap", "downwardAPI", "projected", "secret")),
+    *(
+        f"{inside}{source}.items.[].user"
+        for inside in ("", "projected.sources.[].")
+        for source in ("configMap", "downwardAPI", "secret")
+    ),
+    *(
+        f"projected.sources.[].{source}.user"
+        for source in ("clusterTrustBundle", "podCertificate", "serviceAccountToken")
+    ),
+)
+
+
+def _each(gate: str, parents: Sequence[str], paths: Sequence[str]) -> tuple[Gated, ...]:
+    return tuple(Gated(gate, f"{parent}.{path}") for parent in parents for path in paths)
+
+
+def _derived_attributes(spec: str) -> tuple[Gated, ...]:
+    paths = ("exactly.derivedAttributes", "firstAvailable.[].derivedAttributes")
+    return _each("DRADerivedAttributes", [f"{spec}.devices.requests.[]"], paths)
+
+
 _IN_PODS = (
+    *_each("AtomicWriteVolumeUserFields", ["volumes.[]"], _FILE_OWNERS),
+    Gated("EmptyDirVolumeMode", "volumes.[].emptyDir.mode"),
+    Gated("EvictionRequestAPI", "evictionResponders"),
+    *_each("GRPCContainerProbeTLS", _CONTAINERS, [f"{probe}.grpc.mode" for probe in _PROBES]),
+    *_each(
+        "H2CContainerProbe",
+        _CONTAINERS,
+        [f"{each}.httpGet.protocol" for each in (*_PROBES, "lifecycle.postStart", "lifecycle.preStop")],
+    ),
+    *_each("VolumeBindMountOptions", _CONTAINERS, ["volumeMounts.[].bindMountOptions"]),
     Gated("ClusterTrustBundleProjection", "volumes.[].projected.sources.[].clusterTrustBundle"),
     Gated("PodCertificateRequest", "volumes.[].projected.sources.[].podCertificate"),
     Gated("GenericWorkload", "schedulingGroup"),
-    *(
-        Gated("ContainerStopSignals", f"{containers}.[].lifecycle.stopSignal", prunes=True)
-        for containers in ("containers", "initContainers", "ephemeralContainers")
-    ),
+    *(Gated("ContainerStopSignals", f"{each}.lifecycle.stopSignal", prunes=True) for each in _CONTAINERS),
 )
 _IN_KINDS: Mapping[str, Sequence[Gated]] = {
     "csidrivers.storage.k8s.io": (Gated("VolumeLimitScaling", "spec.preventPodSchedulingIfMissing"),),
+    "csinodes.storage.k8s.io": (Gated("CSIVolumeHealth", "status.storageHealth"),),
+    "cronjobs.batch": (Gated("WorkloadWithJob", "spec.jobTemplate.spec.scheduling"),),
+    "jobs.batch": (Gated("WorkloadWithJob", "spec.scheduling"),),
     "leases.coordination.k8s.io": (
         Gated("CoordinatedLeaderElection", "spec.preferredHolder"),
         Gated("CoordinatedLeaderElection", "spec.strategy"),
     ),
-    "nodes": (Gated("DynamicKubeletConfig", "spec.configSource"),),  # the gate is gone, and closed for ever
+    "nodes": (
+        Gated("DynamicKubeletConfig", "spec.configSource"),  # the gate is gone, and closed for ever
+        Gated("InPlacePodVerticalScalingSchedulerPreemption", "spec.podPreemptionPolicy"),
+        Gated("KubeletInUserNamespace", "status.nodeInfo.runningInUserNamespace"),
+    ),
     "persistentvolumeclaims": (
         Gated("CrossNamespaceVolumeDataSource", "spec.dataSourceRef", with_field="namespace"),
+        Gated("CSIVolumeHealth", "status.healthStatus"),
+    ),
+    "pods": (
+        Gated("CSIVolumeHealth", "status.volumeHealth"),
+        Gated("DRANodeAllocatableResources", "status.nodeAllocatableResourceClaimStatuses"),
+    ),
+    "resourceclaims.resource.k8s.io": (
+        *_derived_attributes("spec"),
+        Gated("DRAOptionalNodeOperations", "status.allocation.devices.results.[].skipNodeOperations"),
+    ),
+    "resourceclaimtemplates.resource.k8s.io": _derived_attributes("spec.spec"),
+    "resourceslices.resource.k8s.io": (
+        Gated("DRADeviceCompatibilityGroups", "spec.devices.[].consumesCounters.[].compatibilityGroups"),
+        Gated("DRANodeAllocatableResources", "spec.devices.[].nodeAllocatableResources"),
+        Gated("DRAOptionalNodeOperations", "spec.skipNodeOperations"),
+        Gated("DRAPartitionableDevicesType", "spec.partitionTypeAttribute"),
     ),
 }
 
 
+def _tree(fields: Sequence[Gated]) -> Object:
+    """Merge paths into one tree of steps, so that one short walk shows that an object has none of the fields."""
+    root: Object = {}
+    for field in fields:
+        node = root
+        *steps, last = field.path.split(".")
+        for step in steps:
+            if node.setdefault(step, {}) is None:
+                break  # it lies below another gated field
+            node = node[step]
+        else:
+            node[last] = None
+    return root
+
+
+_POD_TREE = _tree(_IN_PODS)
+_KIND_TREES = {resource: _tree(fields) for resource, fields in _IN_KINDS.items()}
+
+
 def drop_disabled(resource: str, new: Object, old: Object | None = None) -> None:
     """Remove the fields of disabled feature gates from `new`, in place. `resource` is named with its group."""
-    _drop(_IN_KINDS.get(resource, ()), new, old)
+    drop_disabled_of_status(resource, new, old)
     if resource == "pods" or resource in TEMPLATES:
         path = (*TEMPLATES.get(resource, ()), "spec")
-        _drop(_IN_PODS, _at(new, path), _at(old, path))
+        if _has_any(spec := _at(new, path), _POD_TREE):
+            _drop(_IN_PODS, spec, _at(old, path))
+
+
+def drop_disabled_of_status(resource: str, new: Object, old: Object | None = None) -> None:
+    """Do the same for a write that cannot change a pod's spec or template."""
+    if resource in _IN_KINDS and _has_any(new, _KIND_TREES[resource]):
+        _drop(_IN_KINDS[resource], new, old)
+
+
+def _has_any(value: Any, tree: Object) -> bool:
+    if _ITEMS in tree:
+        return any(_has_any(item, tree[_ITEMS]) for item in value if item)
+    for step, below in tree.items():
+        if (inner := value.get(step)) is not None and (below is None or _has_any(inner, below)):
+            return True
+    return False
 
 
 def _drop(fields: Sequence[Gated], new: Object, old: Object | None) -> None:

@@ -83,12 +83,14 @@ _POD_SECURITY = fields(
 # ---- containers
 
 _EXEC = fields("command")
-_HTTP_GET = fields("host path port", httpHeaders=fields("name value"), scheme=values("HTTP HTTPS"))
+_HTTP_GET = fields(
+    "host path port", httpHeaders=fields("name value"), protocol=_GATE_IS_OFF, scheme=values("HTTP HTTPS")
+)
 _PROBE = fields(
     "failureThreshold initialDelaySeconds periodSeconds successThreshold terminationGracePeriodSeconds "
     "timeoutSeconds",
     exec=_EXEC,
-    grpc=fields("port service"),
+    grpc=fields("port service", mode=_GATE_IS_OFF),
     httpGet=_HTTP_GET,
     tcpSocket=fields("host port"),
 )
@@ -145,6 +147,7 @@ _CONTAINER = fields(
     volumeDevices=fields("devicePath name"),
     volumeMounts=fields(
         "mountPath name readOnly subPath subPathExpr",
+        bindMountOptions=_GATE_IS_OFF,
         mountPropagation=_PROPAGATION,
         recursiveReadOnly=values(
             "Disabled IfPossible",
@@ -156,15 +159,16 @@ _CONTAINER = fields(
 
 # ---- volumes
 
-_ITEMS = fields("key mode path")
-_DOWNWARD_ITEMS = fields("mode path", fieldRef=_FIELD, resourceFieldRef=_RESOURCE_FIELD)
+_ITEMS = fields("key mode path", user=_GATE_IS_OFF)
+_DOWNWARD_ITEMS = fields("mode path", fieldRef=_FIELD, resourceFieldRef=_RESOURCE_FIELD, user=_GATE_IS_OFF)
 _VOLUME = fields(
     "name",
-    configMap=fields("defaultMode name optional", items=_ITEMS),
+    configMap=fields("defaultMode name optional", defaultUser=_GATE_IS_OFF, items=_ITEMS),
     csi=fields("driver fsType readOnly volumeAttributes", nodePublishSecretRef=_NAME),
-    downwardAPI=fields("defaultMode", items=_DOWNWARD_ITEMS),
+    downwardAPI=fields("defaultMode", defaultUser=_GATE_IS_OFF, items=_DOWNWARD_ITEMS),
     emptyDir=fields(
         "sizeLimit",
+        mode=_GATE_IS_OFF,
         medium=values("Memory", **{"HugePages*": Unsupported("nodes have no huge pages", is_needed=True)}),
     ),
     ephemeral=fields(volumeClaimTemplate=fields("metadata", spec=storage.CLAIM_TEMPLATE)),
@@ -174,15 +178,18 @@ _VOLUME = fields(
     persistentVolumeClaim=fields("claimName readOnly"),
     projected=fields(
         "defaultMode",
+        defaultUser=_GATE_IS_OFF,
         sources=fields(
-            clusterTrustBundle=fields("name optional path signerName", labelSelector=LABEL_SELECTOR),
+            clusterTrustBundle=fields(
+                "name optional path signerName", labelSelector=LABEL_SELECTOR, user=_GATE_IS_OFF
+            ),
             downwardAPI=fields(items=_DOWNWARD_ITEMS),
             podCertificate=_GATE_IS_OFF,
-            serviceAccountToken=fields("audience expirationSeconds path"),
+            serviceAccountToken=fields("audience expirationSeconds path", user=_GATE_IS_OFF),
             **each_of("configMap secret", fields("name optional", items=_ITEMS)),
         ),
     ),
-    secret=fields("defaultMode optional secretName", items=_ITEMS),
+    secret=fields("defaultMode optional secretName", defaultUser=_GATE_IS_OFF, items=_ITEMS),
     **storage.IN_TREE_VOLUMES,
 )
 
@@ -214,6 +221,7 @@ POD = fields(
         dnsConfig=fields("nameservers searches", options=fields("name value")),
         dnsPolicy=values("ClusterFirst ClusterFirstWithHostNet Default None"),
         ephemeralContainers=fields("targetContainerName", **_CONTAINER.fields),
+        evictionResponders=_GATE_IS_OFF,
         hostAliases=fields("hostnames ip"),
         hostUsers=values(
             "true",

@@ -92,7 +92,7 @@ def _request_state(obj: Object) -> str:
     return state + (",Issued" if status.get("certificate") else "")
 
 
-@table("certificates.k8s.io/v1beta1", "clustertrustbundles", "Name, SignerName")
+@table("certificates.k8s.io/v1", "clustertrustbundles", "Name, SignerName")
 def cluster_trust_bundle(obj: Object, now_s: float) -> Cells:
     return [name_of(obj), _spec(obj).get("signerName") or NONE]
 
@@ -216,7 +216,7 @@ def device_class(obj: Object, now_s: float) -> Cells:
     return [name_of(obj), age_of(obj, now_s)]
 
 
-@table("resource.k8s.io/v1beta2", "devicetaintrules", "Name, Age")
+@table("resource.k8s.io/v1", "devicetaintrules", "Name, Age")
 def device_taint_rule(obj: Object, now_s: float) -> Cells:
     return [name_of(obj), age_of(obj, now_s)]
 

@@ -15,7 +15,7 @@ from typing import Any
 import aiohttp
 import orjson
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, meta, releases
 from control_plane.api.discovery import Discovery
 from control_plane.apiserver.aggregator import availability, documents, registration
 from control_plane.apiserver.aggregator.availability import Verdict
@@ -90,7 +90,7 @@ class Controller:
     async def register(self, core: Core) -> None:
         """Create the APIServices of the built-in groups. This is a post-start hook."""
         storage = SystemStorage(core)
-        wanted = registration.builtin(core.registry)
+        wanted = registration.builtin(releases.known_to(self.discovery.minor, core.registry))
         await asyncio.gather(*(storage.ensure(each) for each in wanted))
 
     async def run(self) -> None:

@@ -1,7 +1,6 @@
 """The clusterTrustBundle source of projected volumes: authorities that the cluster publishes, as one PEM file.
 
-The API drops this field unless the gate ClusterTrustBundleProjection is switched on (`--feature-gates`); static
-pods do not pass through it.
+The API drops this field while the gate ClusterTrustBundleProjection is off; static pods do not pass through it.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from node.agent.volumes import payload
 from node.agent.volumes.interface import Services
 from node.agent.volumes.payload import File, Payload
 
-BUNDLES = GVR("certificates.k8s.io", "v1beta1", "clustertrustbundles", namespaced=False)
+BUNDLES = GVR("certificates.k8s.io", "v1", "clustertrustbundles", namespaced=False)
 RENEW_AFTER_S = 60.0
 
 

@@ -14,14 +14,14 @@ import pytest
 from certs import ca
 from cluster.errors import ClusterError
 from cluster.machines import discovery
-from control_plane.api import releases, version
+from control_plane.api import version
 from tests.cluster.machines.test_joining import cluster_info
 from tests.tables import outcome
 
 PEM = ca.CertificateAuthority.create("ca").cert_pem
 TOKEN, PINNED = "abcdef.0123456789abcdef", ca.key_hash(PEM)
 INFO = (200, json.dumps({"data": cluster_info(PEM)}))
-VERSION = (200, json.dumps({"gitVersion": version.GIT_VERSION}))
+VERSION = (200, json.dumps({"gitVersion": "v1.33.0+balsa", "binaryVersion": version.GIT_VERSION}))
 
 
 def answering(monkeypatch, *answers) -> Mock:
@@ -75,6 +75,7 @@ def refused_certificate() -> ssl.SSLCertVerificationError:
         ([ConnectionRefusedError(111, "Connection refused")], ":1: Connection refused. Was"),
         ([INFO, refused_certificate()], "is refused: unknown issuer"),
         ([INFO, (200, '{"gitVersion": "v1.36.0"}')], "is Kubernetes v1.36.0"),
+        ([INFO, (200, '{"gitVersion": "v1.33.0+balsa"}')], "cluster's Balsa implements Kubernetes v1.36.0"),
     ],
 )
 def test_the_cause_is_named(monkeypatch, answers: list, reason: str) -> None:
@@ -100,9 +101,9 @@ def test_a_wrong_clock_is_named(monkeypatch) -> None:
         discovery.discover("127.0.0.1:1", TOKEN, PINNED)
 
 
-def test_a_node_may_be_up_to_three_releases_older_or_pass_for_an_older_one() -> None:
+def test_a_node_may_be_up_to_three_releases_older_than_the_clusters_balsa() -> None:
     def fits(minor: int) -> bool:
         return outcome(ClusterError, discovery.check_version, f"v1.{minor}.0+balsa", "v1.39.0+balsa") is None
 
-    assert list(filter(fits, range(100))) == [*releases.MINORS.values(), 39, 40, 41, 42]
+    assert list(filter(fits, range(100))) == [39, 40, 41, 42]
     assert "is Kubernetes" in outcome(ClusterError, discovery.check_version, "v1.39.0+balsa", "v1.39.0")

@@ -72,6 +72,7 @@ def test_a_saved_cluster_has_objects_volumes_and_images(machine, monkeypatch):  
             "controller-managers": "0",
             "schedulers": "0",
             "cloud-controller-managers": "0",
+            "kubernetes-version": "1.37",
         },
         ["nodes/node-1/local-volumes/data", "images/own/rootfs"],
         {"images/own/config.json": b"{}"},

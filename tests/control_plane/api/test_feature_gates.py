@@ -6,9 +6,33 @@ from control_plane.api import feature_gates
 from control_plane.api.strategy.gates import drop_disabled
 
 
-def test_defaults_are_accepted_and_switch_nothing() -> None:
+def test_defaults_are_accepted() -> None:
     text = ",".join(f"{name}={is_on}" for name, is_on in feature_gates.DEFAULTS.items())
-    assert feature_gates.parse(text) == feature_gates.parse("") == frozenset()
+    assert feature_gates.parse(text) == feature_gates.ON_SINCE.keys()
+    assert feature_gates.parse("") == frozenset()
+
+
+@pytest.mark.parametrize(
+    ("text", "minor", "expected"),
+    [
+        ("", 37, [True, True]),
+        ("", 36, [False, False]),
+        ("", 30, [False, False]),
+        ("ClusterTrustBundle=true", 36, [True, False]),
+        ("ClusterTrustBundleProjection=true", 36, [True, True]),
+        ("ClusterTrustBundle=false", 37, [False, False]),
+        ("ClusterTrustBundleProjection=false", 37, [True, False]),
+    ],
+)
+def test_a_default_follows_the_release(gates, text: str, minor: int, expected: list[bool]) -> None:
+    gates(text, minor)
+    names = ("ClusterTrustBundle", "ClusterTrustBundleProjection")
+    assert list(map(feature_gates.is_switched_on, names)) == expected
+
+
+def test_what_an_earlier_release_took_as_a_default_is_accepted() -> None:
+    names = "ClusterTrustBundle MemoryQoS NativeHistograms PodCertificateRequest VolumeLimitScaling"
+    assert feature_gates.parse(",".join(f"{each}=false" for each in names.split())) == frozenset()
 
 
 @pytest.mark.parametrize(
@@ -17,7 +41,7 @@ def test_defaults_are_accepted_and_switch_nothing() -> None:
         ("Foo=true,WatchList=true,Bar=false", "Balsa knows: Foo, Bar;"),
         ("SidecarContainers=false", "SidecarContainers is always on"),
         ("GenericWorkload=true", "GenericWorkload is always off"),
-        ("ClusterTrustBundleProjection=true", "needs ClusterTrustBundle=true"),
+        ("ClusterTrustBundleProjection=true,ClusterTrustBundle=false", "needs ClusterTrustBundle=true"),
         ("WatchList", "is not NAME=true"),
         ("=true", "is not NAME=true"),
     ],

@@ -110,7 +110,10 @@ def test_devices_have_moved_inside_their_objects() -> None:
             "MutatingAdmissionPolicy",
             "admissionregistration.k8s.io/v1",
         ),
-        ("resource.k8s.io/v1alpha3", "DeviceTaintRule", "resource.k8s.io/v1beta2"),
+        ("resource.k8s.io/v1alpha3", "DeviceTaintRule", "resource.k8s.io/v1"),
+        ("resource.k8s.io/v1beta2", "DeviceTaintRule", "resource.k8s.io/v1"),
+        ("certificates.k8s.io/v1beta1", "ClusterTrustBundle", "certificates.k8s.io/v1"),
+        ("storagemigration.k8s.io/v1beta1", "StorageVersionMigration", "storagemigration.k8s.io/v1"),
         ("example.com/v1beta1", "Sack", "example.com/v1beta1"),
     ],
 )

@@ -39,10 +39,27 @@ GATED = [
     pytest.param("pods", signalled("SIGUSR1"), ("containers", 0, "lifecycle"), None, id="stop signal"),
     pytest.param("pods", signalled("SIGUSR1", "initContainers"), ("initContainers", 0, "lifecycle"), None, id="stop signal of an init container"),
     pytest.param("pods", pod(schedulingGroup={"podGroupName": "g"}), ("schedulingGroup",), None, id="group"),
+    pytest.param("pods", pod(volumes=[{"name": "v", "emptyDir": {"mode": 448}}]), ("volumes", 0, "emptyDir"), {}, id="mode of a directory"),
+    pytest.param("pods", sources({"secret": {"name": "s", "items": [{"key": "k", "path": "p", "user": 1}]}}), ("volumes", 0, "projected", "sources", 0, "secret", "items", 0, "user"), None, id="owner of a file"),
+    pytest.param("pods", pod(containers=[container(livenessProbe={"grpc": {"port": 1, "mode": "TLS"}})]), ("containers", 0, "livenessProbe", "grpc", "mode"), None, id="probe with TLS"),
+    pytest.param("nodes", with_spec(podPreemptionPolicy={"disableResizePreemption": ["a"]}), ("podPreemptionPolicy",), None, id="preemption"),
     pytest.param("leases.coordination.k8s.io", with_spec(holderIdentity="a", strategy="OldestEmulationVersion"), ("strategy",), None, id="election"),
     pytest.param("csidrivers.storage.k8s.io", with_spec(preventPodSchedulingIfMissing=True), ("preventPodSchedulingIfMissing",), None, id="csi driver"),
     pytest.param("persistentvolumeclaims", with_spec(**CLAIM, dataSourceRef=ELSEWHERE), ("dataSourceRef",), None, id="source in another namespace"),
 ]  # fmt: skip
+
+
+@pytest.fixture(autouse=True)
+def _release(gates) -> None:
+    gates("", 36)
+
+
+def test_a_gated_field_does_not_come_by_the_status() -> None:
+    kind, old = stored("pods", pod())
+    new = deepcopy(old)
+    new["status"]["volumeHealth"] = [{"name": "v"}]
+    strategy_for(kind).prepare_for_status_update(new, old)
+    assert new == old
 
 
 def at(obj: Any, path: tuple[Any, ...]) -> Any:

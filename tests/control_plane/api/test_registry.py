@@ -46,11 +46,16 @@ def _is_info(statement: ast.stmt) -> bool:
     return isinstance(statement, ast.Assign) and getattr(statement.targets[0], "id", "") == "_api_info"
 
 
+GATED = {("csinodes", "status"), ("podcertificaterequests", ""), ("podcertificaterequests", "status")}
+
+
 def test_everything_published_and_stable_is_served_alike() -> None:
     registry = Registry.builtin()
     for (group, version, plural, action), (namespaced, verbs) in published().items():
         if "alpha" in version or "beta" in version:
             assert registry.get(group, version, plural) is None
+            continue
+        if (plural, action) in GATED:
             continue
         resource = registry.get(group, version, plural)
         assert resource is not None, (group, version, plural)

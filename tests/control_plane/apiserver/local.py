@@ -104,7 +104,8 @@ class Local:
         patch.setattr(faults, "_true_s", _wall_s)
         patch.setattr(options, "Recorder", partial(options.Recorder, clock=_wall_s))
         patch.setattr(main, "gc", SimpleNamespace(freeze=lambda: None))
-        patch.setattr(feature_gates, "_switched_on", set())
+        patch.setattr(feature_gates, "_switched_on", set(feature_gates.ON_SINCE))
+        patch.setattr(feature_gates, "_switched_off", set())
         register = REGISTRY.register
 
         def register_for_now(collector: Any) -> None:

@@ -97,7 +97,7 @@ def test_checks_can_be_left_out(api: Harness) -> None:
 def test_pages_for_people(api: Harness) -> None:
     status = api.request("GET", "/statusz").raw.decode()
     assert "kube-apiserver statusz" in status
-    assert "Binary version: 1.36." in status
+    assert "Binary version: 1.37." in status
     flags = api.request("GET", "/flagz").raw.decode()
     assert f"secure-port={api.port}" in flags.splitlines()
     assert "enable-priority-and-fairness=true" in flags.splitlines()
@@ -116,7 +116,7 @@ def test_profiles(api: Harness) -> None:
 
 
 def test_version(api: Harness) -> None:
-    assert api.get("/version")["gitVersion"].startswith("v1.36.")
+    assert api.get("/version")["gitVersion"].startswith("v1.37.")
 
 
 def test_metrics_have_kubernetes_names(api: Harness) -> None:

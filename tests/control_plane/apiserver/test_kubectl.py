@@ -176,7 +176,7 @@ def test_explain_and_discovery(kubectl: Kubectl) -> None:
     assert any(row.split()[:3] == ["pods", "po", "v1"] for row in rows)
     versions = kubectl("api-versions").split()
     assert {"v1", "apps/v1", "batch/v1"} <= set(versions)
-    assert kubectl.json("version")["serverVersion"]["gitVersion"].startswith("v1.36.")
+    assert kubectl.json("version")["serverVersion"]["gitVersion"].startswith("v1.37.")
     assert "is running at" in kubectl("cluster-info")
 
 

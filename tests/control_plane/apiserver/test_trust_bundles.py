@@ -1,4 +1,4 @@
-"""ClusterTrustBundles, where `--runtime-config` turns them on: by signer, and only by who may attest for it."""
+"""ClusterTrustBundles: by signer, and only by who may attest for it."""
 
 from __future__ import annotations
 
@@ -52,5 +52,5 @@ def test_trust_bundles(tmp_path: Path) -> None:
         assert table["rows"][0]["cells"] == ["example.com:x:b", "example.com/x"]
 
 
-def test_they_are_off_by_default(api) -> None:
+def test_their_beta_version_is_off_by_default(api) -> None:
     assert api.request("GET", PATH).status == 404

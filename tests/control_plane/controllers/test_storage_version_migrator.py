@@ -184,11 +184,13 @@ def test_a_key_is_retired_with_kubectl(tmp_path: Path) -> None:
         assert "field is immutable" in refused.stderr
 
 
-def test_it_is_off_by_default(tmp_path: Path) -> None:
+def test_its_beta_version_is_off_by_default(tmp_path: Path) -> None:
     from control_plane.api.registry import Registry
     from control_plane.apiserver.config import parser
 
-    assert "storagemigration.k8s.io" not in Registry.builtin().groups()
-    assert "storagemigration.k8s.io" in Registry.builtin([("storagemigration.k8s.io", "v1beta1")]).groups()
+    assert Registry.builtin().versions("storagemigration.k8s.io") == ["v1"]
+    assert Registry.builtin([("storagemigration.k8s.io", "v1beta1")]).has_group_version(
+        "storagemigration.k8s.io", "v1beta1"
+    )
     with pytest.raises(SystemExit):
         parser().parse_args(["--runtime-config=apps/v2=true"])

@@ -74,7 +74,7 @@ def test_version(kubectl: Kubectl) -> None:
     client = kubectl.json("version")["clientVersion"]
     assert kubectl.binary.name in ("kubectl", f"kubectl.1.{client['minor'].rstrip('+')}")
     server = kubectl.json("version")["serverVersion"]
-    assert (server["major"], server["minor"], server["gitVersion"]) == ("1", "36", "v1.36.0+balsa")
+    assert (server["major"], server["minor"], server["gitVersion"]) == ("1", "37", "v1.37.0+balsa")
 
 
 def test_auth(kubectl: Kubectl) -> None:

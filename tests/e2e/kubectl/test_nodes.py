@@ -108,7 +108,7 @@ $ cordon {node}
 node/{node} already cordoned
 $ get node {node}
 NAME     STATUS                     ROLES    AGE     VERSION
-{node}   Ready,SchedulingDisabled   <none>   <age>   v1.36.0+balsa
+{node}   Ready,SchedulingDisabled   <none>   <age>   v1.37.0+balsa
 $ drain {node} --pod-selector=run=bare --force --grace-period=1
 node/{node} already cordoned
 evicting pod {{namespace}}/bare

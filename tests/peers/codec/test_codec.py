@@ -21,15 +21,9 @@ pytestmark = [
 ]
 HERE = Path(__file__).parent
 DEFINITIONS = sources.definitions()
-# The Go modules are of 1.37, which has dropped these alpha APIs.
-UNKNOWN_VERSIONS = ("scheduling.k8s.io/v1alpha2",)
-UNKNOWN_FIELDS = frozenset(
-    {
-        "BasicDevice.nodeAllocatableResourceMappings",
-        "Device.nodeAllocatableResourceMappings",
-        "NodeAllocatableResourceClaimStatus.resources",
-    }
-)
+# What the Go modules lack when they are of a later release than Balsa's.
+UNKNOWN_VERSIONS: tuple[str, ...] = ()
+UNKNOWN_FIELDS: frozenset[str] = frozenset()
 NOT_SERVED = ("internal.apiserver.k8s.io/v1alpha1", "storage.k8s.io/v1beta1")  # Balsa has no codec for them
 NO_OBJECTS = ("WatchEvent",)  # a frame of a stream, which has no envelope
 

@@ -12,7 +12,7 @@ from control_plane.apiserver.patch import OpenAPIPatchSchema
 
 @functools.cache
 def definitions() -> dict[str, Any]:
-    path = resources.files("kubernetes_validate") / "kubernetes-json-schema/v1.36.0-local/_definitions.json"
+    path = resources.files("kubernetes_validate") / "kubernetes-json-schema/v1.37.0-local/_definitions.json"
     loaded: dict[str, Any] = json.loads(path.read_text())["$defs"]
     return loaded
 

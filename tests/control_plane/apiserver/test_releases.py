@@ -1,0 +1,68 @@
+"""What a server shows and does as the newest release of Kubernetes, and as the one before."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.control_plane.apiserver.local import MERGE, Local
+from tests.control_plane.apiserver.test_trust_bundles import bundle
+
+CERTIFICATES = "/apis/certificates.k8s.io"
+
+
+def listed(api: Local, path: str) -> set[str]:
+    return {each["name"] for each in api.get(path)["resources"]}
+
+
+@pytest.mark.parametrize("minor", [33, 36, 37])
+def test_what_is_published_follows_the_release(tmp_path: Path, minor: int) -> None:
+    with Local(tmp_path, f"--emulated-version=1.{minor}") as api:
+        shown, openapi = api.get("/version"), api.get("/openapi/v2")
+        assert (shown["gitVersion"], shown["binaryVersion"]) == (f"v1.{minor}.0+balsa", "v1.37.0+balsa")
+        assert openapi["info"]["version"] == f"v1.{max(minor, 36)}.0"
+        versions = {
+            each["groupVersion"] for group in api.get("/apis")["groups"] for each in group["versions"]
+        }
+        registered = {
+            each["metadata"]["name"]
+            for each in api.get("/apis/apiregistration.k8s.io/v1/apiservices")["items"]
+        }
+        has = {
+            "storagemigration.k8s.io/v1" in versions,
+            "metrics.k8s.io/v1" in versions,
+            "v1.storagemigration.k8s.io" in registered,
+            "clustertrustbundles" in listed(api, f"{CERTIFICATES}/v1"),
+            "apis/storagemigration.k8s.io/v1" in api.get("/openapi/v3")["paths"],
+            "io.k8s.api.resource.v1.DeviceTaintRule" in openapi["definitions"],
+            "mode" in openapi["definitions"]["io.k8s.api.core.v1.EmptyDirVolumeSource"]["properties"],
+        }
+        assert has == {minor == 37}
+        assert "metrics.k8s.io/v1beta1" in versions
+
+
+def test_what_was_stored_at_a_beta_version_is_served_at_both(tmp_path: Path) -> None:
+    old = bundle("old") | {"apiVersion": "certificates.k8s.io/v1beta1", "kind": "ClusterTrustBundle"}
+    old["metadata"] |= {"uid": "u", "creationTimestamp": "2026-01-01T00:00:00Z"}
+    with Local(tmp_path, "--emulated-version=1.36", "--feature-gates=ClusterTrustBundle=true") as api:
+        api.run(api.store.put(b"/registry/clustertrustbundles/old", json.dumps(old).encode()))
+        for version in ("v1beta1", "v1"):
+            path = f"{CERTIFICATES}/{version}/clustertrustbundles"
+            changed = api.request(
+                "PATCH", f"{path}/old", {"metadata": {"labels": {"a": version}}}, MERGE
+            ).body
+            assert (changed["apiVersion"], changed["spec"]) == (f"certificates.k8s.io/{version}", old["spec"])
+            assert [each["spec"] for each in api.get(path)["items"]] == [old["spec"]]
+        assert "clustertrustbundles" in listed(api, f"{CERTIFICATES}/v1beta1")
+
+
+def test_a_kind_goes_with_its_gate(tmp_path: Path) -> None:
+    with Local(tmp_path, "--feature-gates=ClusterTrustBundle=false") as api:
+        assert api.request("GET", f"{CERTIFICATES}/v1/clustertrustbundles").status == 404
+
+
+@pytest.mark.parametrize("version", ["v1", "v1beta1"])
+def test_usage_is_served_at_both_versions(api, version: str) -> None:
+    assert api.get(f"/apis/metrics.k8s.io/{version}/pods")["apiVersion"] == f"metrics.k8s.io/{version}"
