@@ -374,6 +374,13 @@ class InformerFactory:
         """Return the informer of all objects of a kind, or None if nobody has asked for one."""
         return self._informers.get((gvr, "", "", ""))
 
+    def discard(self, gvr: GVR) -> None:
+        """Stop and forget the informer of all objects of a kind, if there is one. Its handlers hear no more."""
+        key = (gvr, "", "", "")
+        self._informers.pop(key, None)
+        if task := self._tasks.pop(key, None):
+            task.cancel()
+
     async def start(self) -> None:
         self._started = True
         for key in self._informers:

@@ -6,7 +6,8 @@ has been charged may not be visible yet: a quota is counted once it has been lef
 something is created all the time, now and then all the same (the swap on the quota's resourceVersion then still
 fails against a newer charge). What a deletion or an update frees is given back at once, and no more than that.
 
-A kind is watched from when a quota first names it; of most kinds, the metadata are enough.
+A kind is watched from when a quota first names it; of most kinds, the metadata are enough. A watch that no other
+loop shares ends when no quota names its kind any more, or the kind is no longer served.
 """
 
 from __future__ import annotations
@@ -33,6 +34,8 @@ SETTLE_S = 2.0
 MAX_WAIT_S = 10.0
 RESYNC_S = 60.0  # for kinds that cannot be watched, and pods whose time to end runs out
 
+_BY_KIND = "counted kind"
+
 Kind = tuple[str, str]
 
 
@@ -56,6 +59,8 @@ class ResourceQuotaController(Controller):
         self._built_in = frozenset(self.counted)
         self._catalog = Catalog(self.client, context.now)
         self._monitors = InformerFactory(self.client.metadata_only())
+        self.quotas.add_index(_BY_KIND, lambda quota: ["/".join(kind) for kind in _kinds(quota)])
+        self.quotas.add_handler(on_update=self._unwatch_unnamed, on_delete=self._unwatch_unnamed)
         for kind, informer in self.counted.items():
             self._listen(kind, informer)
 
@@ -75,11 +80,24 @@ class ResourceQuotaController(Controller):
         """Follow a kind in the version that is served now."""
         if "watch" not in served.verbs or (kind in self.counted and self.counted[kind].gvr == served.gvr):
             return
+        self._unwatch(kind)
         shared = self.context.informers
         is_whole = kind == RESOURCE_CLAIMS or shared.of_all(served.gvr) is not None
         self.counted[kind] = (shared if is_whole else self._monitors).informer(served.gvr)
         self._tallies = {key: each for key, each in self._tallies.items() if kind not in each}
         self._listen(kind, self.counted[kind])
+
+    def _unwatch(self, kind: Kind) -> None:
+        """Stop following a kind, if its informer is our own."""
+        informer = self.counted.get(kind)
+        if informer is not None and self._monitors.of_all(informer.gvr) is informer:
+            self._monitors.discard(self.counted.pop(kind).gvr)
+
+    def _unwatch_unnamed(self, old: Object, new: Object | None = None) -> None:
+        if new is None or _names(old) != _names(new):
+            for kind in _kinds(old):
+                if not self.quotas.count_by_index(_BY_KIND, "/".join(kind)):
+                    self._unwatch(kind)
 
     def _touch(self, quota: Object) -> None:
         self._touched[meta.key_of(quota)] = self.context.now()
@@ -138,24 +156,32 @@ class ResourceQuotaController(Controller):
         return SETTLE_S if is_early or is_starting else RESYNC_S
 
     async def _count(self, quota: Object, now: float) -> tuple[Object, StatusError | None]:
-        """Count everything. A kind whose list is refused keeps its last count, and the refusal is returned."""
+        """Count everything. A kind whose list is refused keeps what count it had; the refusal is returned."""
         kinds, refusal = _kinds(quota), None
         listed: dict[Kind, list[Object]] = {}
-        kept: Resources = {}
+        unknown: list[Kind] = []
         for kind in kinds:
             try:
                 if (objects := await self._unwatched(kind, meta.namespace_of(quota))) is not None:
                     listed[kind] = objects
             except StatusError as error:
                 refusal, listed[kind] = error, []
-                kept |= {
-                    name: each for name, each in ledger.used(quota).items() if ledger.counts_in(name, *kind)
-                }
+                unknown.append(kind)
+        for kind in kinds:
+            if kind not in listed and kind not in self._built_in and not self._is_watched(kind):
+                listed[kind] = []  # its watch has ended meanwhile
+                unknown.append(kind)
+        unsure = {name for name in _names(quota) for kind in unknown if ledger.counts_in(name, *kind)}
+        kept = {name: each for name, each in ledger.used(quota).items() if name in unsure}
         tallies = self._tallies_of(quota, [kind for kind in kinds if kind not in listed])
+        sources = [(tally, self.counted[kind]) for kind, tally in tallies.items()]
         counted = ledger.recount(quota, lambda *kind: listed[kind], list(listed), now)
-        for total in [kept, *[await self._total(tally, kind, now) for kind, tally in tallies.items()]]:
+        for total in [kept, *[await self._total(*each, now) for each in sources]]:
             counted = ledger.charge(counted, total, enforce=False) or counted
-        return counted, refusal
+        known = {
+            name: each for name, each in ledger.used(counted).items() if name in kept or name not in unsure
+        }
+        return ledger.with_used(counted, known), refusal
 
     def _tallies_of(self, quota: Object, kinds: list[Kind]) -> dict[Kind, Tally]:
         tallies = self._tallies.get(meta.key_of(quota))
@@ -169,9 +195,9 @@ class ResourceQuotaController(Controller):
             self._tallies[meta.key_of(quota)] = tallies
         return tallies
 
-    async def _total(self, tally: Tally, kind: Kind, now: float) -> Resources:
+    async def _total(self, tally: Tally, informer: Informer, now: float) -> Resources:
         for count, name in enumerate(sorted(tally.changed), 1):
-            tally.count(name, self.counted[kind].get(meta.namespace_of(tally.quota), name), now)
+            tally.count(name, informer.get(meta.namespace_of(tally.quota), name), now)
             if count % EVENTS_PER_TURN == 0:
                 await asyncio.sleep(0)
         return tally.total()
@@ -185,6 +211,7 @@ class ResourceQuotaController(Controller):
             return None
         served = await self._catalog.by_resource(*kind)
         if served is None or not served.gvr.namespaced:
+            self._unwatch(kind)
             return []  # a quota may name what is not served
         self._watch(kind, served)
         return None if self._is_watched(kind) else list((await self.client.list(served.gvr, namespace)).items)

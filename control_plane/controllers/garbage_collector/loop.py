@@ -18,7 +18,7 @@ from control_plane.client.gvr import GVR
 from control_plane.client.informer import Informer, InformerFactory
 from control_plane.controllers.context import WARNING, Context
 from control_plane.controllers.controller import Controller
-from control_plane.controllers.discovery import Served, served_resources
+from control_plane.controllers.discovery import Served, served_and_stale
 from control_plane.controllers.garbage_collector.graph import (
     FOREGROUND,
     ORPHAN,
@@ -73,6 +73,8 @@ class GarbageCollector(Controller):
         self._preferred: dict[tuple[str, str], Served] = {}  # (group, kind)
         self._kinds_may_come_until_s = self.client.clock.monotonic() + QUIET_SYNC_PERIOD_S
         self._unlisted: dict[Informer, float] = {}  # new monitors, and until when they are waited for
+        self._monitored: dict[tuple[GVR, str], Informer] = {}  # by resource and kind
+        self._unconfirmed: dict[tuple[str, str], set[str]] = {}  # by group and kind: a stopped monitor's uids
         self._has_all_monitors = False
         self.queue.add(SYNC)
 
@@ -107,25 +109,50 @@ class GarbageCollector(Controller):
         self.queue.add_after(SYNC, self._until_sync_s())
 
     async def _sync_monitors(self) -> None:
-        """Start a monitor for each collectable kind that has none.
+        """Start a monitor for each collectable kind that has none, and stop those of resources that have gone.
 
         Only a few start at a time: with a thousand, the other controllers' requests would wait behind them.
         """
         starting = deque[Informer]()
-        for served in await served_resources(self.client):
-            key = (served.gvr.api_version, served.kind)
+        resources, stale = await served_and_stale(self.client)
+        self._stop_monitors({(each.gvr, each.kind) for each in resources}, stale)
+        for served in resources:
             collectable = {"list", "watch", "delete"} <= served.verbs
-            is_known = key in self.kinds and self.kinds[key].gvr == served.gvr
+            is_known = (served.gvr, served.kind) in self._monitored
             if is_known or not collectable or (served.gvr.group, served.gvr.resource) in IGNORED:
                 continue
             self._register(served)
             starting.append(self._monitor(served))
+            self._monitored[served.gvr, served.kind] = starting[-1]
             self._unlisted[starting[-1]] = self.client.clock.monotonic() + _FIRST_LIST_TIMEOUT_S
             if len(starting) >= MAX_STARTING:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(START_TIMEOUT_S):
                         await starting.popleft().wait_synced()
         self._has_all_monitors = True
+        self._remove_unconfirmed()
+
+    def _stop_monitors(self, served: set[tuple[GVR, str]], stale: list[str]) -> None:
+        """Stop our own monitors of what is not served, unless its server merely does not answer.
+
+        Their objects stay in the graph: a resource that is not served may still have them.
+        """
+        for gvr, kind in self._monitored.keys() - served:
+            if gvr.api_version in stale or self.monitors.of_all(gvr) is not self._monitored[gvr, kind]:
+                continue
+            monitor = self._monitored.pop((gvr, kind))
+            self.monitors.discard(gvr)
+            self._unlisted.pop(monitor, None)
+            if uids := set(map(meta.uid_of, monitor.list())):
+                self._unconfirmed.setdefault((gvr.group, kind), set()).update(uids)
+            self._expect_kinds()
+
+    def _remove_unconfirmed(self) -> None:
+        """Remove the objects that a stopped monitor has shown and the next one of their kind has not."""
+        for (gvr, kind), monitor in self._monitored.items():
+            if monitor.synced and (uids := self._unconfirmed.pop((gvr.group, kind), None)):
+                for uid in uids.difference(map(meta.uid_of, monitor.list())):
+                    self._enqueue(self.graph.remove(uid))
 
     def _register(self, served: Served) -> None:
         """Reach a kind through the version that is preferred now: an earlier one may not be served any more."""

@@ -36,10 +36,10 @@ class PodReader(Controller):
 async def test_each_kind_is_watched_once(
     monkeypatch: pytest.MonkeyPatch, others: list[type[Controller]]
 ) -> None:
-    async def served(_: Client) -> list[Served]:
-        return [Served(PODS, "Pod", VERBS), Served(CONFIGMAPS, "ConfigMap", VERBS)]
+    async def served(_: Client) -> tuple[list[Served], list[str]]:
+        return [Served(PODS, "Pod", VERBS), Served(CONFIGMAPS, "ConfigMap", VERBS)], []
 
-    monkeypatch.setattr(loop, "served_resources", served)
+    monkeypatch.setattr(loop, "served_and_stale", served)
     api, clock = FakeApi(), VirtualClock()
     for gvr in (PODS, CONFIGMAPS):
         api.create(gvr, owned("orphan"))
@@ -64,14 +64,14 @@ async def test_each_kind_is_watched_once(
 async def test_owners_that_cannot_be(monkeypatch: pytest.MonkeyPatch, finalizers: list[str]) -> None:
     """One in another namespace does not exist; one in a namespace is no owner for what is in none."""
 
-    async def served(_: Client) -> list[Served]:
+    async def served(_: Client) -> tuple[list[Served], list[str]]:
         return [
             Served(CONFIGMAPS, "ConfigMap", VERBS),
             Served(SECRETS, "Secret", VERBS),
             Served(CLUSTER_ROLES, "ClusterRole", VERBS),
-        ]
+        ], []
 
-    monkeypatch.setattr(loop, "served_resources", served)
+    monkeypatch.setattr(loop, "served_and_stale", served)
     api, clock = FakeApi(), VirtualClock()
     owner = api.create(CONFIGMAPS, {"metadata": {"name": "owner", "namespace": "default"}})
     right = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}

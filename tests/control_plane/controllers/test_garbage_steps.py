@@ -108,3 +108,13 @@ async def test_orphaning_also_frees_dependents_that_no_monitor_has_shown() -> No
             ["PATCH jobs web", "PATCH pods p", "PATCH pods q"],
             [],
         )
+
+
+async def test_a_wrong_reference_to_a_gone_owner_saves_no_other_dependent() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(PODS, pod("wrong", owner=owner("Unserved", "web", "example.com/v1")))
+        await loop.woken()
+        loop.add(PODS, pod("right", owner=job(), node=""))
+        assert "uid-right" in await loop.woken()
+        assert (await loop.step("uid-right"), loop.writes) == (None, ["DELETE pods right"])

@@ -119,3 +119,11 @@ def test_a_claim_is_in_the_scope_of_each_attributes_class_that_it_refers_to(name
     assert scopes.matches(
         quota({}, scopeSelector={"matchExpressions": [term]}), "", "persistentvolumeclaims", claim
     )
+
+
+async def test_a_kind_that_was_never_listed_has_no_usage() -> None:
+    async with Stepper(ResourceQuotaController) as loop:
+        loop.serve((JOBS, "Job", "list"))
+        loop.add(RESOURCE_QUOTAS, quota({"pods": "3", "count/jobs.batch": "3"}))
+        loop.refuse("GET", "/jobs")
+        assert (await loop.step(), used(loop)) == ("Forbidden", {"pods": "0"})
