@@ -38,7 +38,8 @@ class Expectations:
     def satisfied(self, key: str, owned: Iterable[Object] = ()) -> bool:
         """Tell whether the informer has caught up with our writes for an owner.
 
-        If pods were deleted, `owned` must be the owner's pods as the informer shows them.
+        If pods were deleted, `owned` must be the owner's pods as the informer shows them. The answer holds only for
+        pods that were read from the informer with no `await` in between.
         """
         expected = self._by_key.get(key)
         if expected is None:

@@ -109,9 +109,10 @@ class ReplicaController(Controller):
         if owner is None:
             self.expectations.forget(key)
             return None
-        owned = await self._owned(owner)
+        candidates = ownership.candidates(self.pods, owner, self.selector(owner))
+        fresh = self.expectations.satisfied(key, candidates)
+        owned = await self._owned(owner, candidates)
         error = None
-        fresh = self.expectations.satisfied(key, owned)
         if fresh and not meta.is_deleting(owner):
             error = await self._scale(key, owner, [pod for pod in owned if pods.is_active(pod)])
         await self._update_status(owner, status(owner, owned, self.context.now(), error))
@@ -125,10 +126,10 @@ class ReplicaController(Controller):
     def selector(self, owner: Object) -> selectors.LabelSelector:
         return selectors.from_label_selector(meta.nested(owner, "spec", "selector"))
 
-    async def _owned(self, owner: Object) -> list[Object]:
+    async def _owned(self, owner: Object, candidates: list[Object]) -> list[Object]:
         """Return its active and terminating pods. Only active ones are adopted or released."""
         selector, active, terminating = self.selector(owner), [], []
-        for pod in ownership.candidates(self.pods, owner, selector):
+        for pod in candidates:
             if pods.is_active(pod):
                 active.append(pod)
             elif pods.is_terminating(pod) and meta.controller_of(pod) and selector.matches(meta.labels(pod)):

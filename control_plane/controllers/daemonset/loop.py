@@ -101,9 +101,10 @@ class DaemonSetController(Controller):
             tally.touch(target_node(pod))
         names, quiet = tally.open(at_once(daemon_set, len(self.nodes)))
         nodes = [node for name in names if (node := self.nodes.get("", name)) is not None]
-        owned = await self._owned(daemon_set, selector, names, orphans)
+        candidates = [*self._pods_on(daemon_set, names), *orphans]
+        fresh, wait_s, failure = self.expectations.satisfied(key, candidates), None, None
+        owned = await ownership.claim(self.client, PODS, DAEMON_SETS, daemon_set, selector, candidates)
         now = self.context.now()
-        fresh, wait_s, failure = self.expectations.satisfied(key, owned), None, None
         if fresh:
             planned = plan(daemon_set, nodes, owned, digest, now, quiet)
             wait_s = self._end(daemon_set, planned, now)
@@ -156,19 +157,10 @@ class DaemonSetController(Controller):
             )
         return self._tallies[key]
 
-    async def _owned(
-        self,
-        daemon_set: Object,
-        selector: selectors.LabelSelector,
-        nodes: Sequence[str],
-        orphans: list[Object],
-    ) -> list[Object]:
-        """Return the set's pods on these nodes."""
+    def _pods_on(self, daemon_set: Object, nodes: Sequence[str]) -> list[Object]:
+        """Return the pods that the set controls on these nodes."""
         uid = meta.uid_of(daemon_set)
-        candidates = [
-            pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{uid}/{node}")
-        ] + orphans
-        return await ownership.claim(self.client, PODS, DAEMON_SETS, daemon_set, selector, candidates)
+        return [pod for node in nodes for pod in self.pods.by_index(_OF_DAEMON_SET, f"{uid}/{node}")]
 
     async def _revision(self, key: str, daemon_set: Object, selector: selectors.LabelSelector) -> str:
         """Return the digest of the newest revision, which is recorded first, and delete those that may go."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from control_plane.api import meta
-from control_plane.api.errors import missing_is_fine
+from control_plane.api.errors import StatusError, missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import JOBS, PODS
 from control_plane.client.selector_index import SelectorIndex, of_label_selector
@@ -67,25 +67,31 @@ class JobController(Controller):
             self._streaks.pop(key, None)
             await self._release(ownership.children(self.pods, job))
             return None
-        owned = await self._owned(key, job)
+        candidates = ownership.candidates(self.pods, job, of_label_selector(job))
+        fresh = self.expectations.satisfied(key, candidates)
+        owned = await self._owned(key, job, candidates)
         counted = counting.count(job, owned)
-        planned = self._plan(key, job, owned, counted)
+        planned = self._plan(key, job, owned, counted, fresh)
         if planned.over is not None and not counting.is_ending(job):
             counted = counting.count(status.announcing(job, planned.over), owned)
         await self._write_status(
             key, job, status.status(job, owned, counted, planned.over, self.context.now())
         )
-        await self._release(counted.release)
+        try:
+            await self._release(counted.release)
+        except StatusError:  # A pod that cannot be patched must not hold up the others.
+            await self._carry_out(key, job, owned, planned)
+            raise
         await self._carry_out(key, job, owned, planned)
         return planned.wait_s
 
-    def _plan(self, key: str, job: Object, owned: Sequence[Object], counted: Counted) -> Plan:
+    def _plan(self, key: str, job: Object, owned: Sequence[Object], counted: Counted, fresh: bool) -> Plan:
         now = self.context.now()
         streak = self._streak(key, job, owned)
         ending = status.announced(job)
         if ending is not None:
             return Plan(delete=[pod for pod in owned if pods.is_active(pod)], over=ending)
-        if not self.expectations.satisfied(key, owned):
+        if not fresh:
             return Plan(wait_s=LOOK_AGAIN_S)
         planned = planning.plan(job, owned, counted, now, streak)
         unsure_s = self.context.attention.unsure_s()
@@ -100,15 +106,13 @@ class JobController(Controller):
             self._streaks[key] = Streak(job, owned)
         return self._streaks[key]
 
-    async def _owned(self, key: str, job: Object) -> list[Object]:
+    async def _owned(self, key: str, job: Object, candidates: list[Object]) -> list[Object]:
         """Return its pods. An adoption is remembered: made twice, it would have a finished pod counted twice."""
         selector = of_label_selector(job)
-        orphans = ownership.orphans(self.pods, meta.namespace_of(job), selector)
-        candidates = [*ownership.children(self.pods, job), *orphans]
         owned = await ownership.claim(
             self.client, PODS, JOBS, job, selector, candidates, finalizers=[FINALIZER]
         )
-        for pod in owned if orphans else ():
+        for pod in () if all(map(meta.controller_of, candidates)) else owned:
             self._adoptions.wrote(key, pod)
         return owned
 

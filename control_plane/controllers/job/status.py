@@ -52,6 +52,7 @@ def _end(status: dict[str, Any], job: Object, over: Object, now: float) -> None:
     if status["active"] or status["terminating"] or status["uncountedTerminatedPods"]:
         return
     end = meta.rfc3339(now)
+    conditions[:] = [each for each in conditions if each["type"] != over["type"]]
     conditions.append({**over, "lastProbeTime": end, "lastTransitionTime": end})
     if over["type"] == "Complete":
         status["completionTime"] = end

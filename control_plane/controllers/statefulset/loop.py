@@ -56,10 +56,12 @@ class StatefulSetController(Controller):
             self.expectations.forget(key)
             return None
         selector = of_label_selector(stateful_set)
-        owned = await self._owned(stateful_set, selector)
+        candidates = ownership.candidates(self.pods, stateful_set, selector)
+        fresh = self.expectations.satisfied(key, candidates)
+        owned = await self._owned(stateful_set, selector, candidates)
         newest, current, history = await self._revisions(stateful_set, selector)
         now = self.context.now()
-        if not self.expectations.satisfied(key, owned):
+        if not fresh:
             return LOOK_AGAIN_S
         refusal = None
         if not meta.is_deleting(stateful_set):
@@ -82,14 +84,16 @@ class StatefulSetController(Controller):
         if wanted != {name: value for name, value in old.items() if name != "conditions"}:
             await self.client.update(STATEFUL_SETS, {**stateful_set, "status": wanted}, "status")
 
-    async def _owned(self, stateful_set: Object, selector: selectors.LabelSelector) -> list[Object]:
+    async def _owned(
+        self, stateful_set: Object, selector: selectors.LabelSelector, candidates: list[Object]
+    ) -> list[Object]:
         return await ownership.claim(
             self.client,
             PODS,
             STATEFUL_SETS,
             stateful_set,
             selector,
-            ownership.candidates(self.pods, stateful_set, selector),
+            candidates,
             is_member=lambda pod: identity.ordinal(stateful_set, pod) is not None,
         )
 
@@ -115,11 +119,13 @@ class StatefulSetController(Controller):
             number, is_newest = planned.create[position]
             await self._create(key, stateful_set, number, newest if is_newest else current)
 
-        for pod in planned.delete:
-            await self.pod_control.delete(key, stateful_set, pod)
-        _, error = await batch.slow_start(len(planned.create), create)
-        if error is not None:
-            raise error
+        async def delete(position: int) -> None:
+            await self.pod_control.delete(key, stateful_set, planned.delete[position])
+
+        for count, write in ((len(planned.delete), delete), (len(planned.create), create)):
+            _, error = await batch.slow_start(count, write)
+            if error is not None:
+                raise error
         for number, pod in planned.lack_claims:
             await self._ensure_claims(stateful_set, number)
             volumes = identity.volumes_with_claims(stateful_set, pod, number)

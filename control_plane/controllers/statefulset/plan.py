@@ -120,24 +120,26 @@ def _take_down(
 def _update(
     stateful_set: Object, by_ordinal: dict[int, Object], wanted: range, newest: str, now: float
 ) -> Plan:
-    """Delete pods of old revisions, highest ordinal first, at most maxUnavailable not healthy at a time."""
+    """Delete pods of old revisions, highest ordinal first. Without maxUnavailable, each waits for the one above."""
     strategy = meta.nested(stateful_set, "spec", "updateStrategy", default={})
     if strategy.get("type", "RollingUpdate") != "RollingUpdate":
         return Plan()
-    limit = strategy.get("rollingUpdate", {}).get("maxUnavailable", 1)
-    room = max(resolve(limit, len(wanted), up=False), 1)
-    planned = Plan()
-    for number in sorted(wanted, reverse=True):
-        if number < wanted.start + partition(stateful_set) or room <= 0:
-            break
-        pod = by_ordinal[number]
-        if not is_of(pod, newest):
-            if not meta.is_deleting(pod):
-                planned.delete.append(pod)
-            room -= 1
-        elif not _is_healthy(stateful_set, pod, now):
-            room -= 1
-    return planned
+    members = [by_ordinal[number] for number in reversed(wanted)]
+    open_to_update = members[: max(len(members) - partition(stateful_set), 0)]
+    limit = meta.nested(strategy, "rollingUpdate", "maxUnavailable")
+    if limit is None:
+        for pod in open_to_update:
+            if not is_of(pod, newest):
+                return Plan(delete=[] if meta.is_deleting(pod) else [pod])
+            if not _is_healthy(stateful_set, pod, now):
+                break
+        return Plan()
+    unhealthy = {meta.name_of(pod) for pod in members if not _is_healthy(stateful_set, pod, now)}
+    room = max(resolve(limit, len(wanted), up=False), 1) - len(unhealthy)
+    old = [pod for pod in open_to_update if not is_of(pod, newest) and not meta.is_deleting(pod)]
+    broken = [pod for pod in old if meta.name_of(pod) in unhealthy]  # their loss costs nothing
+    working = [pod for pod in old if meta.name_of(pod) not in unhealthy]
+    return Plan(delete=broken + working[: max(room, 0)])
 
 
 def is_of(pod: Object, revision: str) -> bool:

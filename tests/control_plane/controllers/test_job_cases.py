@@ -272,3 +272,20 @@ async def test_a_job_that_is_being_deleted_still_ends() -> None:
         await loop.step()
         await loop.step()
         assert conditions(loop) == ["FailureTarget", "Failed"]
+
+
+async def test_a_pod_that_keeps_its_finalizer_holds_up_no_new_pod() -> None:
+    async with Stepper(JobController) as loop:
+        loop.add(JOBS, job(completions=2))
+        loop.add(PODS, tracked("a", phase="Succeeded"))
+        loop.refuse("PATCH", "/pods/a")
+        assert (await loop.step(), loop.writes[-1]) == ("Forbidden", "POST pods")
+
+
+async def test_the_final_condition_replaces_a_false_one() -> None:
+    async with Stepper(JobController) as loop:
+        status = {"startTime": at(-20), "conditions": [{"type": "Failed", "status": "False"}]}
+        loop.add(JOBS, changed(job(activeDeadlineSeconds=10), status=status))
+        await loop.step()
+        found = [(each["type"], each["status"]) for each in loop.one(JOBS)["status"]["conditions"]]
+        assert found == [("FailureTarget", "True"), ("Failed", "True")]
