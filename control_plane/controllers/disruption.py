@@ -217,7 +217,8 @@ class DisruptionController(Controller):
             return left_s
         unmarked = {"type": "DisruptionTarget", "status": "False", "lastTransitionTime": meta.rfc3339(now)}
         conditions = [
-            unmarked if each["type"] == "DisruptionTarget" else each for each in pod["status"]["conditions"]
+            unmarked | pods.observed(pod) if each["type"] == "DisruptionTarget" else each
+            for each in pod["status"]["conditions"]
         ]
         with missing_is_fine():
             await self.writer.update(

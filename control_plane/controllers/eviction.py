@@ -7,6 +7,7 @@ from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.client import Client
 from control_plane.client.gvr import PODS
+from control_plane.controllers import pods
 
 
 async def evict(client: Client, pod: Object, reason: str, message: str, now: float) -> None:
@@ -16,6 +17,7 @@ async def evict(client: Client, pod: Object, reason: str, message: str, now: flo
         "reason": reason,
         "message": message,
         "lastTransitionTime": meta.rfc3339(now),
+        **pods.observed(pod),
     }
     uid, name, namespace = meta.uid_of(pod), meta.name_of(pod), meta.namespace_of(pod)
     patch = {"metadata": {"uid": uid}, "status": {"conditions": [condition]}}

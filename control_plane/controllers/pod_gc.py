@@ -131,8 +131,7 @@ class PodGarbageCollector(Controller):
             "message": f"PodGC: {because}",
             "lastTransitionTime": meta.rfc3339(self.context.now()),
         }
-        generation = meta.metadata(pod).get("generation")
-        observed = {"observedGeneration": generation} if generation else {}
+        observed = pods.observed(pod)
         status = {
             "phase": "Failed",
             **observed,

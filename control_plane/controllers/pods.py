@@ -60,6 +60,12 @@ def available_in_s(pods: Iterable[Object], min_ready_s: int, now: float) -> floa
     return min((wait for wait in waits if wait > 0), default=None)
 
 
+def observed(pod: Object) -> dict[str, int]:
+    """Return the field by which a condition names the generation of the pod that it is about."""
+    generation = meta.metadata(pod).get("generation")
+    return {"observedGeneration": generation} if generation else {}
+
+
 def from_template(template: Object, owner: Object, generate_name: str) -> Object:
     """Build a pod from the template, controlled by `owner`."""
     source = template.get("metadata") or {}

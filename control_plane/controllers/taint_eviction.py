@@ -22,6 +22,8 @@ from control_plane.controllers.controller import Controller, named
 from control_plane.controllers.eviction import evict
 from control_plane.controllers.node_lifecycle import NOT_READY, UNREACHABLE
 
+_REASON = "DeletionByTaintManager"
+
 Identity = tuple[str, str]
 
 
@@ -74,6 +76,11 @@ def _tolerated_s(tolerations: Iterable[Object]) -> float:
     return min(limits, default=math.inf)
 
 
+def _is_evicted(pod: Object) -> bool:
+    """Tell whether this loop has deleted a pod. One that somebody else has deleted still gets the condition."""
+    return meta.is_deleting(pod) and (meta.condition(pod, "DisruptionTarget") or {}).get("reason") == _REASON
+
+
 class TaintEvictionController(Controller):
     name = "taint-eviction"
     account = "taint-eviction-controller"
@@ -99,7 +106,7 @@ class TaintEvictionController(Controller):
     async def reconcile(self, key: str) -> float | None:
         pod = named(self.pods, key)
         node = self.nodes.get("", meta.nested(pod or {}, "spec", "nodeName", default=""))
-        if pod is None or node is None or meta.is_deleting(pod):
+        if pod is None or node is None or _is_evicted(pod):
             return None
         now = self.context.now()
         wait_s = self._wait_s(pod, node, now)
@@ -110,8 +117,7 @@ class TaintEvictionController(Controller):
         if wait_s is None or wait_s > 0:
             return wait_s
         self.record(pod, NORMAL, "TaintManagerEviction", f"Marking for deletion Pod {meta.key_of(pod)}")
-        reason = ("DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint")
-        await evict(self.client, pod, *reason, now)
+        await evict(self.client, pod, _REASON, "Taint manager: deleting due to NoExecute taint", now)
         return None
 
     def _note(self, pod: Object, is_due: bool) -> None:

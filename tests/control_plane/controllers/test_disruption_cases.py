@@ -115,12 +115,13 @@ async def test_a_pod_that_outlives_its_disruption_loses_the_mark(
 ) -> None:
     async with Stepper(DisruptionController) as loop:
         mark = {"type": "DisruptionTarget", "status": "True", "reason": reason, "lastTransitionTime": at(-20)}
-        loop.add(PODS, changed(pod("web", **more), status={"conditions": [mark]}))
+        loop.add(PODS, changed(pod("web", **more), metadata={"generation": 1}, status={"conditions": [mark]}))
         assert await loop.woken() == (["pod:default/web"] if is_stale else [])
         assert (await loop.step("pod:default/web"), loop.writes) == (100 if is_stale else None, [])
         loop.elapsed_s = 100
         await loop.step("pod:default/web")
         assert meta.condition_is_true(loop.one(PODS), "DisruptionTarget") != is_stale
+        assert ("observedGeneration" in meta.condition(loop.one(PODS), "DisruptionTarget")) == is_stale
 
 
 async def test_a_budgets_conditions_keep_their_order() -> None:

@@ -91,3 +91,11 @@ async def test_a_node_that_has_yet_to_report_does_not_take_a_dead_ones_turn() ->
         await loop.step("new")
         await loop.step("n1")
         assert node_lifecycle.evicting(loop.one(NODES, "n1"))
+
+
+async def test_the_mark_of_an_eviction_names_the_generation_of_the_pod() -> None:
+    async with Stepper(TaintEvictionController) as loop:
+        loop.add(NODES, node("n1", taints=[TAINT]))
+        loop.add(PODS, changed(tolerant(), metadata={"generation": 1}))
+        await loop.step()
+        assert loop.one(PODS)["status"]["conditions"][-1]["observedGeneration"] == 1

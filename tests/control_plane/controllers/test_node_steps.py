@@ -23,6 +23,7 @@ from tests.control_plane.controllers.objects import (
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 
 TAINT = {"key": "drain", "effect": "NoExecute"}
+EVICTED = {"type": "DisruptionTarget", "status": "True", "reason": "DeletionByTaintManager"}
 
 
 def lease(renewed_s: int, namespace: str = LEASE_NAMESPACE) -> Obj:
@@ -143,7 +144,8 @@ def tolerant(*seconds: int | None, **more: object) -> Obj:
         (tolerant(10), None, True),
         (tolerant(50, None, 30), 40, False),
         (tolerant(-1), None, True),
-        (tolerant(deleting=True), None, False),
+        (tolerant(deleting=True), None, True),
+        (changed(tolerant(deleting=True), status={"conditions": [EVICTED]}), None, False),
         (tolerant(node="n2"), None, False),
     ],
 )
