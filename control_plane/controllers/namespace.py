@@ -26,6 +26,8 @@ _LOOK_AGAIN_FOR_APIS_S = 5.0
 _NOT_SERVED = (404, 405)
 # A reconcile may list all that is left, so a large namespace is reconciled less often.
 _LISTED_A_SECOND = 5000
+# So is one that a finalizer holds for long. The longest pause is Kubernetes' for that case.
+_PAUSE_PER_AGE, _LONGEST_PAUSE_S = 1 / 30, 8.0
 _SAMPLE = 20  # objects, which mostly suffice to see that a collection has to be deleted
 GVR_NOT_DELETABLE = frozenset({("", "bindings"), ("authorization.k8s.io", "localsubjectaccessreviews")})
 
@@ -76,15 +78,25 @@ class NamespaceController(Controller):
         if remaining.stale_apis and not remaining.counts:
             return _LOOK_AGAIN_FOR_APIS_S
         least_s = LOOK_AGAIN_FOR_PODS_S if "pods." in remaining.counts else LOOK_AGAIN_S
-        return max(least_s, sum(remaining.counts.values()) / _LISTED_A_SECOND)
+        stuck_s = min(self._age_s(namespace) * _PAUSE_PER_AGE, _LONGEST_PAUSE_S)
+        return max(least_s, stuck_s, sum(remaining.counts.values()) / _LISTED_A_SECOND)
+
+    def _age_s(self, namespace: Object) -> float:
+        """Return for how long a namespace has been terminating."""
+        now = self.context.now()
+        return now - (meta.parse_time(namespace["metadata"]["deletionTimestamp"]) or now)
 
     async def _terminating(self, key: str) -> Object | None:
-        """Read a namespace that is being deleted from the API: a new one may have taken its name meanwhile."""
+        """Read a namespace that is being deleted from the API: a new one may have taken its name meanwhile.
+
+        One whose spec has no finalizer any more is not emptied further.
+        """
         cached = named(self.namespaces, key)
         if cached is None or not meta.is_deleting(cached):
             return None
         live = await self.client.find(NAMESPACES, meta.name_of(cached))
-        return live if live is not None and meta.is_deleting(live) else None
+        is_due = live is not None and meta.is_deleting(live) and meta.nested(live, "spec", "finalizers")
+        return live if is_due else None
 
     async def _empty(self, namespace: str) -> Remaining:
         remaining = Remaining()

@@ -24,7 +24,7 @@ from control_plane.controllers.volumes.volume_side import VolumeSide
 
 RESYNC_S = 15.0
 BY_CLAIM = "claim"
-_RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting"
+_RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting in class"
 _NAMES_VOLUME = "names volume"
 WAITING_FOR_PROVISIONER = (
     "Waiting for a volume to be created either by the external provisioner '{}' or manually by the system "
@@ -51,7 +51,8 @@ class PersistentVolumeBinder(Controller):
             _FREE_IN_CLASS, lambda each: [] if _is_reserved(each) else [claims.class_of(each)]
         )
         self.claims.add_index(
-            _WAITING, lambda each: [] if claims.BIND_COMPLETED in meta.annotations(each) else [_WAITING]
+            _WAITING,
+            lambda each: [] if claims.BIND_COMPLETED in meta.annotations(each) else [claims.class_of(each)],
         )
         self.claims.add_index(_NAMES_VOLUME, lambda each: [each["spec"].get("volumeName") or ""])
         self.side = VolumeSide(self.client, self.record, context.now, self.claims)
@@ -268,18 +269,22 @@ class PersistentVolumeBinder(Controller):
             self._volume_seen(new)
 
     def _volume_seen(self, volume: Object) -> None:
-        if meta.nested(volume, "status", "phase") == "Available":
-            self._enqueue_waiting()
+        if meta.nested(volume, "status", "phase") != "Available":
+            return
+        if _is_reserved(volume):
+            self.queue.add(_claim_key(volume))
+        self._enqueue_waiting(claims.class_of(volume))  # those that have just lost it choose again
 
     def _volume_gone(self, volume: Object) -> None:
         if volume["spec"].get("claimRef"):
             self.queue.add(_claim_key(volume))
 
-    def _class_seen(self, _: Object) -> None:
-        self._enqueue_waiting()
+    def _class_seen(self, storage_class: Object) -> None:
+        self._enqueue_waiting(meta.name_of(storage_class))
+        self._enqueue_waiting("")  # it may be their default
 
-    def _enqueue_waiting(self) -> None:
-        for claim in self.claims.by_index(_WAITING, _WAITING):
+    def _enqueue_waiting(self, class_name: str) -> None:
+        for claim in self.claims.by_index(_WAITING, class_name):
             self.enqueue(claim)
 
     def _pod_added(self, pod: Object) -> None:

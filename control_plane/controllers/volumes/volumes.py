@@ -51,7 +51,5 @@ def _released(volume: Object) -> Object:
     if claims.BOUND_BY_CONTROLLER in meta.annotations(volume):
         del spec["claimRef"]
         return claims.without_annotation({**volume, "spec": spec}, claims.BOUND_BY_CONTROLLER)
-    spec["claimRef"] = {
-        key: spec["claimRef"][key] for key in ("kind", "namespace", "name") if key in spec["claimRef"]
-    }
+    spec["claimRef"] = {key: value for key, value in spec["claimRef"].items() if key != "uid"}
     return {**volume, "spec": spec}

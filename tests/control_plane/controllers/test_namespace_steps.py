@@ -317,3 +317,20 @@ async def test_no_pod_is_asked_for_in_a_namespace_that_is_being_deleted(
         loop.add(REPLICA_SETS, object_named("web", "default", spec=spec))
         await loop.step()
         assert ("POST pods" in loop.writes) == creates
+
+
+@pytest.mark.parametrize(("age_s", "pause_s"), [(10, 0.5), (60, 2), (3600, 8)])
+async def test_a_namespace_that_is_stuck_is_listed_less_often(age_s: int, pause_s: float) -> None:
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        loop.add(SECRETS, object_named("a", "default", metadata={"finalizers": ["held"]}))
+        loop.elapsed_s = age_s
+        assert await loop.step("default") == pause_s
+
+
+async def test_a_namespace_that_was_finalized_by_hand_keeps_its_content() -> None:
+    async with Stepper(NamespaceController) as loop:
+        ending(loop)
+        loop.add(SECRETS, object_named("a", "default"))
+        loop.edit(NAMESPACES, "default", spec={"finalizers": []})
+        assert (await loop.step("default"), loop.writes) == (None, [])

@@ -180,3 +180,14 @@ async def test_a_volume_hears_that_its_claim_has_taken_another() -> None:
         await loop.woken()
         loop.edit(CLAIMS, spec={"volumeName": "another"})
         assert "v" in await loop.woken()
+
+
+async def test_a_volume_or_a_class_wakes_only_the_claims_that_it_may_serve() -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        for name in ("late", "other", None):
+            loop.add(CLAIMS, changed(claim(storageClassName=name), metadata={"name": str(name).lower()}))
+        await loop.woken()
+        loop.add(VOLUMES, volume(storageClassName="late"))
+        assert await loop.woken() == ["default/late", "v"]
+        loop.add(STORAGE_CLASSES, LATE)
+        assert await loop.woken() == ["default/late", "default/none"]
