@@ -67,7 +67,7 @@ class StatefulSetController(Controller):
         if not meta.is_deleting(stateful_set):
             planned = planning.plan(stateful_set, owned, meta.name_of(newest), meta.name_of(current), now)
             try:
-                await self._keep_claims(stateful_set, owned)
+                await self._keep_claims(stateful_set, planning.with_claims_to_keep(stateful_set, owned, now))
                 await self._carry_out(key, stateful_set, planned, newest, current)
                 await self._keep_identities(key, stateful_set, owned, planned)
             except StatusError as error:

@@ -54,6 +54,23 @@ def plan(stateful_set: Object, owned: Sequence[Object], newest: str, current: st
     return _update(stateful_set, by_ordinal, wanted, newest, now)
 
 
+def with_claims_to_keep(stateful_set: Object, owned: Sequence[Object], now: float) -> list[Object]:
+    """Return the pods whose claims are brought in line with the retention policy now.
+
+    An ordered set gets no further than its first pod that is not healthy, and includes that one only while it is
+    pending. So a pod that is terminating takes its claim along, even if the set has been scaled up again.
+    """
+    by_ordinal = {number: pod for pod in owned if (number := identity.ordinal(stateful_set, pod)) is not None}
+    reached = []
+    for number in identity.ordinals(stateful_set):
+        pod = by_ordinal.pop(number, None)
+        if is_ordered(stateful_set) and (pod is None or not _is_healthy(stateful_set, pod, now)):
+            return [*reached, pod] if pod and meta.nested(pod, "status", "phase") == "Pending" else reached
+        if pod is not None and not pods.is_finished(pod):
+            reached.append(pod)
+    return [*reached, *by_ordinal.values()]
+
+
 def _bring_up(
     stateful_set: Object, by_ordinal: dict[int, Object], wanted: range, newest: str, current: str, now: float
 ) -> Plan | None:

@@ -286,3 +286,21 @@ def test_hints_give_each_zone_its_share_or_there_are_none(homes: str, share_of_a
     ]
     hinted = topology_hints.add(service, endpoints, {"a": share_of_a, "b": 1 - share_of_a})
     assert "".join(each["hints"]["forZones"][0]["name"] for each in hinted if "hints" in each) == meant
+
+
+@pytest.mark.parametrize(
+    ("policy", "first", "reached"),
+    [
+        ("OrderedReady", {"ready": True}, "012"),
+        ("OrderedReady", {}, ""),
+        ("OrderedReady", {"phase": "Pending"}, "0"),
+        ("OrderedReady", {"ready": True, "deleting": True}, ""),
+        ("Parallel", {"deleting": True}, "012"),
+        ("Parallel", {"phase": "Failed"}, "12"),
+    ],
+)
+def test_whose_claims_follow_the_retention_policy(policy: str, first: Obj, reached: str) -> None:
+    made = owner("StatefulSet", replicas=2, podManagementPolicy=policy)
+    owned = [pod("web-0", **first), pod("web-1", ready=True), pod("web-2")]
+    found = stateful_plan.with_claims_to_keep(made, owned, NOW)
+    assert "".join(meta.name_of(each)[-1] for each in found) == reached
