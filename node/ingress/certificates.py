@@ -31,6 +31,7 @@ from certs.client_certificates import shown_by_client
 from certs.errors import CertsError, Unreadable, Untrusted
 from certs.verification import ClientAuthorities
 from node import linux
+from node.ingress.proxy.interface import ListenerKey
 
 FALLBACK = "localhost"
 MAX_OWN = 1000  # certificates of the cluster's authority that are kept
@@ -63,16 +64,16 @@ class Certificates:
         self._authority = authority
         self._is_known = is_known
         self._by_host: dict[str, ssl.SSLContext] = {}
-        self._of_ports: dict[int, dict[str, ssl.SSLContext]] = {}  # in place of `_by_host`
-        self._modes: dict[int, ssl.VerifyMode] = {}  # by port
-        self._listening: WeakKeyDictionary[ssl.SSLContext, int] = WeakKeyDictionary()  # with their ports
+        self._of_ports: dict[ListenerKey, dict[str, ssl.SSLContext]] = {}  # in place of `_by_host`
+        self._modes: dict[ListenerKey, ssl.VerifyMode] = {}
+        self._listening: WeakKeyDictionary[ssl.SSLContext, ListenerKey] = WeakKeyDictionary()
         self._demanding: WeakKeyDictionary[ssl.SSLContext, tuple[bytes, ClientAuthorities]] = (
             WeakKeyDictionary()
         )
         self._loaded: dict[Termination, ssl.SSLContext | None] = {}  # None: it cannot be used
         self._own: OrderedDict[str, _Own] = OrderedDict()
 
-    def context(self, port: int = 0) -> ssl.SSLContext:
+    def context(self, port: ListenerKey = 0) -> ssl.SSLContext:
         """Build the TLS context of a listening socket, for that port of routes. Raises CertsError."""
         context = _context(self._issue(FALLBACK))
         context.sni_callback = partial(self._choose, port=port)
@@ -87,7 +88,7 @@ class Certificates:
     def use(
         self,
         pairs: Mapping[str, KeyPair],
-        of_ports: Mapping[int, Mapping[str, Termination]] | None = None,
+        of_ports: Mapping[ListenerKey, Mapping[str, Termination]] | None = None,
         shared: Collection[int] = (),
     ) -> None:
         """Serve these key pairs, which must be usable, by host or wildcard pattern. The ports in `of_ports` have
@@ -132,7 +133,7 @@ class Certificates:
         return context
 
     def _choose(
-        self, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext, port: int = 0
+        self, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext, port: ListenerKey = 0
     ) -> int | None:
         host = (name or "").lower()
         if (found := _given(self._of_ports.get(port, self._by_host), host)) is not None:

@@ -7,6 +7,8 @@ import asyncio
 import contextlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from ipaddress import IPv4Address
 from typing import Any
 
 from certs.ca import KeyPair
@@ -23,9 +25,12 @@ from node.ingress.backends import Backends
 from node.ingress.certificates import Certificates, Termination, pair_of
 from node.ingress.doors import RETRY_S, Doors
 from node.ingress.from_ingress import Problem, Served
+from node.ingress.gateway import attach
 from node.ingress.gateway.controller import GatewayController
+from node.ingress.proxy.interface import ListenerKey
 from node.ingress.router import Router
 from node.ingress.routes import Route, Table
+from node.network.balancer_routes import gateway_range
 from node.network.pacing import paced
 from store.component import logs
 
@@ -54,6 +59,9 @@ class IngressController:
         self._router = router
         self._certificates = certificates
         self._listeners = doors
+        self._apart: dict[str, Doors] = {}  # by the address that a Gateway has for itself
+        is_local = load_balancers.is_local(doors.address)
+        self._for_gateways = gateway_range(IPv4Address(doors.address)) if is_local else None
         self._recorder = recorder
         self._wake = asyncio.Event()
         self._reported: dict[str, list[tuple[str, str]]] = {}  # events, by the uid of what they are about
@@ -90,6 +98,11 @@ class IngressController:
     def why_not_ready(self) -> str | None:
         return None if self._is_ready else "what is to be served is not known yet"
 
+    async def stop_listening(self) -> None:
+        """Accept no more clients at any address. Established connections stay open."""
+        for each in (self._listeners, *self._apart.values()):
+            await each.close()
+
     async def close(self) -> None:
         await self._gateways.close()
 
@@ -100,7 +113,7 @@ class IngressController:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S):
                     await self._wake.wait()
-            if not self._wake.is_set() and not await self._listeners.look():
+            if not self._wake.is_set() and not await self._look():
                 continue
             await asyncio.sleep(DELAY_S)
             self._wake.clear()
@@ -114,23 +127,42 @@ class IngressController:
                 await asyncio.sleep(1.0)
                 self._is_ready = True
 
+    async def _look(self) -> bool:
+        """Try the ports again that were refused, and return whether anything changed."""
+        changes = [await each.look() for each in (self._listeners, *self._apart.values())]
+        return any(changes)
+
     async def sync(self) -> None:
         classes = self._classes.list()
         ours = [each for each in self._ingresses.list() if ingress_classes.is_ours(each, classes)]
         of_ingresses = SCHEMES if ours else {}
         await self._gateways.prepare()
         served = from_ingress.read(ours, self._backends.service, await self._passwords_of(ours))
-        gateways = self._gateways.read(of_ingresses)
-        self._use_certificates(served, gateways.pairs, of_ingresses)
+        gateways = self._gateways.read(of_ingresses, self._for_gateways)
+        self._use_certificates(served, gateways, of_ingresses)
         ports = {**gateways.ports, **of_ingresses}
-        self._router.tables = {
+        tables: dict[ListenerKey, Table] = {
             port: Table(_together(served.routes if port in SCHEMES else {}, gateways.routes.get(port, {})))
             for port in ports
         }
+        for site, apart in gateways.apart.items():
+            tables |= {(site, port): Table(apart.routes[port]) for port in apart.ports}
+        self._router.tables = tables
         await self._listeners.want(ports)
+        await self._listen_apart(gateways.apart)
         if self.writes_status:
             await self._tell(ours, served)
-            await self._gateways.tell(gateways, self._listeners.address, self._shown_places)
+            places = {site: partial(_shown_places, each) for site, each in self._apart.items()}
+            shared = partial(_shown_places, self._listeners)
+            await self._gateways.tell(gateways, self._listeners.address, shared, places)
+
+    async def _listen_apart(self, wanted: Mapping[str, attach.Served]) -> None:
+        for site in self._apart.keys() - wanted.keys():
+            await self._apart.pop(site).want({})
+        for site, served in wanted.items():
+            if site not in self._apart:
+                self._apart[site] = self._listeners.apart(site)
+            await self._apart[site].want(served.ports)
 
     async def lead(self) -> None:
         """Write the statuses until cancelled."""
@@ -155,9 +187,7 @@ class IngressController:
         pair = pair_of(secret) if secret is not None else None
         return pair if pair is not None and self._certificates.is_usable(pair) else None
 
-    def _use_certificates(
-        self, served: Served, of_gateways: Mapping[int, Mapping[str, Termination]], ports: Collection[int]
-    ) -> None:
+    def _use_certificates(self, served: Served, gateways: attach.Served, ports: Collection[int]) -> None:
         """Install the certificates of Ingresses and Gateways. A host without a usable one gets one from the
         cluster's CA.
         """
@@ -172,10 +202,14 @@ class IngressController:
             for key in served.wanted_by[host]:
                 text = f"{host or 'every host'} has a certificate signed by the cluster's CA: {why}"
                 served.problems[key].append(Problem("CertificateNotUsed", text))
-        at_https = of_gateways.get(HTTPS, {})
+        at_https = gateways.pairs.get(HTTPS, {})
         demanding = {host: each for host, each in at_https.items() if each.authorities}
         together = {**at_https, **{host: Termination(pair) for host, pair in pairs.items()}, **demanding}
-        self._certificates.use(pairs, {**of_gateways, HTTPS: together}, shared=ports)
+        by_listener: dict[ListenerKey, Mapping[str, Termination]] = {
+            (site, port): each for site, apart in gateways.apart.items() for port, each in apart.pairs.items()
+        }
+        by_listener.update({**gateways.pairs, HTTPS: together}.items())
+        self._certificates.use(pairs, by_listener, shared=ports)
 
     # ---- what users see
 
@@ -206,9 +240,6 @@ class IngressController:
             if meta.uid_of(ingress) in uids and load_balancers.ingress(ingress) == self._status:
                 await self._write_status(ingress, [])
 
-    def _shown_places(self, port: int) -> list[str]:
-        return [f"{place.address}:{place.port}" for place in self._listeners.places(port)]
-
     async def _write_status(self, ingress: Object, status: list[Object]) -> None:
         patch = {"status": {"loadBalancer": {"ingress": status or None}}}
         name, namespace = meta.name_of(ingress), meta.namespace_of(ingress)
@@ -217,6 +248,10 @@ class IngressController:
         except StatusError as error:
             if not is_not_found(error):
                 raise
+
+
+def _shown_places(listeners: Doors, port: int) -> list[str]:
+    return [f"{place.address}:{place.port}" for place in listeners.places(port)]
 
 
 def _together(*all_routes: Mapping[str, Sequence[Route]]) -> dict[str, list[Route]]:

@@ -5,6 +5,7 @@ cluster's own. Besides, all ports are at an address of the cluster in 127.0.0.0/
 this machine gives them away (ports below 1024 are root's on most), and STEP further up otherwise. What is refused
 is tried again every RETRY_S. Pods reach that address too, always under the ports' own numbers.
 An address for other machines, where there is one, is served in the same way.
+So is the address that a Gateway has for itself, by further `Doors`.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from dataclasses import dataclass
 from control_plane.api.protocols import UNPRIVILEGED_STEP
 from node.ingress.inside import Inside
 from node.ingress.proxy.client_side import Proxy
-from node.ingress.proxy.interface import Entrance
+from node.ingress.proxy.interface import Entrance, ListenerKey
 from node.network.errors import NetworkError
 from node.network.held_sockets import HeldSockets
 from node.network.namespaces import LISTEN_BACKLOG, bound_socket
@@ -42,18 +43,20 @@ class Doors:
     def __init__(
         self,
         proxy: Proxy,
-        context: Callable[[int], ssl.SSLContext],
+        context: Callable[[ListenerKey], ssl.SSLContext],
         address: str,
         fixed: Mapping[int, int],
         inside: Inside | None = None,
         external_ip: str = "",
         held: HeldSockets | None = None,
+        site: str = "",
     ) -> None:
         """Set up the listeners. `context` gives the TLS context for a port that routes name, and `fixed` maps such
         a port to the one at LOCALHOST. `address` is the cluster's own, or empty if it has none. `held` has the
-        supervisor's sockets, in which clients wait while this process is replaced.
+        supervisor's sockets, in which clients wait while this process is replaced. `site` is as in `Entrance`.
         """
         self._held = held
+        self._site = site
         self._proxy = proxy
         self._context = context
         self.address = address
@@ -67,6 +70,10 @@ class Doors:
         # By address: the actual number of each port of routes.
         self._numbers: dict[str, dict[int, int]] = defaultdict(dict)
         self._one_at_a_time = asyncio.Lock()
+
+    def apart(self, address: str) -> Doors:
+        """Return new listeners for an address that a Gateway has for itself."""
+        return Doors(self._proxy, self._context, address, {}, self._inside, held=self._held, site=address)
 
     def places(self, port: int) -> list[Place]:
         """Return the addresses at which the port can be reached now, LOCALHOST first."""
@@ -133,7 +140,9 @@ class Doors:
             except OSError as error:
                 log.debug("port refused", address=address, port=number, error=error.strerror)
                 continue
-            server = await self._accept(listening, Entrance(scheme, number, port, numbers_there))
+            server = await self._accept(
+                listening, Entrance(scheme, number, port, numbers_there, site=self._site)
+            )
             before = places.get(address)
             places[address], numbers_there[port] = (Place(address, number), server), number
             if before is not None:
@@ -150,7 +159,9 @@ class Doors:
             log.warning("pods cannot reach this port", port=port, error=str(error))
             return
         if listening is not None:
-            self._for_pods[port] = await self._accept(listening, Entrance(scheme, port, port))
+            self._for_pods[port] = await self._accept(
+                listening, Entrance(scheme, port, port, site=self._site)
+            )
 
     async def _listen(self, address: str, port: int) -> socket.socket:
         if self._held is None:
@@ -167,5 +178,5 @@ class Doors:
             self._proxy.accept(served),
             sock=listening,
             backlog=LISTEN_BACKLOG,
-            ssl=self._context(served.listener) if served.scheme == "https" else None,
+            ssl=self._context(served.key) if served.scheme == "https" else None,
         )

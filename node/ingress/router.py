@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from node.ingress import cors
 from node.ingress.proxy.exchange import Forward
-from node.ingress.proxy.interface import Answer, Entrance
+from node.ingress.proxy.interface import Answer, Entrance, ListenerKey
 from node.ingress.proxy.message import Request
 from node.ingress.routes import (
     NO_CHANGES,
@@ -36,7 +36,7 @@ class Router:
         """Set up the router. `chance` returns a random number from 0 to 1, for choosing among weighted
         destinations.
         """
-        self.tables: Mapping[int, Table] = {}  # by the port that routes name
+        self.tables: Mapping[ListenerKey, Table] = {}
         self._balancer = balancer
         self._chance = chance
 
@@ -49,7 +49,7 @@ class Router:
         asked = Asked(
             request.host, path_of(path), request.method.decode(), partial(header_of, request.lines), query
         )
-        table = self.tables.get(entrance.listener)
+        table = self.tables.get(entrance.key)
         route = table.find(asked) if table is not None else None
         if route is None:
             return Answer(

@@ -85,7 +85,7 @@ class IngressServer:
 
     async def stop(self, drain_s: float) -> None:
         """Shut down after `run`, giving clients `drain_s` to get their answers."""
-        await self._listeners.close()
+        await self.controller.stop_listening()
         await self._proxy.part(min(PARTING_S, drain_s))
         await self._proxy.drain(drain_s)
         await self.controller.close()

@@ -11,23 +11,36 @@ comes in for it.
            all else: as before                            from cni0 for 127.0.0.0/8: dropped
            the load balancers: to the node                all else: as before
 
-Every function is called in a thread that has entered the namespace, and is idempotent.
+The addresses that Gateways have for themselves are a second range, which nodes pass on to the ingress controller.
+
+Every function that sets up routes is called in a thread that has entered the namespace, and is idempotent.
 """
 
 from __future__ import annotations
 
-from ipaddress import IPv4Network
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from node.network.rtnetlink import TABLE_LOCAL, Rtnetlink
 
 LOOPBACK = "127.0.0.0/8"
 OF_KERNEL, BALANCERS, OTHERS, LOCAL = 0, 1, 2, 3  # the rules' priorities
+_ABOVE_ALL_OTHERS = (
+    192 << 16
+)  # 127.192.0.0/10: below are load balancers, and clusters on the loopback network
+
+
+def gateway_range(ingress: IPv4Address) -> IPv4Network:
+    """Return the addresses that Gateways can have for themselves, given the one that they share. Like the range of
+    load balancers from which it follows, no other cluster of this machine has it.
+    """
+    return IPv4Network((int(ingress) | _ABOVE_ALL_OTHERS, 24), strict=False)
 
 
 def set_up_pod(ip: Rtnetlink, uplink: str, gateway: str, address: str, balancers: IPv4Network) -> None:
     _guard_loopback(ip, uplink)
-    ip.route_via(str(balancers), gateway, source=address, table=TABLE_LOCAL)
+    for each in (balancers, gateway_range(balancers[-1])):
+        ip.route_via(str(each), gateway, source=address, table=TABLE_LOCAL)
 
 
 def set_up_node(ip: Rtnetlink, pods: str, balancers: IPv4Network) -> None:
@@ -37,11 +50,16 @@ def set_up_node(ip: Rtnetlink, pods: str, balancers: IPv4Network) -> None:
 
 
 def route_to_ingress(ip: Rtnetlink, uplink: str, gateway: str, address: str, balancers: IPv4Network) -> None:
-    """Add a node's route for the range's last address, at which the ingress controller listens in the cluster's
-    network.
+    """Add a node's routes for the range's last address and for those of Gateways, at which the ingress controller
+    listens in the cluster's network.
     """
     _guard_loopback(ip, uplink)
-    ip.route_via(f"{balancers[-1]}/32", gateway, source=address, table=TABLE_LOCAL)
+    of_gateways = str(gateway_range(balancers[-1]))
+    for each in (f"{balancers[-1]}/32", of_gateways):
+        ip.route_via(each, gateway, source=address, table=TABLE_LOCAL)
+    ip.add_rule(
+        BALANCERS, TABLE_LOCAL, to=of_gateways
+    )  # last, or pods would reach the node's own loopback there
 
 
 def _guard_loopback(ip: Rtnetlink, interface: str) -> None:

@@ -48,7 +48,7 @@ _GATEWAY = fields(
     "gatewayClassName",
     addresses=fields(
         type=values("IPAddress", **{"*": Unsupported("a Gateway has an IP address")}),
-        value=Unsupported("all Gateways share the address that their status names"),
+        value=Unsupported("a Gateway is given the address that its status names"),
     ),
     allowedListeners=fields(
         namespaces=fields(

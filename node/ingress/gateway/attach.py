@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from ipaddress import IPv4Network
 from typing import Any
 
 from control_plane.api.support import gateway as tables
 from control_plane.api.support import table
 from node.ingress.certificates import Termination, names_of
-from node.ingress.gateway import http_rules, listeners, unsupported
+from node.ingress.gateway import addresses, http_rules, listeners, unsupported
 from node.ingress.gateway.conditions import Condition
 from node.ingress.gateway.http_rules import FindService, Policies, Rules
 from node.ingress.gateway.listeners import FindPair, Listener, Surroundings
@@ -38,6 +39,7 @@ class World:
     around: Surroundings = listeners.ALONE
     tls_policies: Sequence[Object] = ()
     listener_sets: Sequence[Object] = ()
+    addresses: IPv4Network | None = None  # for Gateways that cannot share one
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,8 @@ class Parent:
 @dataclass(slots=True)
 class Served:
     """What the Gateways serve. `ports` maps ports to schemes. `routes` and `pairs` are keyed by port and host, and
-    `parents` by the UID of a route, a policy or a ListenerSet.
+    `parents` by the UID of a route, a policy or a ListenerSet. All this is at the shared address; `apart` has the
+    same for each Gateway that has an address of its own, by that address.
     """
 
     listeners: list[Listener]
@@ -61,9 +64,29 @@ class Served:
     )
     pairs: dict[int, dict[str, Termination]] = field(default_factory=dict)
     parents: dict[str, list[Parent]] = field(default_factory=dict)
+    apart: dict[str, Served] = field(default_factory=dict)
 
 
 def read(world: World) -> Served:
+    served = _at_one_address(world)
+    for address, gateway in addresses.assign(served.listeners, world.addresses).items():
+        served.apart[address] = _at_one_address(_alone(world, gateway))
+    return served
+
+
+def _alone(world: World, gateway: Object) -> World:
+    """Return the world with only this Gateway, and the routes that name it."""
+    wanted = GATEWAY, gateway["metadata"]["namespace"], gateway["metadata"]["name"]
+
+    def names_it(route: Object) -> bool:
+        references = route["spec"].get("parentRefs") or ()
+        return any(_parent(each, route["metadata"]["namespace"]) == wanted for each in references)
+
+    routes = {kind: list(filter(names_it, each)) for kind, each in world.routes.items()}
+    return replace(world, gateways=[gateway], routes=routes, around=replace(world.around, taken={}))
+
+
+def _at_one_address(world: World) -> Served:
     served = Served(listeners.read(world.gateways, world.grants, world.pair, world.around))
     working = [each for each in served.listeners if each.works]
     for each in working:

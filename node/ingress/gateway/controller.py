@@ -8,6 +8,7 @@ import base64
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import IPv4Network
 from typing import Any
 
 from certs.ca import KeyPair
@@ -68,8 +69,10 @@ class GatewayController:
                 async with asyncio.timeout(_LIST_TIMEOUT_S):
                     await self._config_maps.wait_synced()
 
-    def read(self, taken: Mapping[int, str] | None = None) -> Served:
-        """Compute what the Gateways serve now. `taken` has the ports of Ingresses, with their schemes."""
+    def read(self, taken: Mapping[int, str] | None = None, addresses: IPv4Network | None = None) -> Served:
+        """Compute what the Gateways serve now. `taken` has the ports of Ingresses, with their schemes. `addresses`
+        are for Gateways that cannot share one.
+        """
         if not self._api.is_known or self._api.gvr(watching.GATEWAYS) is None:
             return NOTHING
         self._bundles.clear()
@@ -84,6 +87,7 @@ class GatewayController:
                 Surroundings(self._bundle, self._classes(), taken or {}),
                 self._api.all(watching.TLS_POLICIES),
                 self._api.all(watching.LISTENER_SETS),
+                addresses,
             )
         )
 
@@ -121,14 +125,23 @@ class GatewayController:
 
     # ---- statuses
 
-    async def tell(self, served: Served, address: str, places: FindPlaces) -> None:
-        """Write the statuses of all Gateway API objects. `address` is where all listeners are."""
+    async def tell(
+        self, served: Served, address: str, places: FindPlaces, apart: Mapping[str, FindPlaces] | None = None
+    ) -> None:
+        """Write the statuses of all Gateway API objects. `address` and `places` are those that Gateways share, and
+        `apart` has the places of each other address.
+        """
         if not self._api.is_known:
             return
         await self._tell_classes()
-        for gateway in self._ours():
-            of_gateway = [each for each in served.listeners if each.gateway is gateway]
-            await self._write(watching.GATEWAYS, gateway, self._gateway(gateway, of_gateway, address, places))
+        sites = {meta.uid_of(each.listeners[0].gateway): site for site, each in served.apart.items()}
+        for uid, gateway in {meta.uid_of(each.gateway): each.gateway for each in served.listeners}.items():
+            if site := sites.get(uid):
+                status = self._gateway(gateway, served.apart[site].listeners, site, (apart or {})[site])
+            else:
+                of_gateway = [each for each in served.listeners if each.gateway is gateway]
+                status = self._gateway(gateway, of_gateway, address, places)
+            await self._write(watching.GATEWAYS, gateway, status)
         for resource in (*watching.ROUTES, watching.TLS_POLICIES):
             names = ("parents", "parentRef") if resource in watching.ROUTES else ("ancestors", "ancestorRef")
             for obj in self._api.all(resource):
@@ -234,7 +247,7 @@ class GatewayController:
 
 
 def _unusable_address(gateway: Object, address: str, where: str) -> Condition | None:
-    """Return the condition of a Gateway that asks for another address than the one that all Gateways share."""
+    """Return the condition of a Gateway that asks for another address than the one that it was given."""
     for wanted in gateway["spec"].get("addresses") or ():
         kind, value = wanted.get("type", "IPAddress"), wanted.get("value")
         if kind != "IPAddress":
@@ -242,7 +255,7 @@ def _unusable_address(gateway: Object, address: str, where: str) -> Condition | 
                 "Programmed", "UnsupportedAddress", False, f"{kind} is no IPAddress; served at {where}"
             )
         if value and value != address:
-            why = f"all Gateways share {address}, so it cannot have {value}; served at {where}"
+            why = f"it was given {address}, and cannot have {value}; served at {where}"
             return Condition("Programmed", "AddressNotUsable", False, why)
     return None
 

@@ -1,5 +1,5 @@
-"""Gateways -> listeners. All Gateways share the addresses of this machine's ingress controller: listeners of one
-port are told apart by their hosts, and of two that want the same the older Gateway's has it."""
+"""Gateways -> the listeners at one address. Those of one port are told apart by their hosts, and of two that want
+the same the older Gateway's has it."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ ALONE = Surroundings()
 @dataclass(slots=True)
 class Listener:
     """One listener of a Gateway. `secrets` are those of its certificates. `problems` is keyed by condition type;
-    without any, the listener is programmed.
+    without any, the listener is programmed. It `is_displaced` if it conflicts with one of an older Gateway.
     """
 
     gateway: Object
@@ -52,6 +52,7 @@ class Listener:
     problems: dict[str, Condition] = field(default_factory=dict)
     attached: int = 0
     validation: clients.Validation | None = None
+    is_displaced: bool = False
 
     @property
     def authorities(self) -> bytes:
@@ -211,6 +212,7 @@ def _find_conflicts(listeners: Sequence[Listener]) -> None:
             both = each.gateway is other.gateway
             if not both and other.problems:
                 continue
+            each.is_displaced |= not both
             for one in (each, other) if both else (each,):
                 one.problems["Conflicted"] = Condition("Conflicted", reason, True, text)
                 one.problems["Accepted"] = Condition("Accepted", reason, False, text)

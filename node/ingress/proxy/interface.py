@@ -9,6 +9,9 @@ from typing import Protocol
 from node.ingress.proxy.exchange import Forward
 from node.ingress.proxy.message import Request
 
+ListenerKey = int | tuple[str, int]
+"""The port that routes name; with the address before it, if a Gateway has that for itself."""
+
 
 @dataclass(frozen=True, slots=True)
 class Answer:
@@ -23,7 +26,7 @@ class Answer:
 class Entrance:
     """The listener at which a client came in: the port that it connected to, and the one that routes name. `ports`
     maps the ports of routes to their numbers at this address. `authorities` are those against which the client's
-    certificate was verified.
+    certificate was verified. `site` is the address, if a Gateway has it for itself.
     """
 
     scheme: str
@@ -31,6 +34,11 @@ class Entrance:
     listener: int
     ports: Mapping[int, int] = field(default_factory=dict)
     authorities: bytes = b""
+    site: str = ""
+
+    @property
+    def key(self) -> ListenerKey:
+        return (self.site, self.listener) if self.site else self.listener
 
     def at(self, listener: int) -> int:
         return self.ports.get(listener, listener)

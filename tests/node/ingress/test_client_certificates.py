@@ -148,6 +148,21 @@ async def test_an_open_name_at_the_same_port_does_not_lead_to_the_protected_one(
         assert await world.get(client, "a", resume=True) == "closed"
 
 
+async def test_a_gateway_at_its_own_address_has_its_own_clients_and_routes(world: Gateways) -> None:
+    await world.gateway("first", {}, listener("a"))
+    status = await world.gateway("second", {"default": validation()}, listener("a"))
+    shared, own = world.address, status["addresses"][0]["value"]
+    assert await world.answers("a") == ["200", "200", "200"]
+    world.address = own
+    assert await world.answers("a") == ["200", "closed", "closed"]
+
+    world.api.delete(HTTP_ROUTES, "second", "default")
+    client = world.client(OURS.issue_client("a"))
+    await eventually(lambda: world.get(client, "a"), wanted=lambda answer: answer == "404")
+    world.address = shared
+    assert await world.get(client, "a") == "200"
+
+
 async def test_a_listener_that_becomes_https_stops_serving_http(world: Gateways) -> None:
     await world.gateway("g", {}, listener("a", protocol="HTTP") | {"name": "plain"})
     assert "200 OK" in await world.ask("a", world.address, PORT)

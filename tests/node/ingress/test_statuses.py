@@ -172,7 +172,7 @@ async def test_only_our_classes_gateways_and_parents_get_a_status(world: World) 
             if each.get("status")
         },
         world.ports(),
-    ) == ({"balsa", "m", "n"}, [7000])
+    ) == ({"balsa", "m", "n"}, [7000, 7000])
     *kept, second, first = world.api.get(HTTP_ROUTES, "route", "apps")["status"]["parents"]
     assert (kept, [each["conditions"][0]["lastTransitionTime"] for each in (first, second)]) == (
         theirs,
@@ -237,6 +237,25 @@ async def test_a_gateway_that_asks_for_an_address(world: World, wanted, accepted
     await world.create(GATEWAYS, gateway)
     status = world.api.get(GATEWAYS, "gateway", "apps")["status"]
     assert reasons(status) == {"Accepted": accepted, "Programmed": programmed}
+
+
+async def test_gateways_that_want_the_same_listener_get_addresses_that_stay(world: World) -> None:
+    def addresses() -> dict[str, str]:
+        every = world.api.list(GATEWAYS)
+        assert all(reasons(each["status"])["Programmed"][0] == "True" for each in every)
+        return {each["metadata"]["name"]: each["status"]["addresses"][0]["value"] for each in every}
+
+    def bound() -> set[str]:
+        return {address for (address, _), each in world.sockets.items() if each.fileno() >= 0}
+
+    await world.install()
+    await world.create(GATEWAYS, *(build.gateway(build.listener(port=7000), name=name) for name in "abc"))
+    assert addresses() == {"a": ADDRESS, "b": "127.192.0.1", "c": "127.192.0.2"}
+    assert bound() == set(addresses().values())
+    for name in "ab":
+        world.api.delete(GATEWAYS, name, "apps")
+    await asyncio.sleep(1)
+    assert (addresses(), bound()) == ({"c": "127.192.0.2"}, {ADDRESS, "127.192.0.2"})
 
 
 @pytest.fixture

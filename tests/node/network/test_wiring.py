@@ -142,9 +142,13 @@ async def test_load_balancers_are_reached_and_no_other_loopback_address(
     await (await start(balancers=BALANCERS)).setup_pod("web")
     node, pod = networks["node/a"], networks["pod/a/web"]
     assert pod.rules == {"2 to 127.0.0.0/8 iif eth0 drop", "3 to 0.0.0.0/0 lookup local"}
-    assert node.rules == pod.rules | {"1 to 127.30.0.0/16 lookup local", "2 to 127.0.0.0/8 iif cni0 drop"}
-    assert pod.routes["127.30.0.0/16 table local"] == "via 10.244.1.1 src 10.244.1.2"
-    assert node.routes["127.30.255.255/32 table local"] == "via 172.30.0.1 src 172.30.0.11"
+    of_gateways = "127.222.255.0/24"
+    ranges = {f"1 to {each} lookup local" for each in ("127.30.0.0/16", of_gateways)}
+    assert node.rules == pod.rules | ranges | {"2 to 127.0.0.0/8 iif cni0 drop"}
+    for each in ("127.30.0.0/16", of_gateways):
+        assert pod.routes[f"{each} table local"] == "via 10.244.1.1 src 10.244.1.2"
+    for each in ("127.30.255.255/32", of_gateways):
+        assert node.routes[f"{each} table local"] == "via 172.30.0.1 src 172.30.0.11"
     assert (
         node.sysctls["ipv4/conf/cni0/route_localnet"] == pod.sysctls["ipv4/conf/eth0/route_localnet"] == "1"
     )
