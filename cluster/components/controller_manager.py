@@ -9,6 +9,7 @@ from cluster.components.component import Component, Count, Place, Stage
 
 def _flags(place: Place) -> tuple[str, ...]:
     pki, spec = place.home.pki, place.spec
+    gates = spec.flag_value("apiserver", "--feature-gates", "")
     return (
         *leased.flags(place, "controller-manager"),
         f"--root-ca-file={pki}/ca.crt",
@@ -18,6 +19,8 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--supervisor-socket={place.home.control}",
         f"--service-cluster-ip-range={spec.service_cidrs()}",
         f"--cluster-cidr={spec.cluster_cidrs()}",
+        *spec.version_flags(),
+        *([f"--feature-gates={gates}"] if gates else []),
     )
 
 

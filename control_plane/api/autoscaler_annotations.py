@@ -48,7 +48,7 @@ _READINGS = {
     "currentAverageValue=current.averageValue",
 }
 _LAYOUTS = {METRICS: _TARGETS, CURRENT_METRICS: _READINGS}
-_CONDITION = ("type", "status", "lastTransitionTime", "reason", "message")
+_CONDITION = ("type", "status", "lastTransitionTime", "reason", "message", "observedGeneration")
 _INNER = ("kind", "name", "apiVersion", "matchLabels", "matchExpressions")
 _RULES = ("stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance")
 

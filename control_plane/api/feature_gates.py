@@ -16,6 +16,11 @@ from control_plane.api.version import MINOR
 ON_SINCE = {  # the release from which each is on by default
     "ClusterTrustBundle": 37,
     "ClusterTrustBundleProjection": 37,
+    "HPAGeneration": 37,
+    "HPAScaleToZero": 37,
+    "PodLevelResourcesFixDefaulting": 37,
+    "PodLevelResourcesFixKubeletQOSClass": 37,
+    "KubeletInUserNamespace": 37,
 }
 SWITCHABLE: dict[str, tuple[str, ...]] = {  # each with the gates that it needs
     **dict.fromkeys(ON_SINCE, ()),
@@ -35,6 +40,7 @@ _ON = """
     DynamicResourceAllocation EnvFiles ExecProbeTimeout HostnameOverride HPAConfigurableTolerance ImageVolume
     InPlacePodLevelResourcesVerticalScaling InPlacePodVerticalScaling InPlacePodVerticalScalingInitContainers
     MaxUnavailableStatefulSet NodeControllerLeaseCircuitBreaker DRADeviceTaintRules StorageVersionMigrator
+    ExcludeAdmissionWebhookVirtualResources
     JobBackoffLimitPerIndex JobManagedBy JobPodReplacementPolicy JobSuccessPolicy
     KubeletFineGrainedAuthz MatchLabelKeysInPodAffinity MatchLabelKeysInPodTopologySpread MultiCIDRServiceAllocator
     MutatingAdmissionPolicy NFTablesProxyMode NodeDeclaredFeatures NodeInclusionPolicyInPodTopologySpread
@@ -55,6 +61,7 @@ _VALUES = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": 
 
 _switched_on: set[str] = set(ON_SINCE)  # the switchable gates that are on in this process
 _switched_off: set[str] = set()  # by the user
+_minor = MINOR  # of the release that this process emulates
 
 
 def parse(text: str) -> frozenset[str]:
@@ -101,8 +108,8 @@ def add_flag(parser: argparse.ArgumentParser) -> None:
         type=_argument,
         default="",
         metavar="NAME=BOOL,...",
-        help=f"feature gates of Kubernetes; the API server switches {', '.join(SWITCHABLE)}, and the other "
-        "components follow the objects that it serves",
+        help=f"feature gates of Kubernetes; the API server and the controller manager switch {', '.join(SWITCHABLE)}, "
+        "and the other components follow the objects that they see",
     )
 
 
@@ -115,6 +122,8 @@ def _argument(text: str) -> dict[str, bool]:
 
 def choose(gates: Mapping[str, bool], minor: int = MINOR) -> None:
     """Set these gates in this process, and give all others their default in Kubernetes 1.`minor`."""
+    global _minor
+    _minor = minor
     values = {**{name: since <= minor for name, since in ON_SINCE.items()}, **gates}
     _switched_on.clear()
     _switched_on.update(name for name, is_on in values.items() if is_on)
@@ -130,6 +139,11 @@ def switch_on(gates: Iterable[str]) -> None:
 def is_switched_on(gate: str) -> bool:
     """Tell whether a switchable gate is on in this process."""
     return gate in _switched_on
+
+
+def is_at_least(minor: int) -> bool:
+    """Tell whether this process has the rules that came with Kubernetes 1.`minor` and have no gate."""
+    return _minor >= minor
 
 
 def switched_off(registry: Registry) -> list[Resource]:

@@ -12,7 +12,7 @@ from certs.ca import CertificateAuthority
 from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from certs.serviceaccount import load_private_key
-from control_plane.api import feature_gates
+from control_plane.api import feature_gates, releases
 from control_plane.client.client import Client
 from control_plane.client.leader_flags import add_leader_flags
 from control_plane.client.transport import HttpTransport, TokenSource
@@ -173,10 +173,16 @@ def parser() -> Parser:
         help="number of ended pods beyond which the oldest are deleted",
     )
     feature_gates.add_flag(parser)
+    parser.add_argument(
+        releases.FLAG,
+        choices=releases.MINORS,
+        help="older release of Kubernetes whose feature gates are the default",
+    )
     return parser
 
 
 async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    feature_gates.choose(args.feature_gates, releases.MINORS.get(args.emulated_version, releases.NEWEST))
     try:
         config = KubeConfig.load(args.kubeconfig)
         options = _options(args)

@@ -21,7 +21,7 @@ from node.agent import flags as node_flags
 from node.agent.node_object import Disk, Health, Machine, Settings, status
 
 KEY = settings.KUBERNETES_VERSION.key
-SHOWING = ("apiserver", "node", "hollow-node")
+SHOWING = ("apiserver", "controller-manager", "node", "hollow-node")
 
 
 def shown(spec: ClusterSpec) -> dict[str, list[str]]:
@@ -123,3 +123,9 @@ def test_joined_machines_get_no_flag_that_their_earlier_balsa_would_refuse(
         each for each in plan.preview(spec, Home(Path("/state"))) if each.component == "machine-agent"
     )
     assert [each for each in agent.argv if releases.FLAG in each or "minor" in each] == told
+
+
+def test_the_gates_reach_the_controllers() -> None:
+    processes = plan.preview(spec_file.create(feature_gates="HPAScaleToZero=false"), Home(Path("/state")))
+    told = {each.component for each in processes if "--feature-gates=HPAScaleToZero=false" in each.argv}
+    assert told == {"apiserver", "controller-manager"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from functools import partial
 
+from control_plane.api import feature_gates
 from control_plane.api.defaults.registry import (
     Object,
     defaults,
@@ -14,9 +15,16 @@ from control_plane.api.defaults.registry import (
     resource_lists,
     struct,
 )
-from control_plane.api.pod_resources import HUGE_PAGES, is_pod_level, of_container, of_containers
+from control_plane.api.pod_resources import (
+    HUGE_PAGES,
+    is_pod_level,
+    of_container,
+    of_containers,
+    of_pod_level,
+)
 
 _MAX_IMAGE_NAME_CHARS = 255
+_LATE_POD_LEVEL = "PodLevelResourcesFixDefaulting"
 _POD_SPEC = {
     "restartPolicy": "Always",
     "dnsPolicy": "ClusterFirst",
@@ -66,7 +74,7 @@ def pod(obj: Object) -> None:
                 fill(port, {"hostPort": port.get("containerPort", 0)})
     for container in each(spec, "initContainers", "containers"):
         requests_from_limits(struct(container, "resources"))
-    if "resources" in spec:
+    if "resources" in spec and not feature_gates.is_switched_on(_LATE_POD_LEVEL):
         _pod_level(spec)
 
 
@@ -123,7 +131,26 @@ def requests_from_limits(resources: Object) -> None:
         resources["requests"] = {**limits, **(resources.get("requests") or {})}
 
 
-def _pod_level(spec: Object) -> None:
+def pod_level_after_admission(spec: Object) -> None:
+    """Default pod-level resources once webhooks have added their containers, if the gate for that is on.
+
+    A missing limit defaults to the containers' sum, or to a greater request, if every container has one.
+    """
+    resources = spec.get("resources") or {}
+    if not (resources.get("limits") or resources.get("requests")) or not feature_gates.is_switched_on(
+        _LATE_POD_LEVEL
+    ):
+        return
+    resources = spec["resources"] = dict(resources)
+    _pod_level(spec, needs_limits=False)
+    together = of_containers(spec, partial(of_container, kind="limits"))
+    for name, request in of_pod_level(spec, "requests").items():
+        is_limited = all(name in of_container(one, "limits") for one in each(spec, *_CONTAINER_LISTS))
+        if is_limited and name in together:
+            resources["limits"] = {name: str(max(together[name], request)), **resources.get("limits", {})}
+
+
+def _pod_level(spec: Object, needs_limits: bool = True) -> None:
     """Default a pod's pod-level resources (KEP 2837).
 
     Huge page limits default to the containers' sum. With limits, a missing request defaults to the containers' sum,
@@ -136,7 +163,7 @@ def _pod_level(spec: Object) -> None:
         for name, amount in together.items():
             if name.startswith(HUGE_PAGES) and name not in requests:
                 limits.setdefault(name, str(amount))
-    if limits:
+    if limits or not needs_limits:
         together = of_containers(spec, partial(of_container, kind="requests"))
         for name, amount in together.items():
             if is_pod_level(name) and not name.startswith(HUGE_PAGES):

@@ -7,7 +7,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
+from control_plane.api.defaults.pod import pod_level_after_admission
 from control_plane.api.defaults.storage import merge_string_data
 from control_plane.api.defaults.workloads import TEMPLATE_GENERATION
 from control_plane.api.strategy import certificates, claims, devices, label_keys, service
@@ -36,6 +37,7 @@ NONE = Hooks()
 def _create_pod(pod: Object) -> None:
     spec = pod.setdefault("spec", {})
     label_keys.merge(pod)
+    pod_level_after_admission(spec)
     pod["status"] = {"phase": "Pending", "qosClass": qos_class(spec)}
     if spec.get("schedulingGates"):
         pod["status"]["conditions"] = [
@@ -47,6 +49,13 @@ def _create_pod(pod: Object) -> None:
                 "message": "Scheduling is blocked due to non-empty scheduling gates",
             }
         ]
+
+
+def _keep_pod_level(new: Object, old: Object) -> None:
+    """Keep the pod-level resources that a client leaves out, as one does that is older than the field."""
+    kept = meta.nested(old, "spec", "resources")
+    if kept is not None and feature_gates.is_switched_on("PodLevelResourcesFixDefaulting"):
+        new.setdefault("spec", {}).setdefault("resources", kept)
 
 
 def _update_pod_status(new: Object, old: Object) -> None:
@@ -81,6 +90,8 @@ def _only_resources(new: Object, old: Object) -> None:
         if key in spec or key in wanted:
             spec[key] = _with_resources(spec.get(key) or [], wanted.get(key) or [])
     _replace(spec, wanted, "resources")
+    _keep_pod_level({"spec": spec}, old)
+    pod_level_after_admission(spec)
     new["spec"] = spec
 
 
@@ -164,6 +175,12 @@ def _create_job(job: Object) -> None:
         metadata["labels"] = dict(labels)  # who gives it none gets those of its pods
     selector = spec.setdefault("selector", {})
     selector["matchLabels"] = {CONTROLLER_UID: uid, **(selector.get("matchLabels") or {})}
+
+
+def _count_autoscaler(new: Object, old: Object | None = None) -> None:
+    """Count an autoscaler's generations, if the gate for that is on."""
+    if feature_gates.is_switched_on("HPAGeneration") and (old is None or new.get("spec") != old.get("spec")):
+        new["metadata"]["generation"] = meta.metadata(old or {}).get("generation", 0) + 1
 
 
 def _create_daemon_set(daemon_set: Object) -> None:
@@ -278,6 +295,7 @@ HOOKS: Mapping[str, Hooks] = {
     "apiservices.apiregistration.k8s.io": Hooks(create=_create_api_service),
     "pods": Hooks(
         create=_create_pod,
+        update=_keep_pod_level,
         status_update=_update_pod_status,
         grace=_pod_grace_s,
         subresources={"ephemeralcontainers": _only_ephemeral_containers, "resize": _only_resources},
@@ -290,6 +308,7 @@ HOOKS: Mapping[str, Hooks] = {
     "secrets": Hooks(create=_create_secret, update=_update_secret),
     "persistentvolumes": Hooks(create=_create_volume, status_update=_update_volume_status),
     "persistentvolumeclaims": Hooks(create=_create_claim, update=claims.prepare),
+    "horizontalpodautoscalers.autoscaling": Hooks(create=_count_autoscaler, update=_count_autoscaler),
     "jobs.batch": Hooks(create=_create_job),
     "daemonsets.apps": Hooks(
         create=_create_daemon_set, update=_update_daemon_set, status_update=_update_daemon_set_status

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, feature_gates, names
 from control_plane.api.quantity import parse_or_zero
 from control_plane.api.validation import resources
 from control_plane.api.validation.registry import NOT_NEGATIVE, Errors, Object, on_create, problems, spec_of
@@ -27,8 +27,9 @@ _ABOVE_ZERO = "must be greater than 0"
 def autoscaler(obj: Object) -> Errors:
     spec = spec_of(obj)
     minimum, maximum = spec.get("minReplicas"), spec.get("maxReplicas", 0)
-    if minimum is not None and minimum < 1:
-        yield errors.invalid_value("spec.minReplicas", minimum, "must be greater than or equal to 1")
+    lowest = 0 if feature_gates.is_switched_on("HPAScaleToZero") else 1
+    if minimum is not None and minimum < lowest:
+        yield errors.invalid_value("spec.minReplicas", minimum, f"must be greater than or equal to {lowest}")
     if maximum < 1:
         yield errors.invalid_value("spec.maxReplicas", maximum, _ABOVE_ZERO)
     if minimum is not None and maximum < minimum:

@@ -91,6 +91,11 @@ def _rule(resource: str) -> UpdateRule:
         yield from _counts(resource, new)
         if resource == "poddisruptionbudgets.policy":
             yield from metadata.conditions("status.conditions", dig(new, "status", "conditions"))
+        if resource == "horizontalpodautoscalers.autoscaling":
+            for index, each in enumerate(dig(new, "status", "conditions") or ()):
+                yield from not_negative(
+                    f"status.conditions[{index}].observedGeneration", each.get("observedGeneration")
+                )
         count, had = ((each.get("status") or {}).get("collisionCount") for each in (new, old))
         if had is not None and (count is None or count < had):
             yield errors.invalid_value("status.collisionCount", count or 0, "cannot be decremented")

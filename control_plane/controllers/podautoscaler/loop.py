@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from control_plane.api import meta, selectors
+from control_plane.api import feature_gates, meta, selectors
 from control_plane.api.errors import StatusError, is_conflict
 from control_plane.api.meta import Object
 from control_plane.api.selector_table import SelectorTable
@@ -22,6 +22,7 @@ from control_plane.controllers.podautoscaler.sources import MetricSources
 
 KINDS_MAX_AGE_S = 60.0
 _SCALE_ATTEMPTS = 5
+_AT_ZERO = "ScaledToZero"  # the condition that tells our own zero from a user's, which pauses the autoscaler
 
 
 @dataclass(slots=True)
@@ -122,14 +123,19 @@ class HorizontalPodAutoscalerController(Controller):
     async def _decide(self, autoscaler: Object, scale: Object, conds: list[Object], now: float) -> Decision:
         current = _replicas(scale)
         lowest, highest = behavior.bounds(autoscaler)
-        if current == 0 and lowest != 0:
+        is_our_zero = _scales_to_zero() and meta.condition_is_true(autoscaler, _AT_ZERO)
+        if current == 0 and not (is_our_zero and (lowest or _is_measured_without_pods(autoscaler))):
             text = "scaling is disabled since the replica count of the target is zero"
             return Decision(0, conditions.put(conds, "ScalingActive", False, "ScalingDisabled", text, now))
         if current > highest:
             return Decision(highest, conds, reason="Current number of replicas above Spec.MaxReplicas")
-        if current < lowest:
+        if 0 < current < lowest:
             return Decision(lowest, conds, reason="Current number of replicas below Spec.MinReplicas")
-        return await self._measure(autoscaler, scale, current, conds, now)
+        decision = await self._measure(autoscaler, scale, current, conds, now)
+        if decision.desired < lowest:  # the minimum was raised at zero, where there may be nothing to measure
+            reason = "Current number of replicas below Spec.MinReplicas"
+            return Decision(lowest, decision.conditions, decision.metrics, reason)
+        return decision
 
     async def _measure(
         self, autoscaler: Object, scale: Object, current: int, conds: list[Object], now: float
@@ -224,6 +230,7 @@ class HorizontalPodAutoscalerController(Controller):
             decision.conditions = conditions.put(
                 decision.conditions, "AbleToScale", True, "SucceededRescale", text, now
             )
+            decision.conditions = _say_zero(decision.conditions, decision.desired == 0, now)
             self.record(autoscaler, NORMAL, "SuccessfulRescale", news)
             self._history(autoscaler).scaled(current, decision.desired, self.context.attention.awake_s())
         await self._write(autoscaler, _status(autoscaler, current, decision, now))
@@ -242,8 +249,32 @@ class HorizontalPodAutoscalerController(Controller):
             )
 
     async def _write(self, autoscaler: Object, status: dict[str, Any]) -> None:
-        if status != (autoscaler.get("status") or {}):
-            await self.client.update(HORIZONTAL_POD_AUTOSCALERS, {**autoscaler, "status": status}, "status")
+        """Write a status. That we have scaled to zero cannot be found out again, so no conflict may lose it."""
+        if status == (autoscaler.get("status") or {}):
+            return
+        changed = {**autoscaler, "status": status}
+        if meta.condition_is_true(changed, _AT_ZERO) and not meta.condition_is_true(autoscaler, _AT_ZERO):
+            changed["metadata"] = {**meta.metadata(autoscaler), "resourceVersion": ""}  # the uid still counts
+        await self.client.update(HORIZONTAL_POD_AUTOSCALERS, changed, "status")
+
+
+def _scales_to_zero() -> bool:
+    return feature_gates.is_switched_on("HPAScaleToZero")
+
+
+def _is_measured_without_pods(autoscaler: Object) -> bool:
+    return any(each["type"] in ("Object", "External") for each in autoscaler["spec"].get("metrics") or ())
+
+
+def _say_zero(conds: list[Object], is_zero: bool, now: float) -> list[Object]:
+    if not _scales_to_zero():
+        return [each for each in conds if each["type"] != _AT_ZERO]
+    if is_zero:
+        return conditions.put(
+            conds, _AT_ZERO, True, _AT_ZERO, "the HPA controller scaled the workload to zero", now
+        )
+    text = "the HPA controller did not scale the workload to zero"
+    return conditions.put(conds, _AT_ZERO, False, "NotScaledToZero", text, now)
 
 
 def _replicas(scale: Object) -> int:
@@ -269,6 +300,8 @@ def _status(autoscaler: Object, current: int, decision: Decision, now: float) ->
         "conditions": decision.conditions,
         "lastScaleTime": old.get("lastScaleTime") if decision.desired == current else meta.rfc3339(now),
     }
+    if feature_gates.is_switched_on("HPAGeneration"):
+        made["observedGeneration"] = meta.metadata(autoscaler).get("generation")
     return {key: value for key, value in made.items() if value not in (None, [])}
 
 

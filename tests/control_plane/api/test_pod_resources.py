@@ -54,7 +54,8 @@ def whole(*containers: Object, init: list[Object] | None = None, **resources: An
         "as an init container", "nothing is limited", "huge pages", "nothing that only containers have",
     ],
 )  # fmt: skip
-def test_what_is_filled_in(obj: Object, expected: Object) -> None:
+def test_what_is_filled_in(gates, obj: Object, expected: Object) -> None:
+    gates("PodLevelResourcesFixDefaulting=false")
     assert stored("pods", deepcopy(obj))[1]["spec"]["resources"] == expected
 
 
@@ -199,7 +200,8 @@ RESIZES: list[Any] = [
 
 
 @pytest.mark.parametrize(("obj", "changes", "expected"), RESIZES)
-def test_resize(obj: Object, changes: Object, expected: list[str]) -> None:
+def test_resize(gates, obj: Object, changes: Object, expected: list[str]) -> None:
+    gates("PodLevelResourcesFixDefaulting=false")
     kind, old = stored("pods", deepcopy(obj))
     new = deepcopy(old)
     for key, value in changes.items():

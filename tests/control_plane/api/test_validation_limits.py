@@ -160,7 +160,7 @@ CREATED = [
     (volume(csi=None, hostPath={"path": "/a"}, persistentVolumeReclaimPolicy="Recycle"), ""),
     *((volume(csi=None, hostPath={"path": "/"}, persistentVolumeReclaimPolicy=each), "") for each in ("Delete", "Retain")),
     (autoscaler(minReplicas=1, maxReplicas=1), ""),
-    (autoscaler(minReplicas=0, maxReplicas=0), "maxReplicas invalid, metrics forbidden, minReplicas invalid"),
+    (autoscaler(minReplicas=0, maxReplicas=0), "maxReplicas invalid, metrics forbidden"),
     (autoscaler(minReplicas=4), "maxReplicas invalid"),
     (autoscaler(scaleTargetRef={"apiVersion": "v1", "kind": "ReplicationController", "name": "r"}), ""),
     (autoscaler(scaleTargetRef={"apiVersion": "v1", "kind": "StatefulSet", "name": "a/b"}), "apiVersion invalid, name invalid"),

@@ -106,6 +106,7 @@ class Local:
         patch.setattr(main, "gc", SimpleNamespace(freeze=lambda: None))
         patch.setattr(feature_gates, "_switched_on", set(feature_gates.ON_SINCE))
         patch.setattr(feature_gates, "_switched_off", set())
+        patch.setattr(feature_gates, "_minor", feature_gates.MINOR)
         register = REGISTRY.register
 
         def register_for_now(collector: Any) -> None:

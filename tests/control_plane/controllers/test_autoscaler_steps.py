@@ -53,7 +53,9 @@ def status_of(loop: Stepper) -> Obj:
 
 def summary(loop: Stepper) -> str:
     return " ".join(
-        ("" if each["status"] == "True" else "!") + each["reason"] for each in status_of(loop)["conditions"]
+        ("" if each["status"] == "True" else "!") + each["reason"]
+        for each in status_of(loop)["conditions"]
+        if each["reason"] != "NotScaledToZero"
     )
 
 
@@ -91,14 +93,7 @@ def summary(loop: Stepper) -> str:
         (11, 1, {}, 10, "SucceededRescale", "Current number of replicas above Spec.MaxReplicas"),
         (1, 1, {}, 2, "SucceededRescale", "Current number of replicas below Spec.MinReplicas"),
         (0, 30, {}, 0, "SucceededGetScale !ScalingDisabled", ""),
-        (
-            0,
-            30,
-            {"minReplicas": 0},
-            3,
-            "SucceededRescale ValidMetricFound !DesiredWithinRange",
-            "external metric queue(nil) above target",
-        ),
+        (0, 30, {"minReplicas": 0}, 0, "SucceededGetScale !ScalingDisabled", ""),
         (4, 30, {"metrics": []}, 4, "SucceededGetScale !NoMetrics", ""),
         (4, 30, {"metrics": [BROKEN, EXTERNAL]}, 4, "SucceededGetScale !InvalidMetricSourceType", ""),
         (
@@ -127,6 +122,40 @@ async def test_one_decision(
         assert found.get("lastScaleTime") == (at(0) if why else None)
         rescaled = [text for _, reason, text in loop.events if reason == "SuccessfulRescale"]
         assert rescaled == ([f"New size: {desired}; reason: {why}"] if why else [])
+
+
+def at_zero(loop: Stepper) -> str | None:
+    return {each["type"]: each["status"] for each in status_of(loop)["conditions"]}.get("ScaledToZero")
+
+
+async def test_it_scales_to_zero_and_back() -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 1, 0, minReplicas=0, behavior=AT_ONCE)
+        await loop.step()
+        assert (loop.documents[SCALE]["spec"]["replicas"], at_zero(loop)) == (0, "True")
+        loop.documents[QUEUE] = {"items": [{"value": "30"}]}
+        await loop.step()
+        assert (loop.documents[SCALE]["spec"]["replicas"], at_zero(loop)) == (3, "False")
+
+
+@pytest.mark.parametrize("metrics", [[EXTERNAL], [BROKEN]])
+async def test_a_raised_minimum_ends_its_own_zero(metrics: list[Obj]) -> None:
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 0, 0, metrics=metrics)
+        status = {"conditions": [{"type": "ScaledToZero", "status": "True", "reason": "ScaledToZero"}]}
+        loop.edit(HORIZONTAL_POD_AUTOSCALERS, status=status)
+        await loop.step()
+        assert (loop.documents[SCALE]["spec"]["replicas"], at_zero(loop)) == (2, "False")
+
+
+@pytest.mark.parametrize(("minor", "expected"), [(36, (None, None)), (37, (7, "False"))])
+async def test_the_status_follows_the_release(gates, minor: int, expected: tuple) -> None:
+    gates("", minor)
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 4, 60)
+        loop.edit(HORIZONTAL_POD_AUTOSCALERS, metadata={"generation": 7})
+        await loop.step()
+        assert (status_of(loop).get("observedGeneration"), at_zero(loop)) == expected
 
 
 @pytest.mark.parametrize(("queue", "side", "end"), [(30, "higher", "highest"), (60, "lower", "lowest")])

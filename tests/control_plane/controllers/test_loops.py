@@ -258,6 +258,7 @@ async def test_one_look_of_an_autoscaler(
         status = world.get(gvr.HORIZONTAL_POD_AUTOSCALERS, "h", "default")["status"]
     assert world.documents[SCALE]["spec"]["replicas"] == desired
     assert status.get("desiredReplicas", 0) == (0 if reasons.startswith(("Failed", "No")) else desired)
+    status["conditions"] = [each for each in status["conditions"] if each["type"] != "ScaledToZero"]
     assert " ".join(sorted(each["reason"] for each in status["conditions"])) == reasons
     assert ("lastScaleTime" in status) is (desired != replicas)
     failed = {each["reason"] for each in status["conditions"] if each["status"] == "False"}
