@@ -218,6 +218,13 @@ TABLE: Mapping[tuple[str, str], tuple[Row, ...]] = {
 }
 """In the order in which discovery lists groups, and within a group the preferred version first."""
 
+REVIEWS = frozenset(
+    (group, row.resource)
+    for group in ("authentication.k8s.io", "authorization.k8s.io")
+    for row in TABLE[group, "v1"]
+)
+"""The resources by which clients ask who somebody is and what they may do. They pass no admission."""
+
 
 def _beta(group: str, *resources: str) -> tuple[Row, ...]:
     """Return the rows of a beta version whose resources are also in v1, where they are stored."""

@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from control_plane.api import errors, formats, names
+from control_plane.api import errors, feature_gates, formats, names
 from control_plane.api.pod_templates import TEMPLATES
 from control_plane.api.registry import Resource
+from control_plane.api.resources import REVIEWS
 from control_plane.api.validation import node_labels, pod_warnings
 from control_plane.api.validation.tls_warnings import key_pair_problem
 
@@ -279,6 +280,20 @@ def _unknown_formats(definition: Object) -> set[str]:
     }
 
 
+def _webhooks(obj: Object, _: Object | None) -> Iterator[str]:
+    if not feature_gates.is_at_least(37):
+        return
+    for number, webhook in enumerate(obj.get("webhooks") or ()):
+        for index, rule in enumerate(webhook.get("rules") or ()):
+            groups, named = rule.get("apiGroups") or (), rule.get("resources") or ()
+            pairs = () if "*" in (*groups, *named) else [(group, each) for group in groups for each in named]
+            for group, resource in dict.fromkeys(each for each in pairs if each in REVIEWS):
+                yield (
+                    f"webhooks[{number}].rules[{index}]: {resource}.{group} is excluded from admission webhooks; "
+                    "this rule will have no effect"
+                )
+
+
 _RULES: Mapping[str, Callable[[Object, Object | None], Iterator[str]]] = {
     "services": _service,
     "endpoints": _endpoints,
@@ -288,6 +303,8 @@ _RULES: Mapping[str, Callable[[Object, Object | None], Iterator[str]]] = {
     "ingresses.networking.k8s.io": _ingress,
     "persistentvolumeclaims": _claim,
     "persistentvolumes": _volume,
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io": _webhooks,
+    "validatingwebhookconfigurations.admissionregistration.k8s.io": _webhooks,
     "nodes": _node,
     "runtimeclasses.node.k8s.io": _runtime_class,
     "secrets": _secret,

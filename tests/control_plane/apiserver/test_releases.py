@@ -9,6 +9,7 @@ import pytest
 
 from tests.control_plane.apiserver.local import MERGE, Local
 from tests.control_plane.apiserver.test_trust_bundles import bundle
+from tests.ports import free_port
 
 CERTIFICATES = "/apis/certificates.k8s.io"
 
@@ -66,3 +67,27 @@ def test_a_kind_goes_with_its_gate(tmp_path: Path) -> None:
 @pytest.mark.parametrize("version", ["v1", "v1beta1"])
 def test_usage_is_served_at_both_versions(api, version: str) -> None:
     assert api.get(f"/apis/metrics.k8s.io/{version}/pods")["apiVersion"] == f"metrics.k8s.io/{version}"
+
+
+@pytest.mark.parametrize("minor", [36, 37])
+def test_a_webhook_that_is_down_does_not_block_reviews(tmp_path: Path, minor: int) -> None:
+    group = "authentication.k8s.io"
+    rule = {
+        "apiGroups": [group],
+        "apiVersions": ["*"],
+        "operations": ["*"],
+        "resources": ["selfsubjectreviews"],
+    }
+    webhook = {
+        "name": "down.example.com",
+        "clientConfig": {"url": f"https://127.0.0.1:{free_port()}"},
+        "rules": [rule],
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    with Local(tmp_path, f"--emulated-version=1.{minor}") as api:
+        path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+        made = api.request("POST", path, {"metadata": {"name": "w"}, "webhooks": [webhook]})
+        assert (made.status, "will have no effect" in "".join(made.warnings)) == (201, minor == 37)
+        api.wait(1)
+        assert api.request("POST", f"/apis/{group}/v1/selfsubjectreviews", {}).status == 201
