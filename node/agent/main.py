@@ -22,7 +22,7 @@ from control_plane.api import releases
 from control_plane.api.quantity import ZERO, Quantity, QuantityError, parse
 from control_plane.client import failover
 from control_plane.client.client import Client
-from node.agent import dns, image_flags
+from node.agent import dns, image_flags, unsupported
 from node.agent.agent import Agent, Options
 from node.agent.eviction.manager import EvictionSettings
 from node.agent.eviction.thresholds import Threshold, parse_thresholds
@@ -134,6 +134,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         taints=_taints(args.register_with_taints),
         provider_id=args.provider_id,
         version=releases.git_version(args.emulated_version),
+        is_in_user_namespace=unsupported.is_rootless(),
         runtime_version=f"{runtime.name}://{runtime.version}",
         handlers=getattr(runtime, "handlers", ()),
         lease_duration_s=args.node_lease_duration_seconds,

@@ -76,6 +76,7 @@ class Settings:
     has_own_network: bool = False  # if so, the usual ports are free at the node's addresses
     external_ips: Sequence[str] = ("127.0.0.1",)  # of the machine
     version: str = VERSION
+    is_in_user_namespace: bool = False
 
     @property
     def announced_port(self) -> int:
@@ -170,6 +171,7 @@ def status(settings: Settings, machine: Machine, health: Health, now_s: float, o
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": machine.architecture,
+            "runningInUserNamespace": settings.is_in_user_namespace,
         },
     }
 
@@ -293,7 +295,7 @@ def changed(old: Obj, new: Obj) -> bool:
 
 def _without_times(status: Obj) -> Obj:
     ours = (
-        "capacity", "allocatable", "addresses", "daemonEndpoints", "nodeInfo", "declaredFeatures",
+        "capacity", "allocatable", "addresses", "daemonEndpoints", "declaredFeatures",
         "runtimeHandlers", "features",
     )  # fmt: skip
     dropped = ("lastHeartbeatTime", "lastTransitionTime")
@@ -304,6 +306,8 @@ def _without_times(status: Obj) -> Obj:
     ]
     return {
         **{key: status.get(key) for key in ours},
+        # An API server drops this field while its gate is off, which must not count as a change.
+        "nodeInfo": {**(status.get("nodeInfo") or {}), "runningInUserNamespace": None},
         "images": status.get("images") or [],
         "volumesInUse": status.get("volumesInUse") or [],
         "conditions": sorted(conditions_, key=lambda c: c["type"]),

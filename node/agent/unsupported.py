@@ -36,9 +36,10 @@ def check(parts: Parts, pod: Obj, container: Obj) -> None:
 
 
 def _find(parts: Parts, pod: Obj) -> list[Finding]:
-    return pods.in_pod(pod, parts.runtime.name, parts.runtime.version, _is_rootless())
+    return pods.in_pod(pod, parts.runtime.name, parts.runtime.version, is_rootless())
 
 
 @cache
-def _is_rootless() -> bool:
+def is_rootless() -> bool:
+    """Tell whether this node's pods run in a user namespace whose root is not the machine's."""
     return os.geteuid() != 0 or linux.mapped_ids() < _ALL_IDS
