@@ -27,7 +27,8 @@ BEST_EFFORT_OOM_ADJ = 1000
 
 
 def qos_class(pod: Obj) -> str:
-    return qos.qos_class(pod["spec"])
+    """Return the class that the API server gave the pod by the rules of its release; a static pod has none."""
+    return str((pod.get("status") or {}).get("qosClass") or qos.qos_class(pod["spec"]))
 
 
 def pod_requests(pod: Obj) -> Resources:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from control_plane.api import feature_gates
+from control_plane.api.pod_resources import of_pod_level
 from control_plane.api.quantity import parse_or_zero
 
 _COUNTED = ("cpu", "memory")
@@ -18,7 +20,7 @@ def qos_class(spec: Mapping[str, Any]) -> str:
     It is Guaranteed if every container limits CPU and memory and requests the same, BestEffort if none asks for
     either, and otherwise Burstable.
     """
-    if spec.get("resources") is not None:
+    if _counts_as_a_whole(spec):
         holders = [spec["resources"]]
     else:
         containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
@@ -30,6 +32,15 @@ def qos_class(spec: Mapping[str, Any]) -> str:
         set(limits) == set(_COUNTED) and (not requests or requests == limits) for requests, limits in asked
     )
     return GUARANTEED if same else BURSTABLE
+
+
+def _counts_as_a_whole(spec: Mapping[str, Any]) -> bool:
+    """Tell whether the pod-level resources decide. Before the gate, even empty ones did."""
+    if spec.get("resources") is None:
+        return False
+    if not feature_gates.is_switched_on("PodLevelResourcesFixKubeletQOSClass"):
+        return True
+    return bool(of_pod_level(spec, "requests") or of_pod_level(spec, "limits"))
 
 
 def _positive(amounts: Mapping[str, Any] | None) -> dict[str, Any]:

@@ -1,0 +1,91 @@
+"""Rules of the API that differ between the emulated releases."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import Any
+
+import pytest
+
+from control_plane.api.strategy import strategy_for
+from control_plane.api.validation import validate_create
+from tests.control_plane.api.pods import pod
+from tests.control_plane.api.samples import container, stored
+
+Object = dict[str, Any]
+AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
+
+
+@pytest.fixture(params=[36, 37])
+def is_new(request: pytest.FixtureRequest, gates) -> bool:
+    gates("", request.param)
+    return request.param == 37
+
+
+def autoscaler(lowest: int) -> Object:
+    queue = {"metric": {"name": "queue"}, "target": {"type": "Value", "value": "1"}}
+    spec = {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+        "minReplicas": lowest,
+        "maxReplicas": 3,
+        "metrics": [{"type": "External", "external": queue}],
+    }
+    return {"metadata": {"name": "a"}, "spec": spec}
+
+
+def test_an_autoscaler_may_go_to_zero(is_new: bool) -> None:
+    found = validate_create(*stored(AUTOSCALERS, autoscaler(0)))
+    assert [each.field for each in found] == ([] if is_new else ["spec.minReplicas"])
+
+
+def test_an_autoscaler_counts_the_changes_of_its_spec(is_new: bool) -> None:
+    kind, old = stored(AUTOSCALERS, autoscaler(1))
+    same, changed = deepcopy(old), deepcopy(old)
+    changed["spec"]["maxReplicas"] = 4
+    for each in (same, changed):
+        strategy_for(kind).prepare_for_update(each, old)
+    counted = [each["metadata"].get("generation") for each in (old, same, changed)]
+    assert counted == ([1, 1, 2] if is_new else [None] * 3)
+
+
+def limited(**resources: Object) -> Object:
+    return pod(
+        containers=[container(resources={"limits": {"cpu": "1", "memory": "1Gi"}})], resources=resources
+    )
+
+
+@pytest.mark.parametrize(("asked", "limit"), [("1", "1"), ("2", "2")])
+def test_pod_level_limits_follow_from_the_containers(is_new: bool, asked: str, limit: str) -> None:
+    _, made = stored("pods", limited(requests={"cpu": asked}))
+    whole = {"limits": {"cpu": limit, "memory": "1Gi"}, "requests": {"cpu": asked, "memory": "1Gi"}}
+    assert made["spec"]["resources"] == (whole if is_new else {"requests": {"cpu": asked}})
+    assert made["status"]["qosClass"] == ("Guaranteed" if is_new else "Burstable")
+
+
+def test_a_container_without_a_limit_leaves_the_pod_without_one(is_new: bool) -> None:
+    asked = limited(requests={"cpu": "2"})
+    asked["spec"]["containers"].append(container(name="other"))
+    assert "limits" not in stored("pods", asked)[1]["spec"]["resources"]
+
+
+def test_empty_pod_level_resources_do_not_decide_the_class(is_new: bool) -> None:
+    assert stored("pods", limited())[1]["status"]["qosClass"] == ("Guaranteed" if is_new else "BestEffort")
+
+
+@pytest.mark.parametrize("subresource", ["", "resize"])
+def test_pod_level_resources_outlast_an_update_without_them(is_new: bool, subresource: str) -> None:
+    kind, old = stored("pods", limited(limits={"cpu": "2", "memory": "1Gi"}))
+    new = deepcopy(old)
+    del new["spec"]["resources"]
+    if subresource:
+        strategy_for(kind).prepare_for_subresource_update(subresource, new, old)
+    else:
+        strategy_for(kind).prepare_for_update(new, old)
+    assert (new == old) == is_new
+
+
+def test_a_node_says_whether_it_runs_in_a_user_namespace(is_new: bool) -> None:
+    kind, old = stored("nodes", {"metadata": {"name": "n"}})
+    new = deepcopy(old) | {"status": {"nodeInfo": {"runningInUserNamespace": True}}}
+    strategy_for(kind).prepare_for_status_update(new, old)
+    assert ("runningInUserNamespace" in new["status"]["nodeInfo"]) == is_new
