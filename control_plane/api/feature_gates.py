@@ -21,6 +21,7 @@ ON_SINCE = {  # the release from which each is on by default
     "PodLevelResourcesFixDefaulting": 37,
     "PodLevelResourcesFixKubeletQOSClass": 37,
     "KubeletInUserNamespace": 37,
+    "PersistentVolumeClaimUnusedSinceTime": 37,
 }
 SWITCHABLE: dict[str, tuple[str, ...]] = {  # each with the gates that it needs
     **dict.fromkeys(ON_SINCE, ()),

@@ -1,8 +1,11 @@
-"""Finalizers that keep claims with pods, and volumes with claims, until nobody uses them any more."""
+"""Finalizers that keep claims with pods, and volumes with claims, until nobody uses them any more.
+
+A bound claim also gets the condition Unused, whose time says since when no pod has needed it.
+"""
 
 from __future__ import annotations
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.meta import Object
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
 from control_plane.controllers.context import Context
@@ -13,6 +16,16 @@ from control_plane.controllers.volumes.binder import BY_CLAIM, claim_keys
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 VOLUME_FINALIZER = "kubernetes.io/pv-protection"
 _DELETING_IN = "deleting in namespace"
+_STATUSES = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+_UNUSED = "Unused"
+_USE = {
+    True: {"status": "False", "reason": "PodUsingPVC", "message": "A pod is currently referencing this PVC"},
+    False: {
+        "status": "True",
+        "reason": "NoPodsUsingPVC",
+        "message": "No pods are currently referencing this PVC",
+    },
+}
 
 
 def uses(pod: Object, claim: Object) -> bool:
@@ -22,13 +35,32 @@ def uses(pod: Object, claim: Object) -> bool:
     """
     if not pod["spec"].get("nodeName") or meta.key_of(claim) not in claim_keys(pod):
         return False
-    if any(
-        meta.nested(volume, "persistentVolumeClaim", "claimName") == meta.name_of(claim)
-        for volume in pod["spec"]["volumes"]
-    ):
+    if _names(pod, claim):
         return True
     # This is the claim of an ephemeral volume. A pod that is deleted in the foreground waits for it in turn.
     return meta.is_controlled_by(claim, pod) and not _is_shut_down(pod)
+
+
+def _needs(pod: Object, claim: Object) -> bool:
+    """Tell whether a pod that names a claim runs with it, or still may."""
+    status = pod.get("status") or {}
+    if status.get("phase") in ("Succeeded", "Failed"):
+        return False
+    containers = (each for key in _STATUSES for each in status.get(key) or ())
+    if meta.is_deleting(pod) and not any("running" in each.get("state", ()) for each in containers):
+        return False
+    return _names(pod, claim) or meta.is_controlled_by(claim, pod)
+
+
+def _names(pod: Object, claim: Object) -> bool:
+    return any(
+        meta.nested(volume, "persistentVolumeClaim", "claimName") == meta.name_of(claim)
+        for volume in pod["spec"]["volumes"]
+    )
+
+
+def _says_unused() -> bool:
+    return feature_gates.is_switched_on("PersistentVolumeClaimUnusedSinceTime")
 
 
 def _is_shut_down(pod: Object) -> bool:
@@ -50,7 +82,7 @@ class ClaimProtectionController(Controller):
         )
         self.claims.add_handler(on_delete=lambda claim: self._unused.discard(meta.uid_of(claim)))
         self.reconcile_each(self.claims)
-        self.pods.add_handler(on_update=self._pod_changed, on_delete=self._pod_gone)
+        self.pods.add_handler(on_add=self._pod_came, on_update=self._pod_changed, on_delete=self._wake_claims)
 
     async def reconcile(self, key: str) -> float | None:
         claim = named(self.claims, key)
@@ -60,9 +92,21 @@ class ClaimProtectionController(Controller):
         if not meta.is_deleting(claim):
             if not protected:
                 await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, True)
+            elif _says_unused() and meta.nested(claim, "status", "phase") == "Bound":
+                await self._say_use(claim)
         elif protected and not await self._in_use(claim):
             await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, False)
         return None
+
+    async def _say_use(self, claim: Object) -> None:
+        pods = self.pods.by_index(BY_CLAIM, meta.key_of(claim))
+        wanted = _USE[any(_needs(pod, claim) for pod in pods)]
+        if (meta.condition(claim, _UNUSED) or {}).get("status") == wanted["status"]:
+            return
+        made = {"type": _UNUSED, "lastTransitionTime": meta.rfc3339(self.context.now()), **wanted}
+        others = [each for each in claim["status"].get("conditions") or () if each["type"] != _UNUSED]
+        changed = {**claim, "status": {**claim["status"], "conditions": [*others, made]}}
+        await self.client.update(PERSISTENT_VOLUME_CLAIMS, changed, "status")
 
     async def _in_use(self, claim: Object) -> bool:
         """Tell whether a pod uses the claim.
@@ -94,11 +138,19 @@ class ClaimProtectionController(Controller):
         self._unused |= unused.intersection(map(meta.uid_of, still_there))
         return unused
 
-    def _pod_changed(self, _: Object, pod: Object) -> None:
-        if _is_shut_down(pod):
-            self._pod_gone(pod)
+    def _pod_came(self, pod: Object) -> None:
+        if _says_unused():
+            self._wake_claims(pod)
 
-    def _pod_gone(self, pod: Object) -> None:
+    def _pod_changed(self, _: Object, pod: Object) -> None:
+        may_have_ended = meta.is_deleting(pod) or meta.nested(pod, "status", "phase") in (
+            "Succeeded",
+            "Failed",
+        )
+        if _is_shut_down(pod) or (may_have_ended and _says_unused()):
+            self._wake_claims(pod)
+
+    def _wake_claims(self, pod: Object) -> None:
         for key in claim_keys(pod):
             self.queue.add(key)
 

@@ -1,0 +1,62 @@
+"""A bound claim says since when no pod has needed it."""
+
+from __future__ import annotations
+
+import pytest
+
+from control_plane.api import meta
+from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
+from control_plane.client.gvr import PODS
+from control_plane.controllers.volumes import protection
+from tests.control_plane.controllers.objects import Obj, pod
+from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
+
+USES = {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "web"}}]}
+RUNS = {"containerStatuses": [{"name": "c", "state": {"running": {}}}]}
+
+
+def add_claim(loop: Stepper, phase: str = "Bound") -> None:
+    metadata = {"finalizers": [protection.CLAIM_FINALIZER]}
+    loop.add(CLAIMS, object_named("web", "default", metadata=metadata, status={"phase": phase}))
+
+
+def unused(loop: Stepper) -> Obj:
+    return meta.condition(loop.one(CLAIMS), "Unused") or {}
+
+
+@pytest.mark.parametrize(
+    ("patch", "expected"),
+    [
+        ({}, "False"),
+        ({"spec": {"nodeName": None}}, "False"),
+        ({"status": {"phase": "Succeeded"}}, "True"),
+        ({"metadata": DELETING, "status": RUNS}, "False"),
+        ({"metadata": DELETING, "status": {"containerStatuses": None}}, "True"),
+        ({"spec": {"volumes": None}}, "True"),
+    ],
+)
+async def test_which_pods_count(patch: Obj, expected: str) -> None:
+    async with Stepper(protection.ClaimProtectionController) as loop:
+        add_claim(loop)
+        loop.add(PODS, changed(pod("web", spec=USES), **patch))
+        await loop.step()
+        assert (unused(loop)["status"], unused(loop)["lastTransitionTime"]) == (expected, at(0))
+        assert (await loop.step(), loop.writes) == (None, [])
+
+
+async def test_a_pod_wakes_its_claim_when_it_comes_and_when_it_ends() -> None:
+    async with Stepper(protection.ClaimProtectionController) as loop:
+        add_claim(loop)
+        await loop.woken()
+        loop.add(PODS, pod("web", spec=USES))
+        assert await loop.woken() == ["default/web"]
+        loop.edit(PODS, status={"phase": "Failed"})
+        assert await loop.woken() == ["default/web"]
+
+
+@pytest.mark.parametrize(("minor", "phase"), [(36, "Bound"), (37, "Pending")])
+async def test_nothing_is_said_before_the_release_or_the_binding(gates, minor: int, phase: str) -> None:
+    gates("", minor)
+    async with Stepper(protection.ClaimProtectionController) as loop:
+        add_claim(loop, phase)
+        assert (await loop.step(), loop.writes) == (None, [])
