@@ -142,6 +142,10 @@ def is_switched_on(gate: str) -> bool:
     return gate in _switched_on
 
 
+def emulated_minor() -> int:
+    return _minor
+
+
 def is_at_least(minor: int) -> bool:
     """Tell whether this process has the rules that came with Kubernetes 1.`minor` and have no gate."""
     return _minor >= minor

@@ -37,6 +37,7 @@ _FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
     "clustertrustbundles.certificates.k8s.io": {"spec.signerName": ("spec", "signerName")},
     "resourceslices.resource.k8s.io": {
         "spec.driver": ("spec", "driver"),
+        "spec.pool.name": ("spec", "pool", "name"),
         "spec.nodeName": ("spec", "nodeName"),
     },
     "events": {

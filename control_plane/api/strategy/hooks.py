@@ -67,6 +67,9 @@ def _update_pod_status(new: Object, old: Object) -> None:
     if "ownerReferences" in before:
         metadata["ownerReferences"] = before["ownerReferences"]
     status = new.setdefault("status", {})
+    for key in ("resourceClaimStatuses", "extendedResourceClaimStatus"):  # which an old client drops
+        if key in (old.get("status") or {}) and feature_gates.is_at_least(37):
+            status.setdefault(key, old["status"][key])
     if not status.get("qosClass"):
         status["qosClass"] = (old.get("status") or {}).get("qosClass") or qos_class(new.get("spec") or {})
 

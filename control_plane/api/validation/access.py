@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, feature_gates, names
 from control_plane.api.validation import metadata
 from control_plane.api.validation.registry import (
+    IMMUTABLE,
     Errors,
     Object,
     on_create,
@@ -108,4 +109,5 @@ def _subject(path: str, subject: dict[str, Any], namespaced: bool) -> Errors:
 @on_update(f"rolebindings.{_GROUP}", f"clusterrolebindings.{_GROUP}")
 def binding_update(new: Object, old: Object) -> Errors:
     if new.get("roleRef") != old.get("roleRef"):
-        yield errors.invalid_value("roleRef", new.get("roleRef"), "cannot change roleRef")
+        why = IMMUTABLE if feature_gates.is_at_least(37) else "cannot change roleRef"
+        yield errors.invalid_value("roleRef", new.get("roleRef"), why)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from control_plane.api import errors, names
+from control_plane.api import errors, feature_gates, names
 from control_plane.api.validation import events, metadata, nodes, placement, resources
 from control_plane.api.validation.registry import (
     Errors,
@@ -52,7 +52,12 @@ def node(obj: Object) -> Errors:
 def node_update(new: Object, old: Object) -> Errors:
     spec, before = spec_of(new), spec_of(old)
     for key, shown in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
-        if before.get(key) and spec.get(key) != before[key]:
+        if not before.get(key) or spec.get(key) == before[key]:
+            continue
+        if key == "providerID" and feature_gates.is_at_least(37):
+            why = f"field cannot be {'modified' if spec.get(key) else 'cleared'} once set"
+            yield errors.invalid_value(f"spec.{key}", None, why)
+        else:
             yield errors.forbidden_field(
                 f"spec.{key}", f'node updates may not change {shown} except from "" to valid'
             )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from control_plane.api import errors, meta, names
+from control_plane.api import errors, feature_gates, meta, names
 from control_plane.api.validation import pod_annotations
 from control_plane.api.validation.registry import (
     IMMUTABLE,
@@ -21,6 +21,7 @@ from control_plane.api.validation.registry import (
 )
 
 _NOT_NEGATIVE = "must be a non-negative integer"
+_MAX_REPORTED_UID = 2**32 - 1
 _MAX_ID = 2**31 - 1
 _OWN_CONDITIONS = {"PodScheduled", "PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"}
 
@@ -133,8 +134,9 @@ def _user(path: str, user: Object, spec: Object) -> Errors:
         return
     groups = {f"supplementalGroups[{n}]": each for n, each in enumerate(user.get("supplementalGroups") or ())}
     for key, value in {"uid": user.get("uid", 0), "gid": user.get("gid", 0), **groups}.items():
-        if not 0 <= value <= _MAX_ID:
-            yield errors.invalid_value(f"{path}.{key}", value, names.in_range(0, _MAX_ID))
+        most = _MAX_REPORTED_UID if key == "uid" and feature_gates.is_at_least(37) else _MAX_ID
+        if not 0 <= value <= most:
+            yield errors.invalid_value(f"{path}.{key}", value, names.in_range(0, most))
 
 
 def _health(path: str, resource: Object, container: Object | None) -> Errors:

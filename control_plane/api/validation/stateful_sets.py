@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from control_plane.api import errors, names
+from control_plane.api import errors, feature_gates, names
 from control_plane.api.validation.claims import claim_spec
 from control_plane.api.validation.registry import (
     Errors,
     Object,
     dig,
+    immutable,
     not_negative,
     on_create,
     on_update,
@@ -107,5 +108,8 @@ def _as_of_a_pod(spec: Mapping[str, Any]) -> dict[str, Any]:
 def stateful_set_update(new: Object, old: Object) -> Errors:
     now = {k: v for k, v in spec_of(new).items() if k not in _STATEFUL_MUTABLE}
     then = {k: v for k, v in spec_of(old).items() if k not in _STATEFUL_MUTABLE}
-    if now != then:
+    if feature_gates.is_at_least(37):
+        for key in ("selector", "volumeClaimTemplates", "serviceName", "podManagementPolicy"):
+            yield from immutable(f"spec.{key}", now.get(key), then.get(key))
+    elif now != then:
         yield errors.forbidden_field("spec", _STATEFUL_FORBIDDEN)

@@ -24,6 +24,8 @@ from control_plane.apiserver.storage.objects import Stored
 Object = dict[str, Any]
 Prepare = Callable[[Object, Object], None]
 
+_TAINT_RULES = ("resource.k8s.io", "v1", "devicetaintrules")  # its beta version needs no resourceVersion
+
 
 async def update(ctx: Context) -> Response:
     options = write_options(ctx.request, "UpdateOptions")
@@ -121,7 +123,9 @@ def _check_preconditions(ctx: Context, new: Object, current: Stored) -> str:
     if is_other and _is_uid_a_precondition(ctx):
         why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {stored_uid}"
         raise errors.conflict(resource.group, resource.resource, name, why)
-    if not version and not rules.strategy(ctx).allow_unconditional_update:
+    if not version and not (
+        rules.strategy(ctx).allow_unconditional_update and ctx.resource.gvr != _TAINT_RULES
+    ):
         problem = errors.invalid_value("metadata.resourceVersion", 0, "must be specified for an update")
         raise errors.invalid(resource.group, resource.resource, name, [problem])
     return str(uid) if is_other else ""

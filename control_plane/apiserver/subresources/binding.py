@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, feature_gates, meta, names
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.core import Context
 from control_plane.apiserver.handlers import body, respond, write
@@ -50,6 +50,9 @@ def _check_target(ctx: Context, binding: Object) -> None:
         problems.append(errors.not_supported("target.kind", target["kind"], ("Node", "<empty>")))
     if not target.get("name"):
         problems.append(errors.required("target.name"))
+    elif not problems and feature_gates.is_at_least(37):
+        wrong = names.dns_subdomain(target["name"])
+        problems += [errors.invalid_value("target.name", target["name"], each) for each in wrong]
     if problems:
         raise errors.invalid("", "Binding", ctx.info.name, problems)
 

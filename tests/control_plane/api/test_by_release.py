@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.strategy import strategy_for
-from control_plane.api.validation import validate_create
+from control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.pods import pod
 from tests.control_plane.api.samples import container, stored
 
@@ -89,3 +89,38 @@ def test_a_node_says_whether_it_runs_in_a_user_namespace(is_new: bool) -> None:
     new = deepcopy(old) | {"status": {"nodeInfo": {"runningInUserNamespace": True}}}
     strategy_for(kind).prepare_for_status_update(new, old)
     assert ("runningInUserNamespace" in new["status"]["nodeInfo"]) == is_new
+
+
+TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": pod()["spec"]}
+STATEFUL = {"selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE, "serviceName": "a"}
+ROLE = {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "a"}
+
+
+@pytest.mark.parametrize(
+    ("name", "first", "then", "old_words", "new_words"),
+    [
+        ("statefulsets.apps", {"spec": STATEFUL}, {"spec": STATEFUL | {"serviceName": "b"}},
+         "spec: Forbidden: updates to statefulset spec", 'spec.serviceName: Invalid value: "b": field is immutable'),
+        ("rolebindings.rbac.authorization.k8s.io", {"roleRef": ROLE}, {"roleRef": ROLE | {"name": "b"}},
+         "cannot change roleRef", "field is immutable"),
+        ("nodes", {"spec": {"providerID": "a"}}, {"spec": {"providerID": "b"}},
+         "may not change providerID", "Invalid value: null: field cannot be modified once set"),
+        ("nodes", {"spec": {"providerID": "a"}}, {"spec": {}}, "may not change providerID", "cannot be cleared"),
+    ],
+)  # fmt: skip
+def test_the_words_for_what_cannot_change(
+    is_new: bool, name: str, first: Object, then: Object, old_words: str, new_words: str
+) -> None:
+    (kind, old), (_, new) = (
+        stored(name, deepcopy(each) | {"metadata": {"name": "a"}}) for each in (first, then)
+    )
+    (found,) = validate_update(kind, new | {"metadata": old["metadata"]}, old)
+    assert (new_words if is_new else old_words) in str(found)
+
+
+def test_the_claims_of_a_pod_outlast_a_status_without_them(is_new: bool) -> None:
+    kind, old = stored("pods", pod())
+    new = deepcopy(old)
+    old["status"]["resourceClaimStatuses"] = [{"name": "a"}]
+    strategy_for(kind).prepare_for_status_update(new, old)
+    assert (new == old) == is_new

@@ -343,7 +343,7 @@ def test_a_rule_holds_for_its_choice_alone(name: str) -> None:
 # The object for a value, two values, and the problem of a change from one to the other.
 FIXED = {
     "role of a binding": (lambda x: binding(name=x), "aa", "bb", "roleref invalid"),
-    "provider's name of a node": (lambda x: s.node(providerID=x), "aa", "bb", "providerid forbidden"),
+    "provider's name of a node": (lambda x: s.node(providerID=x), "aa", "bb", "providerid invalid"),
     "ranges of a node": (lambda x: s.node(podCIDRs=[x]), V4, "10.1.0.0/24", "podcidrs forbidden"),
     "range of Services": (s.service_cidr, V4, "10.1.0.0/24", "cidrs invalid"),
     "address of a Service": (

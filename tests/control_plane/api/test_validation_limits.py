@@ -263,7 +263,7 @@ UPDATED = [
     (volume(volumeAttributesClassName="a"), volume(volumeMode="Block"), "volumeAttributesClassName forbidden, volumeMode invalid"),
     (node(), node(podCIDRs=["10.0.0.0/24"], providerID="mm"), ""),
     (node(podCIDRs=["10.0.0.0/24"], providerID="mm"), node(podCIDRs=["10.0.0.0/24"], providerID="mm"), ""),
-    (node(podCIDRs=["10.0.0.0/24"], providerID="mm"), node(podCIDRs=["10.0.1.0/24"], providerID="aa"), "podCIDRs forbidden, providerID forbidden"),
+    (node(podCIDRs=["10.0.0.0/24"], providerID="mm"), node(podCIDRs=["10.0.1.0/24"], providerID="aa"), "podCIDRs forbidden, providerID invalid"),
     (priority(value=1000), priority(value=1000), ""),
     (priority(value=1000), priority(value=999, preemptionPolicy="Never"), "preemptionPolicy invalid, value forbidden"),
 ]  # fmt: skip

@@ -63,7 +63,7 @@ UPDATES: list[Any] = [
         samples.workload(),
         "spec.serviceName",
         "x",
-        ["spec: Forbidden: updates to statefulset spec for fields other than"],
+        ["spec.serviceName: Invalid value"],
         id="stateful service",
     ),
     pytest.param(

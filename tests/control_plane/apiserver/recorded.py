@@ -25,6 +25,7 @@ _TYPES = {
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _NAMESPACE = "recorded"
 
+COMPARED = "--emulated-version=1.36"  # the release whose differences from the real server are known
 ROWS = {
     f"{kind} {index}": row | {"kind": kind} for kind, rows in _TABLE.items() for index, row in enumerate(rows)
 }

@@ -1,20 +1,26 @@
-"""Requests that Balsa once answered otherwise than kube-apiserver; generated inputs found them."""
+"""Requests that Balsa once answered otherwise than kube-apiserver; generated inputs found them.
+
+They are replayed at the release that was compared, since later ones word some answers otherwise.
+"""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
 
 import pytest
 
 from tests.control_plane.apiserver import recorded
-from tests.control_plane.apiserver.harness import Harness
+from tests.control_plane.apiserver.local import Local
 
 
 @pytest.fixture(scope="module")
-def prepared(api: Harness) -> Harness:
-    recorded.prepare(api)
-    return api
+def prepared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Local]:
+    with Local(tmp_path_factory.mktemp("recorded"), recorded.COMPARED) as api:
+        recorded.prepare(api)
+        yield api
 
 
 @pytest.mark.parametrize("name", recorded.ROWS)
-def test_the_answer_is_that_of_kubernetes(prepared: Harness, name: str) -> None:
+def test_the_answer_is_that_of_kubernetes(prepared: Local, name: str) -> None:
     found = recorded.replay(prepared, recorded.ROWS[name])
     assert recorded.agree(found, recorded.ROWS[name]["answer"]), found

@@ -91,3 +91,26 @@ def test_a_webhook_that_is_down_does_not_block_reviews(tmp_path: Path, minor: in
         assert (made.status, "will have no effect" in "".join(made.warnings)) == (201, minor == 37)
         api.wait(1)
         assert api.request("POST", f"/apis/{group}/v1/selfsubjectreviews", {}).status == 201
+
+
+@pytest.mark.parametrize(("minor", "admitted", "bound"), [(36, 403, 201), (37, 201, 422)])
+def test_rules_without_a_gate(tmp_path: Path, minor: int, admitted: int, bound: int) -> None:
+    labels = {"pod-security.kubernetes.io/enforce": "baseline"}
+    pods, spec = "/api/v1/namespaces/n/pods", {"containers": [{"name": "c", "image": "i"}]}
+    tuned = {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_notsent_lowat", "value": "1"}]}}
+    with Local(
+        tmp_path, f"--emulated-version=1.{minor}", "--disable-admission-plugins=ServiceAccount"
+    ) as api:
+        api.create("/api/v1/namespaces", {"metadata": {"name": "n", "labels": labels}})
+        assert api.request("POST", pods, {"metadata": {"name": "a"}, "spec": spec | tuned}).status == admitted
+        api.create(pods, {"metadata": {"name": "b"}, "spec": spec})
+        binding = {"metadata": {"name": "b"}, "target": {"name": "No Name"}}
+        assert api.request("POST", f"{pods}/b/binding", binding).status == bound
+
+
+def test_a_taint_rule_is_replaced_only_with_its_version(tmp_path: Path) -> None:
+    rule = {"metadata": {"name": "r"}, "spec": {"taint": {"key": "k", "effect": "NoSchedule"}}}
+    with Local(tmp_path, "--runtime-config=resource.k8s.io/v1beta2=true") as api:
+        api.create("/apis/resource.k8s.io/v1/devicetaintrules", rule)
+        paths = [f"/apis/resource.k8s.io/{each}/devicetaintrules/r" for each in ("v1", "v1beta2")]
+        assert [api.request("PUT", each, rule).status for each in paths] == [422, 200]

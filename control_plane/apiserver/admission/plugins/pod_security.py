@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from control_plane.api import errors, meta
+from control_plane.api import errors, feature_gates, meta, releases
 from control_plane.apiserver.admission.interface import AdmissionRequest, Object, Operation
 from control_plane.apiserver.admission.plugin import PODS, Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.pod_security_standards import levels, wording
@@ -46,6 +46,7 @@ class Policy:
 
     def findings(self, pod: tuple[Object, Object]) -> list[tuple[str, str]]:
         minor = levels.LATEST_MINOR if self.version == "latest" else int(self.version[3:])
+        minor = min(minor, max(feature_gates.emulated_minor(), releases.OLDEST_EMULATED))
         return levels.evaluate(self.level, minor, *pod)
 
 

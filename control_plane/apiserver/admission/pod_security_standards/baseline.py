@@ -60,6 +60,7 @@ SAFE_SYSCTLS: tuple[tuple[int, frozenset[str]], ...] = (
         ),
     ),
     (32, frozenset({"net.ipv4.tcp_rmem", "net.ipv4.tcp_wmem"})),
+    (37, frozenset({"net.ipv4.tcp_notsent_lowat", "net.ipv4.tcp_slow_start_after_idle"})),
 )
 APPARMOR_ANNOTATION = "container.apparmor.security.beta.kubernetes.io/"
 
