@@ -22,6 +22,7 @@ ON_SINCE = {  # the release from which each is on by default
     "PodLevelResourcesFixKubeletQOSClass": 37,
     "KubeletInUserNamespace": 37,
     "PersistentVolumeClaimUnusedSinceTime": 37,
+    "PodCertificateRequest": 37,
 }
 SWITCHABLE: dict[str, tuple[str, ...]] = {  # each with the gates that it needs
     **dict.fromkeys(ON_SINCE, ()),
@@ -31,8 +32,8 @@ SWITCHABLE: dict[str, tuple[str, ...]] = {  # each with the gates that it needs
 APIS = {
     "ClusterTrustBundle": ("certificates.k8s.io", "v1beta1")
 }  # served where the user switches the gate on
-MISSING = ("MemoryQoS", "NativeHistograms", "PodCertificateRequest", "VolumeLimitScaling")  # on in Kubernetes
-_RESOURCES = {"clustertrustbundles": "ClusterTrustBundle"}
+MISSING = ("MemoryQoS", "NativeHistograms", "VolumeLimitScaling")  # on in Kubernetes
+_RESOURCES = {"clustertrustbundles": "ClusterTrustBundle", "podcertificaterequests": "PodCertificateRequest"}
 _ON = """
     APIResponseCompression APIServerTracing ConstrainedImpersonation ContainerRestartRules
     CRDObservedGenerationTracking CRDValidationRatcheting KubeletEnsureSecretPulledImages KubeletPSI

@@ -39,6 +39,7 @@ _STABLE_SINCE: Mapping[str, int] = {  # by resource, or by group
     "clustertrustbundles": 37,
     "devicetaintrules": 37,
     "metrics.k8s.io": 37,
+    "podcertificaterequests": 37,
     "storageversionmigrations": 37,
 }
 

@@ -159,6 +159,7 @@ TABLE: Mapping[tuple[str, str], tuple[Row, ...]] = {
             sub=(Subresource("approval", ITEM_VERBS), STATUS),
         ),
         _cluster("clustertrustbundles", "ClusterTrustBundle"),
+        Row("podcertificaterequests", "PodCertificateRequest", sub=(STATUS,)),
     ),
     ("networking.k8s.io", "v1"): (
         _cluster("ingressclasses", "IngressClass"),

@@ -7,6 +7,7 @@ from control_plane.controllers.certificates import (
     CertificateApprover,
     CertificateCleaner,
     CertificateSigner,
+    PodCertificateCleaner,
 )
 from control_plane.controllers.clusterrole_aggregation import ClusterRoleAggregationController
 from control_plane.controllers.controller import Controller
@@ -98,6 +99,7 @@ CONTROLLERS: tuple[type[Controller], ...] = (
     CertificateCleaner,
     BootstrapSigner,
     TokenCleaner,
+    PodCertificateCleaner,
     ServiceAccountTokenController,
     LegacyTokenCleaner,
     IngressClassController,

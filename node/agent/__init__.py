@@ -8,7 +8,7 @@ one pod           pod_worker runs the loop: pod_observer builds a view, pod_stat
                   (restart rules), termination, outcome
 a container's     container_config, environment, env_file, downward, confinement (security context), run_as, qos,
 configuration     dns, hostnames; resize and resizer change it in place
-API objects       objects and references (ConfigMaps and Secrets), tokens; volumes/
+API objects       objects and references (ConfigMaps and Secrets), tokens, pod_certificates; volumes/
 images            image_pulls, image_keeper (garbage collection), image_flags
 probes and hooks  probes, probe_state, settling, handlers, http_get, grpc_health
 pod status        pod_status, pod_phase, pod_conditions, container_status, waiting_events; status_manager and

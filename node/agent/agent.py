@@ -42,6 +42,7 @@ from node.agent.objects import ObjectCache
 from node.agent.parts import Parts
 from node.agent.plugins.hub import Plugins
 from node.agent.plugins.places import Places
+from node.agent.pod_certificates import PodCertificates
 from node.agent.pod_spec import Obj, is_terminal, uid
 from node.agent.server import KubeletServer
 from node.agent.static_pods import StaticPods
@@ -115,6 +116,7 @@ class Agent:
         self._events = EventRecorder(client.named("kubelet", "kubelet"), "kubelet", name)
         self._status = StatusManager(client, lambda pod: self._manager.object_of(pod))
         self._tokens = TokenCache(client, client.clock)
+        self._certificates = PodCertificates(client, client.clock, options.settings.name)
         self._objects = ObjectCache(client, self._object_changed)
         self._keeper = ImageKeeper(
             runtime, client.clock, options.collection, self._image_disk, self._warn_node, self._images_changed
@@ -288,17 +290,22 @@ class Agent:
             build_walls=self._policies.pod_starts,
             runtime_class=lambda name: self._get(gvr.RUNTIME_CLASSES, name),
             node=self._facts,
-            forget_tokens=self._tokens.forget,
+            forget_tokens=self._forget_credentials,
             dns=self._dns_settings,
             memory_bytes=self._measured.memory_bytes,
             devices=self._plugins,
             says_pod_ip=self._network.name == "loopback",
         )
 
+    def _forget_credentials(self, pod_uid: str) -> None:
+        self._tokens.forget(pod_uid)
+        self._certificates.forget(pod_uid)
+
     def _volume_services(self) -> Services:
         return Services(
             read=self._objects.get,
             token=self._tokens.get,
+            certificate=self._certificates.get,
             claim=lambda namespace, name: self._get(gvr.PERSISTENT_VOLUME_CLAIMS, name, namespace),
             persistent_volume=lambda name: self._get(gvr.PERSISTENT_VOLUMES, name),
             node=self._facts,

@@ -183,3 +183,8 @@ def _device_requests(spec: Object) -> None:
                 fill(toleration, {"operator": "Equal"})
             if exact["allocationMode"] == "ExactCount" and not exact.get("count"):
                 exact["count"] = 1
+
+
+@defaults("certificates.k8s.io/v1", "PodCertificateRequest")
+def pod_certificate_request(obj: Object) -> None:
+    struct(obj, "spec").setdefault("maxExpirationSeconds", 24 * 3600)

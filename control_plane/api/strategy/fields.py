@@ -35,6 +35,9 @@ _FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
     "jobs.batch": {"status.successful": ("status", "succeeded")},
     "certificatesigningrequests.certificates.k8s.io": {"spec.signerName": ("spec", "signerName")},
     "clustertrustbundles.certificates.k8s.io": {"spec.signerName": ("spec", "signerName")},
+    "podcertificaterequests.certificates.k8s.io": {
+        f"spec.{name}": ("spec", name) for name in ("nodeName", "podName", "signerName")
+    },
     "resourceslices.resource.k8s.io": {
         "spec.driver": ("spec", "driver"),
         "spec.pool.name": ("spec", "pool", "name"),

@@ -184,7 +184,11 @@ _VOLUME = fields(
                 "name optional path signerName", labelSelector=LABEL_SELECTOR, user=_GATE_IS_OFF
             ),
             downwardAPI=fields(items=_DOWNWARD_ITEMS),
-            podCertificate=_GATE_IS_OFF,
+            podCertificate=fields(
+                "certificateChainPath credentialBundlePath keyPath keyType maxExpirationSeconds "
+                "signerName userAnnotations",
+                user=_GATE_IS_OFF,
+            ),
             serviceAccountToken=fields("audience expirationSeconds path", user=_GATE_IS_OFF),
             **each_of("configMap secret", fields("name optional", items=_ITEMS)),
         ),

@@ -6,7 +6,7 @@ from typing import Any
 
 from control_plane.api import meta
 from control_plane.api.tables.layout import Cells, Object, table
-from control_plane.api.tables.text import NONE, UNSET, age_of, human_duration, name_of
+from control_plane.api.tables.text import NONE, UNSET, age_of, human_duration, labels, name_of
 
 _ADMISSION = "admissionregistration.k8s.io/v1"
 _RBAC = "rbac.authorization.k8s.io/v1"
@@ -90,6 +90,21 @@ def _request_state(obj: Object) -> str:
     if "Failed" in types:
         state += ",Failed"
     return state + (",Issued" if status.get("certificate") else "")
+
+
+@table(
+    "certificates.k8s.io/v1",
+    "podcertificaterequests",
+    "Name, PodName, ServiceAccountName, NodeName, SignerName, State | UnverifiedUserAnnotations",
+)
+def pod_certificate_request(obj: Object, now_s: float) -> Cells:
+    spec, ends = _spec(obj), (obj.get("status") or {}).get("conditions") or ()
+    return [
+        name_of(obj),
+        *(spec.get(key, "") for key in ("podName", "serviceAccountName", "nodeName", "signerName")),
+        ends[0]["type"] if ends else "Pending",
+        labels(spec.get("unverifiedUserAnnotations")),
+    ]
 
 
 @table("certificates.k8s.io/v1", "clustertrustbundles", "Name, SignerName")

@@ -51,6 +51,13 @@ def _projected(source: Source) -> list[File]:
         case "clusterTrustBundle", part:
             name = part.get("name") or part.get("signerName") or ""
             return [File(part.get("path", ""), f"ClusterTrustBundle {quote(name)}")]
+        case "podCertificate", part:
+            kinds = {
+                "credentialBundlePath": "credential bundle",
+                "keyPath": "key",
+                "certificateChainPath": "chain",
+            }
+            return [File(part[key], f"PodCertificate {kind}") for key, kind in kinds.items() if part.get(key)]
     return []
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from control_plane.api import errors, names
 from control_plane.api.quantity import parse_or_zero
-from control_plane.api.validation import claims, volume_sources
+from control_plane.api.validation import claims, pod_certificates, volume_sources
 from control_plane.api.validation.environment import field_reference, resource_reference
 from control_plane.api.validation.mounts import relative_path
 from control_plane.api.validation.registry import Errors, one_of, required_name
@@ -31,7 +31,14 @@ _SOURCES = (
     "projected", "scaleIO", "csi", "ephemeral", "image",
 )  # fmt: skip
 """Where several sources are given, the first in this order counts."""
-_PROJECTIONS = ("secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle")
+_PROJECTIONS = (
+    "secret",
+    "configMap",
+    "downwardAPI",
+    "serviceAccountToken",
+    "clusterTrustBundle",
+    "podCertificate",
+)
 
 
 def volumes(path: str, listed: list[Mapping[str, Any]], sound: dict[str, Any] | None = None) -> Errors:
@@ -162,6 +169,9 @@ def _targets(kind: str, part: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """
     if kind == "clusterTrustBundle":
         yield part.get("path", ""), part.get("path", "")
+    for key in pod_certificates.PATHS:
+        if target := part.get(key):
+            yield target, target
     for item in part.get("items") or ():
         if target := item.get("path"):
             yield target, target if kind == "downwardAPI" else part.get("name", "")
@@ -177,6 +187,10 @@ def _projection(path: str, kind: str, part: Mapping[str, Any], volume_path: str)
             yield from _downward(path, part.get("items") or [])
         case "clusterTrustBundle":
             yield from _trust(path, part)
+        case "podCertificate":
+            yield from pod_certificates.projection(path, part)
+            for key in filter(part.get, pod_certificates.PATHS):
+                yield from _target(f"{path}.{key}", part[key])
         case "serviceAccountToken":
             expiration_s = part.get("expirationSeconds", 3600)
             if expiration_s < _MIN_TOKEN_S:

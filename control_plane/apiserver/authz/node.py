@@ -48,7 +48,8 @@ class NodeAuthorizer:
             ("", "persistentvolumes"): self._get,
             ("resource.k8s.io", "resourceclaims"): self._get,
             ("storage.k8s.io", "volumeattachments"): self._get,
-            ("", "serviceaccounts"): self._create_token,
+            ("", "serviceaccounts"): self._service_account,
+            ("certificates.k8s.io", "podcertificaterequests"): self._certificate_request,
             ("coordination.k8s.io", "leases"): _lease,
             ("storage.k8s.io", "csinodes"): _csi_node,
             ("resource.k8s.io", "resourceslices"): self._resource_slice,
@@ -103,7 +104,20 @@ class NodeAuthorizer:
             return _refuse("can only get/update/patch this type")
         return self._related(node, a)
 
-    def _create_token(self, node: str, a: Attributes) -> Answer:
+    def _certificate_request(self, node: str, a: Attributes) -> Answer:
+        if a.subresource:
+            return _refuse("nodes may not access the status subresource of PodCertificateRequests")
+        if a.verb == "get":
+            return self._related(node, a)
+        if a.verb in ("list", "watch") and not _selects(a.field_selector, "spec.nodeName", node):
+            return _refuse("can only list/watch podcertificaterequests with nodeName field selector")
+        if a.verb in ("create", "list", "watch"):
+            return _ALLOW
+        return _refuse(f"nodes may not {a.verb} podcertificaterequests")
+
+    def _service_account(self, node: str, a: Attributes) -> Answer:
+        if a.verb == "get" and not a.subresource:  # a request for a pod's certificate names its uid
+            return self._related(node, a)
         if a.verb != "create" or not a.name:
             return _refuse("can only create tokens for individual service accounts")
         if a.subresource != "token":
@@ -154,8 +168,9 @@ class NodeAuthorizer:
             case "volumeattachments":
                 found = self._reader.get("storage.k8s.io", "volumeattachments", "", a.name)
                 return found is not None and (found.get("spec") or {}).get("nodeName") == node
-            case "resourceslices":
-                found = self._reader.get("resource.k8s.io", "resourceslices", "", a.name)
+            case "resourceslices" | "podcertificaterequests":
+                namespace = "" if a.resource == "resourceslices" else a.namespace
+                found = self._reader.get(a.group, a.resource, namespace, a.name)
                 return found is not None and (found.get("spec") or {}).get("nodeName") == node
             case "pods":
                 pod = self._reader.get("", "pods", a.namespace, a.name)

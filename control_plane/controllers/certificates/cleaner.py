@@ -1,5 +1,6 @@
 """csrcleaner: requests are deleted an hour after their end, a day after they were made or approved if
-nothing has followed, and when their certificate has run out."""
+nothing has followed, and when their certificate has run out. The request for a pod's certificate goes after
+15 minutes, since its node has kept the answer by then."""
 
 from __future__ import annotations
 
@@ -11,12 +12,13 @@ from cryptography import x509
 from control_plane.api import meta
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
-from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS
+from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, POD_CERTIFICATE_REQUESTS
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller, named
 
 ENDED_S = 3600.0
 PENDING_S = 24 * 3600.0
+_OF_POD_S = 15 * 60.0
 LOOK_AGAIN_S = 3600.0  # the longest time between two checks of a request
 
 
@@ -67,4 +69,30 @@ class CertificateCleaner(Controller):
             return min(wait_s, LOOK_AGAIN_S)
         with missing_is_fine():
             await self.client.delete(CERTIFICATE_SIGNING_REQUESTS, key, uid=meta.uid_of(request))
+        return None
+
+
+class PodCertificateCleaner(Controller):
+    name = "podcertificaterequest-cleaner"
+    account = "podcertificaterequestcleaner"
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.requests = self.informer(POD_CERTIFICATE_REQUESTS, optional=True)
+        self.reconcile_each(self.requests)
+
+    async def reconcile(self, key: str) -> float | None:
+        request = named(self.requests, key)
+        if request is None or meta.is_deleting(request):
+            return None
+        made_s = meta.parse_time(meta.metadata(request).get("creationTimestamp")) or 0.0
+        if (wait_s := made_s + _OF_POD_S - self.context.now()) > 0:
+            return wait_s
+        with missing_is_fine():
+            await self.client.delete(
+                POD_CERTIFICATE_REQUESTS,
+                meta.name_of(request),
+                meta.namespace_of(request),
+                uid=meta.uid_of(request),
+            )
         return None

@@ -14,8 +14,10 @@ from typing import Protocol
 
 from control_plane.client.gvr import GVR
 from node.agent.downward import NodeFacts
+from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
 from node.agent.plugins.storage import StorageDrivers
+from node.agent.pod_certificates import Credential
 from node.agent.pod_spec import Obj
 from node.agent.references import Ref
 from node.agent.tokens import Token
@@ -28,6 +30,10 @@ async def _nothing(_kind: GVR, _name: str, _namespace: str) -> Obj | None:
 
 async def _none(_kind: GVR) -> list[Obj]:
     return []
+
+
+async def _no_certificate(_pod: Obj, _place: tuple[str, int], _source: Obj) -> Credential:
+    raise VolumeError("this node asks for no certificates")
 
 
 async def kept_by_nobody(_path: Path) -> None: ...
@@ -55,6 +61,7 @@ class Services:
     netns_path: Callable[[], str | None] = lambda: None  # of the node; None: it has the machine's network
     host_mounts: Sequence[HostMount] = ()
     local_directory: Callable[[Obj], Awaitable[Path | None]] | None = None  # as LocalVolumes.directory
+    certificate: Callable[[Obj, tuple[str, int], Obj], Awaitable[Credential]] = _no_certificate
 
 
 @dataclass(frozen=True, slots=True)

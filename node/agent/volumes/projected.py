@@ -25,13 +25,16 @@ class ProjectedVolume:
         mode = payload.mode_of(request.source.get("defaultMode"))
         files: Payload = {}
         renew_at_s: float | None = None
-        for source in request.source.get("sources") or []:
+        for index, source in enumerate(request.source.get("sources") or []):
             if "serviceAccountToken" in source:
                 part, due_s = await _token(request, source["serviceAccountToken"], mode)
                 renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
             elif "clusterTrustBundle" in source:
                 part = await trust_bundle.files(request.services, source["clusterTrustBundle"], mode)
                 due_s = request.services.now_s() + trust_bundle.RENEW_AFTER_S
+                renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
+            elif "podCertificate" in source:
+                part, due_s = await _certificate(request, index, source["podCertificate"], mode)
                 renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
             else:
                 part = await _part(request, source, mode)
@@ -58,10 +61,31 @@ async def _token(request: Request, source: dict[str, object], mode: int) -> tupl
     life_s = int(str(source.get("expirationSeconds") or DEFAULT_LIFE_S))
     token = await request.services.token(request.pod, audience, life_s)
     path = payload.clean(str(source["path"]))
+    return {path: _secret_file(request, token.value.encode(), mode)}, token.renew_at_s
+
+
+async def _certificate(
+    request: Request, index: int, source: dict[str, str], mode: int
+) -> tuple[Payload, float]:
+    issued = await request.services.certificate(request.pod, (request.volume["name"], index), source)
+    contents = {
+        "credentialBundlePath": issued.key + issued.chain,
+        "keyPath": issued.key,
+        "certificateChainPath": issued.chain,
+    }
+    files = {
+        payload.clean(source[key]): _secret_file(request, content, mode)
+        for key, content in contents.items()
+        if source.get(key)
+    }
+    return files, issued.renew_at_s
+
+
+def _secret_file(request: Request, content: bytes, mode: int) -> File:
+    """Return a file that only the pod's user and group may read, if either is known."""
     user = ownership.user_of(request.pod)
-    if user is not None or ownership.group_of(request.pod) is not None:
-        mode = TOKEN_MODE
-    return {path: File(token.value.encode(), mode, user)}, token.renew_at_s
+    is_known = user is not None or ownership.group_of(request.pod) is not None
+    return File(content, TOKEN_MODE if is_known else mode, user)
 
 
 PLUGIN = ProjectedVolume()

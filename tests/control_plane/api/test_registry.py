@@ -46,7 +46,7 @@ def _is_info(statement: ast.stmt) -> bool:
     return isinstance(statement, ast.Assign) and getattr(statement.targets[0], "id", "") == "_api_info"
 
 
-GATED = {("csinodes", "status"), ("podcertificaterequests", ""), ("podcertificaterequests", "status")}
+GATED = {("csinodes", "status")}
 
 
 def test_everything_published_and_stable_is_served_alike() -> None:

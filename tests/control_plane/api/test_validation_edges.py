@@ -459,7 +459,7 @@ def test_formats(name: str, good: list[str], bad: list[str]) -> None:
         (34, "deviceclasses resourceclaims resourceclaimtemplates resourceslices volumeattributesclasses"),
         (35, ""),
         (36, "mutatingadmissionpolicies mutatingadmissionpolicybindings"),
-        (37, "clustertrustbundles devicetaintrules storageversionmigrations"),
+        (37, "clustertrustbundles devicetaintrules podcertificaterequests storageversionmigrations"),
     ],
 )
 def test_what_each_release_of_kubernetes_made_stable(minor: int, new: str) -> None:

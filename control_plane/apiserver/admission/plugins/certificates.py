@@ -11,6 +11,7 @@ import base64
 
 from cryptography import x509
 
+from control_plane.api import errors
 from control_plane.apiserver.admission.interface import AdmissionRequest, Object, Operation
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden, is_resource
 from control_plane.apiserver.authn.user import PRIVILEGED_GROUP, UserInfo
@@ -19,6 +20,7 @@ from control_plane.apiserver.authz.interface import Attributes, Authorizer, Deci
 GROUP = "certificates.k8s.io"
 RESOURCE = "certificatesigningrequests"
 BUNDLES = "clustertrustbundles"
+_OF_PODS = "podcertificaterequests"
 _WRITES = (Operation.CREATE, Operation.UPDATE)
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 
@@ -39,12 +41,14 @@ class CertificateApproval(Plugin):
 
 class CertificateSigning(Plugin):
     name = "CertificateSigning"
-    concerns = frozenset({(GROUP, RESOURCE)})
+    concerns = frozenset({(GROUP, RESOURCE), (GROUP, _OF_PODS)})
 
     def __init__(self, dependencies: Dependencies) -> None:
         self._authorizer = dependencies.authorizer
 
     async def validate(self, request: AdmissionRequest) -> None:
+        if is_resource(request, GROUP, _OF_PODS, "status"):
+            await self._check_for_pod(request)
         if request.operation is not Operation.UPDATE or not is_resource(request, GROUP, RESOURCE, "status"):
             return
         new, old = (((o or {}).get("status") or {}) for o in (request.object, request.old_object))
@@ -53,6 +57,15 @@ class CertificateSigning(Plugin):
         signer = _signer(request.old_object)
         if not await _may(self._authorizer, request.user, "sign", signer):
             raise forbidden(request, f'user not permitted to sign requests with signerName "{signer}"')
+
+    async def _check_for_pod(self, request: AdmissionRequest) -> None:
+        new, old = ((each or {}).get("status") or {} for each in (request.object, request.old_object))
+        signer = _signer(request.old_object)
+        if new != old and not await _may(self._authorizer, request.user, "sign", signer):
+            why = f'User "{request.user.name}" is not permitted to "sign" for signer "{signer}"'
+            raise errors.invalid(
+                GROUP, "PodCertificateRequest", request.name, [errors.forbidden_field("spec.signerName", why)]
+            )
 
 
 class ClusterTrustBundleAttest(Plugin):

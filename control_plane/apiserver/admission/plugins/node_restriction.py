@@ -50,6 +50,7 @@ class NodeRestriction(Plugin):
             ("", "nodes"): self._nodes,
             ("", "persistentvolumeclaims"): _claim,
             ("", "serviceaccounts"): self._service_account,
+            ("certificates.k8s.io", "podcertificaterequests"): self._certificate_request,
             ("coordination.k8s.io", "leases"): _lease,
             ("storage.k8s.io", "csinodes"): _csi_node,
             ("resource.k8s.io", "resourceslices"): _resource_slice,
@@ -123,7 +124,8 @@ class NodeRestriction(Plugin):
             ("a service account", [spec["serviceAccountName"]] if spec.get("serviceAccountName") else []),
             ("secrets", pod_references.secrets(spec)),
             ("configmaps", pod_references.config_maps(spec)),
-            ("clustertrustbundles", _trust_bundles(spec)),
+            ("clustertrustbundles", _projected(spec, "clusterTrustBundle")),
+            ("podcertificates", _projected(spec, "podCertificate")),
             ("persistentvolumeclaims", pod_references.claims(pod)),
             ("resourceclaims", spec.get("resourceClaims") or ()),
         )
@@ -154,6 +156,36 @@ class NodeRestriction(Plugin):
             raise forbidden(
                 request, f"node {node} UID mismatch: expected {owner.get('uid')} got {meta.uid_of(known)}"
             )
+
+    def _certificate_request(self, node: str, request: AdmissionRequest) -> None:
+        """Let a node ask only for a certificate that one of its pods mounts, in that pod's true name."""
+        if request.operation is not Operation.CREATE or request.subresource:
+            raise forbidden(request, f'node "{node}" can only create PodCertificateRequests')
+        spec = (request.object or {}).get("spec") or {}
+        pod = self._reader.get("", "pods", request.namespace, spec.get("podName", "")) or {}
+        if meta.nested(
+            pod, "spec", "nodeName"
+        ) != node or pod_references.MIRROR_ANNOTATION in meta.annotations(pod):
+            raise forbidden(request, f'pod "{spec.get("podName", "")}" is no pod of the API on node "{node}"')
+        account = pod["spec"].get("serviceAccountName", "")
+        known = {
+            "nodeName": node,
+            "nodeUID": meta.uid_of(self._reader.get("", "nodes", "", node) or {}),
+            "podUID": meta.uid_of(pod),
+            "serviceAccountName": account,
+            "serviceAccountUID": meta.uid_of(
+                self._reader.get("", "serviceaccounts", request.namespace, account) or {}
+            ),
+        }
+        for key, value in known.items():
+            if not value or spec.get(key) != value:
+                raise forbidden(
+                    request, f'spec.{key} is "{spec.get(key, "")}", and the running pod has "{value}"'
+                )
+        signer = spec.get("signerName", "")
+        if signer not in (each.get("signerName") for each in _projected(pod["spec"], "podCertificate")):
+            why = f'pod "{meta.key_of(pod)}" does not mount a podCertificate projected volume for signer "{signer}"'
+            raise forbidden(request, why)
 
     def _service_account(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource != "token":
@@ -277,13 +309,14 @@ def _within(domain: str, parents: Iterable[str]) -> bool:
     return any(domain == parent or domain.endswith("." + parent) for parent in parents)
 
 
-def _trust_bundles(spec: Object) -> list[Any]:
+def _projected(spec: Object, kind: str) -> list[Any]:
+    """Return the sources of one kind in a pod's projected volumes."""
     sources = [
         source
         for volume in spec.get("volumes") or ()
         for source in (volume.get("projected") or {}).get("sources") or ()
     ]
-    return [source for source in sources if "clusterTrustBundle" in source]
+    return [source[kind] for source in sources if kind in source]
 
 
 def _claim(node: str, request: AdmissionRequest) -> None:

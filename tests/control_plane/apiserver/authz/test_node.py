@@ -84,7 +84,9 @@ UNRELATED = "no relationship found between node 'n1' and this object"
         ("patch", "persistentvolumeclaims/status", "claim", None),
         ("create", "serviceaccounts/token", "robot", None),
         ("create", "serviceaccounts/token", "other", UNRELATED),
-        ("get", "serviceaccounts", "robot", "can only create tokens for individual service accounts"),
+        ("get", "serviceaccounts", "robot", None),
+        ("get", "serviceaccounts", "other", UNRELATED),
+        ("update", "serviceaccounts", "robot", "can only create tokens for individual service accounts"),
         ("get", "pods", "ours", None),
         ("get", "pods", "theirs", UNRELATED),
         ("list", "pods", "", "can only list/watch pods with spec.nodeName field selector"),
@@ -154,3 +156,26 @@ async def test_a_pod_of_which_the_node_has_heard_from_a_quicker_server() -> None
 async def test_other(attributes: Attributes, allowed: bool) -> None:
     decision, _ = await NodeAuthorizer(reader(), node_rules()).authorize(attributes)
     assert (decision is Decision.ALLOW) is allowed
+
+
+@pytest.mark.parametrize(
+    ("verb", "subresource", "name", "selector", "is_allowed"),
+    [
+        ("create", "", "", "", True),
+        ("get", "", "ours", "", True),
+        ("get", "", "theirs", "", False),
+        ("watch", "", "", "spec.nodeName=n1", True),
+        ("list", "", "", "spec.nodeName=n2", False),
+        ("delete", "", "ours", "", False),
+        ("get", "status", "ours", "", False),
+    ],
+)
+async def test_requests_for_certificates_of_pods(
+    verb: str, subresource: str, name: str, selector: str, is_allowed: bool
+) -> None:
+    found, group, resource = reader(), "certificates.k8s.io", "podcertificaterequests"
+    for each, node in (("ours", "n1"), ("theirs", "n2")):
+        found.add(resource, obj(each, "ns", spec={"nodeName": node}), group=group)
+    asked = Attributes(NODE, verb, group, "v1", resource, subresource, "ns", name, field_selector=selector)
+    decision, _ = await NodeAuthorizer(found, node_rules()).authorize(asked)
+    assert (decision is Decision.ALLOW) == is_allowed

@@ -109,7 +109,7 @@ async def allowed(what: str, key: str, selector: str = "") -> str:
         ("volumeattachments", "gone", "", "", ""),
         ("serviceaccounts/token", "ns/{}", "", "create", ""),
         ("serviceaccounts/token", "ns/", "metadata.name={}", "", ""),
-        ("serviceaccounts", "ns/{}", "", "", ""),
+        ("serviceaccounts", "ns/{}", "", "get", ""),
         ("serviceaccounts/zone", "ns/{}", "", "", ""),
         ("leases", "kube-node-lease/{}", "", f"get {WRITES} delete", "create"),
         ("leases", "default/{}", "", "", ""),

@@ -41,6 +41,7 @@ PLACES = """
     cronjobs.batch                                  /registry/cronjobs/ns/a
     jobs.batch                                      /registry/jobs/ns/a
     certificatesigningrequests.certificates.k8s.io  /registry/certificatesigningrequests/a
+    podcertificaterequests.certificates.k8s.io      /registry/podcertificaterequests/ns/a
     clustertrustbundles.certificates.k8s.io         /registry/clustertrustbundles/a
     leases.coordination.k8s.io                      /registry/leases/ns/a
     endpointslices.discovery.k8s.io                 /registry/endpointslices/ns/a

@@ -1,0 +1,102 @@
+"""A node asks an API server for a pod's certificate, and a signer answers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+
+from certs.kubeconfig import KubeConfig
+from control_plane.client.client import Client
+from node.agent.errors import VolumeError
+from node.agent.pod_certificates import PodCertificates
+from node.agent.volumes import projected
+from node.agent.volumes.interface import Request, Volume
+from tests.control_plane.api.test_pod_certificates import SOURCE, ended, issued
+from tests.control_plane.apiserver.admission.test_pod_certificates import REQUESTS, add_pod
+from tests.control_plane.apiserver.local import Local
+
+Object = dict[str, Any]
+
+
+@dataclass
+class Node:
+    api: Local
+    pod: Object
+    certificates: PodCertificates
+    directory: Path
+
+    def set_up(self, **source: Any) -> Volume:
+        sources = [{"podCertificate": SOURCE | {"keyPath": "key", "certificateChainPath": "chain"} | source}]
+        services: Any = SimpleNamespace(certificate=self.certificates.get)
+        volume = {"name": "v", "projected": {"sources": sources}}
+        return self.api.run(projected.PLUGIN.set_up(Request(self.pod, volume, self.directory, services)))
+
+    def waiting(self, **source: Any) -> Object:
+        """Let the first mount fail, and return its request."""
+        with pytest.raises(VolumeError, match="waits for the signer"):
+            self.set_up(**source)
+        return self.open_request()
+
+    def open_request(self) -> Object:
+        (found,) = [each for each in self.api.get(REQUESTS)["items"] if not each["status"]]
+        return found
+
+    def answer(self, request: Object, status: Object | None = None) -> None:
+        status = status or issued(request["spec"], self.api.now_s)
+        self.api.patch(f"{REQUESTS}/{request['metadata']['name']}/status", {"status": status})
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[Node]:
+    with Local(tmp_path) as api:
+        files = ((api.pki / name).read_bytes() for name in ("ca.crt", "node-1.crt", "node-1.key"))
+        client = Client(KubeConfig(f"https://127.0.0.1:{api.port}", *files))
+        api.run(client.__aenter__())
+        yield Node(api, add_pod(api), PodCertificates(client, client.clock, "node-1"), tmp_path / "volume")
+        api.run(client.__aexit__(None, None, None))
+
+
+@pytest.mark.parametrize("key_type", ["ED25519", "ECDSAP384", "RSA3072"])
+def test_the_volume_has_the_key_and_its_certificate(node: Node, key_type: str) -> None:
+    node.answer(node.waiting(keyType=key_type))
+    node.set_up()
+    key, chain, both = ((node.directory / name).read_bytes() for name in ("key", "chain", "p"))
+    public = serialization.load_pem_private_key(key, None).public_key()
+    assert (x509.load_pem_x509_certificate(chain).public_key(), both) == (public, key + chain)
+
+
+def test_the_old_certificate_stays_until_the_new_one_is_issued(node: Node) -> None:
+    node.answer(node.waiting())
+    due_s, first = node.set_up().renew_at_s, (node.directory / "p").read_bytes()
+    assert (node.set_up().renew_at_s, len(node.api.get(REQUESTS)["items"])) == (due_s, 1)
+    node.api.wait(due_s - node.api.now_s + 1)
+    assert node.set_up().renew_at_s < node.api.now_s + 60
+    assert (node.directory / "p").read_bytes() == first
+    node.answer(node.open_request())
+    node.set_up()
+    assert (node.directory / "p").read_bytes() != first
+
+
+def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
+    node.answer(node.waiting(), ended("Denied"))
+    for _ in range(2):
+        with pytest.raises(VolumeError, match="Denied, Because"):
+            node.set_up()
+        node.api.request("DELETE", REQUESTS)
+    node.certificates.forget(node.pod["metadata"]["uid"])
+    node.waiting()
+
+
+def test_a_request_that_was_deleted_is_made_again(node: Node) -> None:
+    node.waiting()
+    node.api.request("DELETE", REQUESTS)
+    with pytest.raises(VolumeError, match="was deleted"):
+        node.set_up()
+    node.waiting()
