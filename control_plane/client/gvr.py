@@ -107,6 +107,7 @@ RESOURCE_CLAIMS = GVR("resource.k8s.io", "v1", "resourceclaims")
 RESOURCE_CLAIM_TEMPLATES = GVR("resource.k8s.io", "v1", "resourceclaimtemplates")
 RESOURCE_SLICES = GVR("resource.k8s.io", "v1", "resourceslices", namespaced=False)
 DEVICE_CLASSES = GVR("resource.k8s.io", "v1", "deviceclasses", namespaced=False)
+CLUSTER_TRUST_BUNDLES = GVR("certificates.k8s.io", "v1", "clustertrustbundles", namespaced=False)
 POD_CERTIFICATE_REQUESTS = GVR("certificates.k8s.io", "v1", "podcertificaterequests")
 DEVICE_TAINT_RULES = GVR("resource.k8s.io", "v1", "devicetaintrules", namespaced=False)
 STORAGE_VERSION_MIGRATIONS = GVR(

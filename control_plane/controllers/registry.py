@@ -8,6 +8,7 @@ from control_plane.controllers.certificates import (
     CertificateCleaner,
     CertificateSigner,
     PodCertificateCleaner,
+    TrustBundlePublisher,
 )
 from control_plane.controllers.clusterrole_aggregation import ClusterRoleAggregationController
 from control_plane.controllers.controller import Controller
@@ -58,6 +59,7 @@ from control_plane.controllers.volumes import (
 CONTROLLERS: tuple[type[Controller], ...] = (
     ServiceAccountController,
     RootCAPublisher,
+    TrustBundlePublisher,
     NamespaceController,
     NodeLifecycleController,
     TaintEvictionController,

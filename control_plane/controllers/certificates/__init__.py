@@ -5,10 +5,18 @@ signing.py   from a request to its certificate (pure but for the key)
 approver.py  csrapproving: node agents' client certificates
 signer.py    csrsigning: the four built-in signers
 cleaner.py   csrcleaner, and the cleaner of PodCertificateRequests
+trust_bundle.py  the API servers' CA as a ClusterTrustBundle
 """
 
 from control_plane.controllers.certificates.approver import CertificateApprover
 from control_plane.controllers.certificates.cleaner import CertificateCleaner, PodCertificateCleaner
 from control_plane.controllers.certificates.signer import CertificateSigner
+from control_plane.controllers.certificates.trust_bundle import TrustBundlePublisher
 
-__all__ = ["CertificateApprover", "CertificateCleaner", "CertificateSigner", "PodCertificateCleaner"]
+__all__ = [
+    "CertificateApprover",
+    "CertificateCleaner",
+    "CertificateSigner",
+    "PodCertificateCleaner",
+    "TrustBundlePublisher",
+]

@@ -10,14 +10,14 @@ import ssl
 from control_plane.api import pem, selectors
 from control_plane.api.errors import StatusError
 from control_plane.client.errors import ClientError
-from control_plane.client.gvr import GVR
+from control_plane.client.gvr import CLUSTER_TRUST_BUNDLES
 from node.agent.errors import VolumeError
 from node.agent.pod_spec import Obj
 from node.agent.volumes import payload
 from node.agent.volumes.interface import Services
 from node.agent.volumes.payload import File, Payload
 
-BUNDLES = GVR("certificates.k8s.io", "v1", "clustertrustbundles", namespaced=False)
+BUNDLES = CLUSTER_TRUST_BUNDLES
 RENEW_AFTER_S = 60.0
 
 
