@@ -3,7 +3,8 @@ now: in the newest version, encrypted with the newest key.
 
 A StorageVersionMigration names the resource. Each object gets a patch that changes nothing, with its uid and
 resourceVersion: who has changed it meanwhile has written it again already. What was done is not noted, since doing
-it again does no harm.
+it again does no harm. A definition of custom resources shows the migration in its condition StorageMigrating, and
+afterwards lists only its storage version as stored, so that the old version can be removed.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from typing import ClassVar
 from control_plane.api import meta
 from control_plane.api.errors import StatusError, is_conflict, is_gone, is_not_found
 from control_plane.api.meta import Object
-from control_plane.client.gvr import STORAGE_VERSION_MIGRATIONS
+from control_plane.client.gvr import CUSTOM_RESOURCE_DEFINITIONS, STORAGE_VERSION_MIGRATIONS
 from control_plane.controllers.context import Context
 from control_plane.controllers.controller import Controller
 from control_plane.controllers.discovery import Served, served_resources
@@ -22,6 +23,7 @@ from control_plane.controllers.discovery import Served, served_resources
 PAGE = 500
 WRITES_AT_ONCE = 16
 RUNNING, SUCCEEDED, FAILED = "Running", "Succeeded", "Failed"
+_MIGRATING, _DONE = "StorageMigrating", "MigrationSucceeded"
 
 
 def is_over(migration: Object) -> bool:
@@ -79,15 +81,66 @@ class StorageVersionMigrator(Controller):
             return None
         if not meta.condition_is_true(migration, RUNNING):
             migration = await self._write(migration, RUNNING, "StorageVersionMigrationInProgress", "")
+        definition = await self._definition(served)
+        if definition is not None:
+            await self._tell(definition, "MigrationRunning", f"Migration {key} is running")
         try:
             await self._migrate(served)
         except StatusError as error:
             if error.code >= 500 or is_conflict(error) or is_gone(error):
                 raise  # the migration starts again from the beginning
+            if definition is not None:
+                await self._tell(definition, "MigrationFailed", "The migration has failed")
             await self._write(migration, FAILED, "StorageVersionMigrationFailed", str(error))
             return None
+        if definition is not None:
+            await self._tell(definition, _DONE, "The migration has succeeded")
         await self._write(migration, SUCCEEDED, "StorageVersionMigrationSucceeded", "")
         return None
+
+    async def _definition(self, served: Served) -> Object | None:
+        """Fetch the definition of a custom resource; None for any other."""
+        if "." not in served.gvr.group:
+            return None
+        return await self.client.find(
+            CUSTOM_RESOURCE_DEFINITIONS, f"{served.gvr.resource}.{served.gvr.group}"
+        )
+
+    async def _tell(self, at_start: Object, reason: str, message: str) -> None:
+        """Set a definition's condition, and after a success its stored versions, unless it has changed since."""
+        now = await self.client.find(CUSTOM_RESOURCE_DEFINITIONS, meta.name_of(at_start))
+        if now is None:
+            return
+        status: Object = {}
+        generation = now["metadata"]["generation"]
+        if reason == _DONE and (meta.uid_of(now), generation) == (
+            meta.uid_of(at_start),
+            at_start["metadata"]["generation"],
+        ):
+            status["storedVersions"] = [
+                each["name"] for each in now["spec"]["versions"] if each.get("storage")
+            ]
+            message += " and the stored versions have been updated"
+        elif reason == _DONE:
+            message += " but the stored versions have not been updated due to a generation mismatch"
+        made = {
+            "type": _MIGRATING,
+            "status": str(reason == "MigrationRunning"),
+            "reason": reason,
+            "message": message,
+            "lastTransitionTime": meta.rfc3339(self.context.now()),
+            "observedGeneration": generation,
+        }
+        others = [
+            each
+            for each in meta.nested(now, "status", "conditions", default=())
+            if each["type"] != _MIGRATING
+        ]
+        patch = {
+            "metadata": {"resourceVersion": meta.resource_version_of(now)},
+            "status": {**status, "conditions": [*others, made]},
+        }
+        await self.client.patch(CUSTOM_RESOURCE_DEFINITIONS, meta.name_of(now), patch, subresource="status")
 
     async def _latest(self, name: str) -> Object | None:
         """Fetch a migration from the API.

@@ -107,6 +107,15 @@ def pod_certificate_request(obj: Object, now_s: float) -> Cells:
     ]
 
 
+@table("storagemigration.k8s.io/v1", "storageversionmigrations", "Name, Resource, Status")
+def storage_version_migration(obj: Object, now_s: float) -> Cells:
+    wanted, conditions = _spec(obj).get("resource") or {}, (obj.get("status") or {}).get("conditions") or ()
+    holding = [each["type"] for each in conditions if each.get("status") == "True"]
+    states = [each for each in holding if each in ("Running", "Succeeded", "Failed")]
+    resource = ".".join(filter(None, (wanted.get("resource"), wanted.get("group"))))
+    return [name_of(obj), resource, states[-1] if states else "Unknown"]
+
+
 @table("certificates.k8s.io/v1", "clustertrustbundles", "Name, SignerName")
 def cluster_trust_bundle(obj: Object, now_s: float) -> Cells:
     return [name_of(obj), _spec(obj).get("signerName") or NONE]

@@ -142,6 +142,7 @@ CONTROLLER_ROLES: dict[str, tuple[str, ...]] = {
         "patch update | core | pods/status",
         f"delete {READ} | core | pods",
         f"{READ} | networking.k8s.io | clustercidrs",
+        f"{READ} | coordination.k8s.io | leases",
         EVENTS,
     ),
     "persistent-volume-binder": (
@@ -278,6 +279,8 @@ CONTROLLER_ROLES: dict[str, tuple[str, ...]] = {
     ),
     "storage-version-migrator-controller": (
         "create list patch | * | *",
+        "get | apiextensions.k8s.io | customresourcedefinitions",
+        "patch | apiextensions.k8s.io | customresourcedefinitions/status",
         f"{READ} | storagemigration.k8s.io | storageversionmigrations",
         "update | storagemigration.k8s.io | storageversionmigrations/status",
     ),
