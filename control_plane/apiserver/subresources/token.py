@@ -27,6 +27,10 @@ async def create(ctx: Context) -> Response:
     account, _ = await write.current_object(ctx)
     if account is None:
         raise not_found(ctx)
+    if attestations := meta.nested(wanted, "spec", "attestations"):  # their gate is off
+        why = "attestations may only be specified with a webhook bound object reference"
+        problem = errors.invalid_value("spec.attestations", attestations, why)
+        raise errors.invalid("authentication.k8s.io", "TokenRequest", ctx.info.name, [problem])
     uid = meta.uid_of(account.object)
     if (asked := meta.uid_of(wanted)) and asked != uid:
         why = f"the UID in the token request ({asked}) does not match the UID of the service account ({uid})"

@@ -114,3 +114,12 @@ def test_a_taint_rule_is_replaced_only_with_its_version(tmp_path: Path) -> None:
         api.create("/apis/resource.k8s.io/v1/devicetaintrules", rule)
         paths = [f"/apis/resource.k8s.io/{each}/devicetaintrules/r" for each in ("v1", "v1beta2")]
         assert [api.request("PUT", each, rule).status for each in paths] == [422, 200]
+
+
+def test_a_token_with_attestations_is_refused(api) -> None:
+    accounts = "/api/v1/namespaces/default/serviceaccounts"
+    api.create(accounts, {"metadata": {"name": "attested"}})
+    assert (
+        api.request("POST", f"{accounts}/attested/token", {"spec": {"attestations": {"a": ["b"]}}}).status
+        == 422
+    )
