@@ -112,20 +112,20 @@ def test_the_tag_of_kinds_image_names_the_version(
 
 
 @pytest.mark.parametrize(
-    ("release", "told"),
+    ("release", "given"),
     [("1.33", ["--node-flag=--emulated-version=1.33"]), ("1.36", []), ("1.37", ["--kubernetes-minor=37"])],
 )
 def test_joined_machines_get_no_flag_that_their_earlier_balsa_would_refuse(
-    release: str, told: list[str]
+    release: str, given: list[str]
 ) -> None:
     spec = spec_file.create(kubernetes_version=release, listen="192.0.2.1")
     agent = next(
         each for each in plan.preview(spec, Home(Path("/state"))) if each.component == "machine-agent"
     )
-    assert [each for each in agent.argv if releases.FLAG in each or "minor" in each] == told
+    assert [each for each in agent.argv if releases.FLAG in each or "minor" in each] == given
 
 
 def test_the_gates_reach_the_controllers() -> None:
     processes = plan.preview(spec_file.create(feature_gates="HPAScaleToZero=false"), Home(Path("/state")))
-    told = {each.component for each in processes if "--feature-gates=HPAScaleToZero=false" in each.argv}
-    assert told == {"apiserver", "controller-manager"}
+    given = {each.component for each in processes if "--feature-gates=HPAScaleToZero=false" in each.argv}
+    assert given == {"apiserver", "controller-manager"}

@@ -9,7 +9,6 @@ from contextlib import ExitStack
 import pytest
 
 from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.apiserver.recorded import COMPARED
 from tests.peers.api.sides import FLAGS, Kubernetes, Sides
 
 
@@ -20,5 +19,5 @@ def sides(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
             pytest.skip(f"{program} is not installed")
     with ExitStack() as stack:
         real = stack.enter_context(Kubernetes(tmp_path_factory.mktemp("kubernetes"), *FLAGS, store="etcd"))
-        ours = stack.enter_context(Harness(tmp_path_factory.mktemp("balsa"), *FLAGS, COMPARED, store="balsa"))
+        ours = stack.enter_context(Harness(tmp_path_factory.mktemp("balsa"), *FLAGS, store="balsa"))
         yield Sides(real, ours)

@@ -11,11 +11,13 @@ from typing import NamedTuple
 
 from tests.conformance.client import Client
 from tests.control_plane.apiserver.harness import Harness, stop
+from tests.control_plane.apiserver.recorded import COMPARED
 
 FLAGS = (
     "--authorization-mode=Node,RBAC",
     "--service-cluster-ip-range=10.96.0.0/16",
     "--allow-privileged=true",
+    COMPARED,  # for Balsa alone
 )
 
 
@@ -30,7 +32,7 @@ class Kubernetes(Harness):
     def _spawn(self, name: str, argv: list[str]) -> subprocess.Popen[bytes]:
         if name == "apiserver":
             issuer = "--service-account-issuer=https://kubernetes.default.svc.cluster.local"
-            flags = [each for each in argv if each.startswith("--")]
+            flags = [each for each in argv if each.startswith("--") and each != COMPARED]
             argv = ["kube-apiserver", *flags, issuer, "--endpoint-reconciler-type=none"]
         return super()._spawn(name, argv)
 
@@ -48,6 +50,8 @@ def controller_manager(side: Harness) -> AbstractContextManager[None]:
     if isinstance(side, Kubernetes):
         flags += [f"--flex-volume-plugin-dir={side.directory}/plugins", "--pvclaimbinder-sync-period=2s"]
         flags += ["--kube-api-qps=200", "--kube-api-burst=400", "--resource-quota-sync-period=10s"]
+    elif not os.environ.get("BALSA_TEST_CHECKOUT"):  # an earlier one may lack the flag
+        flags.append(COMPARED)
     return _component(side, "controller-manager", flags)
 
 

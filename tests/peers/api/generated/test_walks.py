@@ -34,7 +34,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
             pytest.skip(f"{program} is not installed")
     with (
         Kubernetes(tmp_path_factory.mktemp("kubernetes"), *FLAGS, OPEN_GATES, store="etcd") as real,
-        Harness(tmp_path_factory.mktemp("balsa"), *FLAGS, recorded.COMPARED, store="balsa") as ours,
+        Harness(tmp_path_factory.mktemp("balsa"), *FLAGS, store="balsa") as ours,
     ):
         yield Sides(real, ours)
 
