@@ -127,7 +127,7 @@ mutants: .venv/.dev ## measure how many random mutants the quick tests kill (ARG
 pictures: .venv/.dev ## take the pictures of the docs again; needs Chromium and pngquant
 	@$(BIN)/python -m tests.cluster.dashboard.pictures
 
-kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a later Kubernetes adds (ARGS=1.37.2)
+kubernetes-api: .venv/.dev ## derive the protobuf table with Go, or list what a later Kubernetes adds (ARGS=1.38.0)
 	@$(BIN)/python -m tests.kubernetes_api $(ARGS)
 
 format: .venv/.dev ## format the code

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from control_plane.api import version
+from control_plane.api import feature_gates, version
 from tests.kubernetes_api import __main__ as tool
 from tests.kubernetes_api import modules, news, table
 
@@ -130,4 +130,4 @@ def test_the_docs_name_all_that_is_missing() -> None:
     classified = yaml.safe_load(tool.CLASSIFIED.read_text()).values()
     assert {state for each in classified for state in each} <= set(news.STATES)
     missing = [name.rpartition(".")[2] for each in classified for name in each.get("missing", ())]
-    assert [name for name in missing if f"{name}`" not in docs] == []
+    assert [name for name in (*missing, *feature_gates.MISSING) if f"{name}`" not in docs] == []
