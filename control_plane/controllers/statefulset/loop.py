@@ -193,7 +193,7 @@ class StatefulSetController(Controller):
     @contextmanager
     def _reporting_update(self, stateful_set: Object, pod: Object) -> Iterator[None]:
         """Record an event that says how the update of a pod went."""
-        what = f"Update Pod {meta.name_of(pod)} in StatefulSet {meta.name_of(stateful_set)}"
+        what = _update_of(stateful_set, pod)
         try:
             yield
         except StatusError as error:
@@ -210,7 +210,8 @@ class StatefulSetController(Controller):
             number = identity.ordinal(stateful_set, pod)
             if number is None:
                 continue
-            if pod.get("status", {}).get("phase") == "Pending" and not meta.is_deleting(pod):
+            is_pending = meta.nested(pod, "status", "phase") == "Pending"
+            if is_pending and not meta.is_deleting(pod):
                 await self._ensure_claims(stateful_set, number)
             for made in identity.make_claims(stateful_set, number):
                 claim = self.claims.get(meta.namespace_of(made), meta.name_of(made))
@@ -223,6 +224,13 @@ class StatefulSetController(Controller):
                 if changed is not None:
                     self._report_contest(changed, stateful_set, pod)
                     await self.client.update(PERSISTENT_VOLUME_CLAIMS, changed)
+                    if number in identity.ordinals(stateful_set) and not is_pending:
+                        self.record(
+                            stateful_set,
+                            NORMAL,
+                            "SuccessfulUpdate",
+                            f"{_update_of(stateful_set, pod)} successful",
+                        )
 
     async def _ensure_claims(self, stateful_set: Object, number: int, is_new: bool = False) -> None:
         """Create the claims that an ordinal lacks. `is_new` says that its pod is yet to be made."""
@@ -270,6 +278,10 @@ class StatefulSetController(Controller):
         """
         for stateful_set in self.sets.by_index(_BY_CLAIM_PREFIX, meta.key_of(claim).rpartition("-")[0]):
             self.enqueue(stateful_set)
+
+
+def _update_of(stateful_set: Object, pod: Object) -> str:
+    return f"Update Pod {meta.name_of(pod)} in StatefulSet {meta.name_of(stateful_set)}"
 
 
 def _claim_prefixes(stateful_set: Object) -> list[str]:

@@ -180,3 +180,22 @@ async def test_a_pod_that_lacks_a_claim_holds_up_the_set_until_it_is_deleted(pol
         await loop.step()
         (volume,) = loop.one(PODS, "web-0")["spec"]["volumes"]
         assert volume["persistentVolumeClaim"] == {"claimName": "data-web-0"}
+
+
+@pytest.mark.parametrize(("phase", "reasons"), [("Running", ["SuccessfulUpdate"]), ("Pending", [])])
+async def test_a_new_owner_of_a_running_pods_claim_is_reported(phase: str, reasons: list[str]) -> None:
+    async with Stepper(StatefulSetController) as loop:
+        made = web(volumeClaimTemplates=DATA, updateStrategy={"type": "OnDelete"}, **WITH_SET)
+        loop.add(STATEFUL_SETS, made)
+        loop.add(CLAIMS, claim())
+        loop.add(
+            PODS,
+            changed(
+                identity.make_pod(made, TEMPLATE, 0, "old"), status=pod("", ready=True, phase=phase)["status"]
+            ),
+        )
+        await loop.step()
+        assert (loop.writes.count("PUT persistentvolumeclaims data-web-0"), loop.event_reasons) == (
+            1,
+            reasons,
+        )
