@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import time
 from contextlib import suppress
 from typing import Any
 
@@ -13,17 +14,18 @@ from tests.conformance.client import ApiError, Client, Resource
 from tests.peers.api.comparing import plain
 from tests.peers.api.scenarios import CLAIM, CONTAINERS
 from tests.peers.api.stage import HASH_LABELS, START_TIMEOUT_S
-from tests.peers.controllers.drawing import LABELS, Step
-from tests.peers.controllers.mirror import KINDS, Mirror
+from tests.peers.controllers.drawing import LABELS, WORKLOADS, Step
+from tests.peers.controllers.mirror import KINDS, OF_ALL_NODES, Mirror
 from tests.waiting import until
 
 Object = dict[str, Any]
 
-_CLUSTER_WIDE = ("Node", "PersistentVolume")
+_CLUSTER_WIDE = ("Node", "PersistentVolume", "PriorityClass")
 _VOLUMES = 5
 _WOKEN, _wakes = "woken", itertools.count()
 _SUFFIX = re.compile(r"(?<=-)([bcdfghjklmnpqrstvwxz2456789]{5}|[0-9a-f]{8})\b")
 _ADDRESS = re.compile(r"\b(10\.96|192\.0)\.\d+\.\d+")
+_OF_A_STALE_CACHE = re.compile(r'the object has been modified|" already exists|" not found|unbound immediate')
 _NOT_SHOWN = ("Node", "ServiceAccount", "ConfigMap", "Event")
 _BY_CHANCE = ("managedFields", "generateName", "volumeMounts", "volumes", "observedGeneration", _WOKEN)
 
@@ -33,6 +35,7 @@ class Actor:
         self._client, self.mirror, self.namespace = client, mirror, namespace
         self._hashes: dict[str, str] = {}
         self._addresses = 0
+        self._deletions: set[tuple[str, str]] = set()
         self.answer = ""
         client.of("v1", "namespaces", "Namespace").create({"metadata": {"name": namespace}})
         for number in range(nodes):
@@ -51,14 +54,17 @@ class Actor:
 
     def leave(self) -> None:
         """Remove what would keep the controllers busy. To delete the namespace would cost more than a scenario."""
-        for kind in ("Deployment", "StatefulSet", "DaemonSet", "Job", "ReplicaSet", "ReplicationController"):
+        self._remove("ResourceQuota", "PodDisruptionBudget", "Service", *WORKLOADS)
+        with suppress(ApiError):
+            self._api("Pod").delete_collection(gracePeriodSeconds="0")
+        self._remove("PersistentVolumeClaim", *_CLUSTER_WIDE)
+        self.mirror.forget(self.namespace)
+
+    def _remove(self, *kinds: str) -> None:
+        for kind in kinds:
             for each in self._objects(kind):
                 with suppress(ApiError):
                     self.delete(kind, meta.name_of(each), "Background")
-        self._api("Pod").delete_collection(gracePeriodSeconds="0")
-        for kind in _CLUSTER_WIDE:
-            for each in self._objects(kind):
-                self._api(kind).delete(meta.name_of(each))
 
     def wake(self) -> None:
         """Make the controllers of budgets and DaemonSets look again, by a change that the picture leaves out."""
@@ -79,6 +85,7 @@ class Actor:
 
     def delete(self, kind: str, name: str, cascade: str) -> None:
         self._api(kind).delete(name, propagationPolicy=cascade)
+        self._deletions.add((kind, cascade))
 
     def workload(self, kind: str, name: str, spec: Object) -> None:
         template = self._template(restartPolicy="Never" if kind == "Job" else "Always")
@@ -96,6 +103,10 @@ class Actor:
             for number in range(spec["replicas"]):
                 self.create("Pod", f"{name}-{number}", template | {"metadata": metadata})
 
+    def pause(self, seconds: float) -> None:
+        """Do nothing until the scenario's objects have been left alone for so long."""
+        until(lambda: time.monotonic() - self.mirror.changed_at[self.namespace] > seconds, timeout_s=120)
+
     def bare_pod(self) -> None:
         self.create("Pod", "bare", self._template())
 
@@ -106,8 +117,24 @@ class Actor:
             spec |= {"hostPath": {"path": "/none"}, "storageClassName": self.namespace}
             self.create("PersistentVolume", f"{self.namespace}-v{size}", {"spec": spec})
 
-    def patch_node(self, spec: Object) -> None:
-        self.patch("Node", f"{self.namespace}-n0", {"spec": spec})
+    def patch_node(self, spec: Object, number: int = 0) -> None:
+        self.patch("Node", f"{self.namespace}-n{number}", {"spec": spec})
+
+    def priorities(self, policies: list[str]) -> None:
+        """Offer a priority class for each preemption policy, in rising order."""
+        for value, policy in enumerate(policies):
+            self.create(
+                "PriorityClass", f"{self.namespace}-p{value}", {"value": value, "preemptionPolicy": policy}
+            )
+
+    def place(self, priority: int, group: str, spec: Object) -> None:
+        """Create a pod that may run on any node of the scenario."""
+        own = {
+            "nodeSelector": {"scenario": self.namespace},
+            "priorityClassName": f"{self.namespace}-p{priority}",
+        }
+        metadata = {"labels": LABELS | {"group": group}}
+        self.create("Pod", f"p{priority}", {"metadata": metadata, "spec": spec | own})
 
     def delete_pod(self, place: int) -> None:
         for pod in self._pod(place):
@@ -171,18 +198,25 @@ class Actor:
     def picture(self) -> Object:
         """Return the objects and the kinds of events, without what each side draws by chance."""
         found: Object = {"answer": self.answer}
-        # While a StatefulSet is being deleted, Kubernetes makes its collected revisions again.
-        is_ending = any(each["metadata"].get("deletionTimestamp") for each in self._objects("StatefulSet"))
+        # In a foreground deletion, a StatefulSet's revisions are collected and made again, in any order.
+        is_ending = ("StatefulSet", "Foreground") in self._deletions
         hidden = (*_NOT_SHOWN, "ControllerRevision") if is_ending else _NOT_SHOWN
         objects = [each for each in self.mirror.objects(self.namespace) if each["kind"] not in hidden]
         for obj in map(self._plain, self._sorted(objects)):
             key = f"{obj['kind']}/{meta.name_of(obj)}"
             while key in found:
                 key += "'"
+            if is_ending and obj["kind"] == "StatefulSet":
+                obj["status"] = {
+                    name: each
+                    for name, each in obj.get("status", {}).items()
+                    if not name.startswith("current")
+                }
             found[key] = obj
         return found | {
             f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']}": "seen"
             for each in self._objects("Event")
+            if not _OF_A_STALE_CACHE.search(each.get("message", ""))
         }
 
     def _sorted(self, objects: list[Object]) -> list[Object]:
@@ -194,6 +228,7 @@ class Actor:
 
     def _plain(self, obj: Object) -> Object:
         text = json.dumps(plain(_comparable(obj))).replace(self.namespace, "here")
+        text = OF_ALL_NODES.sub("no node", text)
         for drawn, word in self._hashes.items():
             text = text.replace(drawn, word)
         return _ordered(json.loads(_ADDRESS.sub("<address>", _SUFFIX.sub("*", text))))
@@ -226,12 +261,11 @@ class Actor:
 
     def _add_node(self, name: str) -> None:
         ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": meta.now_rfc3339()}
-        status = {"conditions": [ready], "allocatable": {"pods": "110"}, "capacity": {"pods": "110"}}
-        self.create(
-            "Node",
-            name,
-            {"metadata": {"labels": {"scenario": self.namespace, "node": name[-1]}}, "status": status},
-        )
+        room = {"pods": "110", "cpu": "4", "memory": "8Gi"}
+        status = {"conditions": [ready], "allocatable": room, "capacity": room}
+        zone = f"{self.namespace}-z{int(name[-1]) // 2}"
+        labels = {"scenario": self.namespace, "node": name[-1], "host": name, "zone": zone}
+        self.create("Node", name, {"metadata": {"labels": labels}, "status": status})
         self.patch("Node", name, {"spec": {"taints": None}})
 
 
@@ -251,6 +285,8 @@ def _comparable(value: Any) -> Any:
         fields["status"]["is current"] = value["status"]["observedGeneration"] == value["metadata"].get(
             "generation"
         )
+    if "nodeName" in value.get("spec", ()):  # a binding clears the nomination only since 1.35
+        fields.get("status", {}).pop("nominatedNodeName", None)
     fields.pop("generation", None)
     return {key: each for key, each in fields.items() if each not in (None, [], {})}
 

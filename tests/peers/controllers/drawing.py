@@ -1,4 +1,5 @@
 """The steps of a scenario, drawn from a seed: one workload, what stands around it, and the fates of its pods.
+Every thirteenth seed has pods that compete for three nodes instead (`placement`).
 
 A step is the name of a method of `Actor` and its arguments, so a list of steps can be printed, shrunk and replayed.
 """
@@ -8,6 +9,8 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
+from tests.peers.controllers import placement
+
 Step = tuple[Any, ...]
 Object = dict[str, Any]
 
@@ -15,10 +18,13 @@ WORKLOADS = ("Deployment", "StatefulSet", "ReplicaSet", "DaemonSet", "Job", "Her
 """A Herd is a custom resource with a scale subresource. The scenario makes its pods, as its operator would."""
 LABELS = {"app": "web"}
 STEPS = 14
+_QUOTA = {"hard": {"configmaps": "2", "services": "1", "pods": "20", "count/replicasets.apps": "20"}}
 
 
 def draw(seed: int) -> list[Step]:
     rng = Random(seed)
+    if seed % 13 == 12:
+        return placement.draw(rng)
     kind = WORKLOADS[seed % len(WORKLOADS)]
     spec = _SPECS[kind](rng)
     steps: list[Step] = [_around(rng) for _ in range(rng.randrange(3))]
@@ -28,7 +34,22 @@ def draw(seed: int) -> list[Step]:
     steps += [("workload", kind, "web", spec), ("run_all",)]
     while len(steps) < STEPS:
         steps += rng.choices((_change, _fate, _companion), (4, 4, 3))[0](rng, kind, spec)
-    return steps
+    return steps + (_reuse_of_quota(rng) if rng.random() < 0.2 else [])
+
+
+def nodes_for(steps: list[Step]) -> int:
+    """Return how many nodes a scenario has. With no reason to prefer one of them, a scheduler draws lots."""
+    if any(step[0] == "place" for step in steps):
+        return placement.NODES
+    return 2 if any("DaemonSet" in step for step in steps) else 1
+
+
+def _reuse_of_quota(rng: Random) -> list[Step]:
+    """Draw an object that is deleted only when its quota has been counted, so that nothing else gives it back."""
+    name = rng.choice(("one", "two"))
+    made = ("create", "ConfigMap", name, {})
+    quota = ("create", "ResourceQuota", "few", {"spec": _QUOTA})
+    return [quota, made, ("pause", 3), ("delete", "ConfigMap", name, "Background"), made]
 
 
 def _amount(rng: Random) -> int | str:
@@ -73,10 +94,18 @@ def _daemon_set(rng: Random) -> Object:
 
 
 def _job(rng: Random) -> Object:
-    ignore = {"rules": [{"action": "FailJob", "onExitCodes": {"operator": "In", "values": [1]}}]}
-    return {"parallelism": rng.randint(1, 3), "completions": rng.randint(1, 4)} | _some(
-        rng, completionMode="Indexed", backoffLimit=rng.randrange(2), podFailurePolicy=ignore, suspend=True
+    rule = {"action": rng.choice(("FailJob", "Ignore")), "onExitCodes": {"operator": "In", "values": [1]}}
+    spec = {"parallelism": rng.randint(1, 3), "completions": rng.randint(1, 4)} | _some(
+        rng,
+        backoffLimit=rng.randrange(2),
+        podFailurePolicy={"rules": [rule]},
+        podReplacementPolicy="Failed",
+        suspend=True,
     )
+    indexed = {"completionMode": "Indexed"} | _some(
+        rng, backoffLimitPerIndex=rng.randrange(2), successPolicy={"rules": [{"succeededCount": 1}]}
+    )
+    return spec | rng.choice(({}, indexed))
 
 
 _SPECS = dict.fromkeys(WORKLOADS, _replicas) | {
@@ -145,13 +174,12 @@ def _around(rng: Random) -> Step:
         "ports": [port],
         **_some(rng, clusterIP="None", publishNotReadyAddresses=True),
     }
-    quota = {"hard": {"configmaps": "2", "services": "1", "pods": "20", "count/replicasets.apps": "20"}}
     return rng.choice(
         (
             ("create", "PodDisruptionBudget", "web", {"spec": budget}),
             ("create", "PodDisruptionBudget", rng.choice(("web", "web", "other")), {"spec": budget}),
             ("create", "Service", "web", {"spec": service}),
-            ("create", "ResourceQuota", "few", {"spec": quota}),
+            ("create", "ResourceQuota", "few", {"spec": _QUOTA}),
             ("create", "ConfigMap", rng.choice(("one", "one", "two")), {}),
             ("bare_pod",),
         )

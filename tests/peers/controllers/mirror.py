@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 import threading
 import time
@@ -25,7 +26,12 @@ _BUILT_IN = """
     PersistentVolumeClaim Pod PodDisruptionBudget ReplicaSet ReplicationController ResourceQuota Service
     ServiceAccount StatefulSet
 """
-KINDS = {kind: stage.KINDS[kind] for kind in _BUILT_IN.split()} | {"Herd": ("example.com/v1", "herds")}
+KINDS = {kind: stage.KINDS[kind] for kind in _BUILT_IN.split()} | {
+    "Herd": ("example.com/v1", "herds"),
+    "PriorityClass": ("scheduling.k8s.io/v1", "priorityclasses"),
+}
+OF_ALL_NODES = re.compile(r'0/\d+ nodes are available[^"]*')
+"""The reason why a pod is not scheduled counts the nodes of other scenarios too."""
 _WATCH_S = 7 * 24 * 3600
 
 
@@ -35,6 +41,7 @@ class Mirror:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._objects: dict[str, dict[tuple[str, str], Object]] = defaultdict(dict)
+        self._ended: list[str] = []
         self.changed_at: dict[str, float] = defaultdict(float)
 
     def objects(self, namespace: str, kind: str = "") -> list[Object]:
@@ -45,23 +52,37 @@ class Mirror:
         with self._lock:
             del self._objects[namespace]
 
+    def check(self) -> None:
+        """Fail if a watch has ended: the mirror would show differences that do not exist."""
+        assert not self._ended, f"the watches of {self._ended} have ended"
+
     def follow(self, kind: str, response: HTTPResponse) -> None:
         with suppress(OSError, HTTPException), response:
             while line := response.readline():
                 event = json.loads(line)
-                assert event["type"] != "ERROR", event
+                if event["type"] == "ERROR":
+                    break
                 self._note(kind, event["type"], event["object"])
+        self._ended.append(kind)
 
     def _note(self, kind: str, change: str, obj: Object) -> None:
         name = meta.name_of(obj)
         namespace = obj["metadata"].get("namespace") or name.rpartition("-")[0]
         with self._lock:
-            if kind != "Event":  # an event that repeats would never let a side come to rest
+            before = self._objects[namespace].get((kind, name))
+            # A repeated event, or a new count of all nodes, would never let a side come to rest.
+            if kind != "Event" and not (change == "MODIFIED" and before and _gist(before) == _gist(obj)):
                 self.changed_at[namespace] = time.monotonic()
             if change == "DELETED":
                 self._objects[namespace].pop((kind, name), None)
             else:
                 self._objects[namespace][kind, name] = obj
+
+
+def _gist(obj: Object) -> str:
+    """Return an object as text, without its version and the count of all nodes."""
+    metadata = {**obj["metadata"], "resourceVersion": "", "managedFields": []}
+    return OF_ALL_NODES.sub("", json.dumps({**obj, "metadata": metadata}))
 
 
 @contextmanager

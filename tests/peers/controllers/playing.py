@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import re
 import time
 from contextlib import suppress
 from typing import NamedTuple
@@ -12,20 +11,22 @@ from tests.peers.api.comparing import differences
 from tests.peers.api.sides import Sides, client_of
 from tests.peers.controllers import known
 from tests.peers.controllers.actor import Actor
-from tests.peers.controllers.drawing import Step
+from tests.peers.controllers.drawing import Step, nodes_for
 from tests.peers.controllers.mirror import Mirror
 from tests.waiting import until
 
 QUIET_S = 0.5
 """A side is at rest when none of the scenario's objects has changed for so long."""
-CAREFUL_QUIET_S = 1.5
-"""Likewise in a replay. Some of Kubernetes' controllers gather changes for a second."""
+REPLAYS_QUIET_S = (1.2, 0.5, 1.7, 0.5, 1.2, 3.0)
+"""Likewise in each replay. Some of Kubernetes' controllers gather changes for a second, and a busy machine may take
+longer than that to react. The pace varies, since the ages of pods decide which of them are deleted."""
 AGREE_TIMEOUT_S = 14.0
-"""The sides may differ for so long. A Job waits 10 s after a failed pod."""
+"""The sides may differ for so long after their last change. A Job waits 10 s after a failed pod."""
+REST_TIMEOUT_S = 90.0
+"""The wait for sides that never come to rest."""
 WAKE_AFTER_S = 2.0
 """Kubernetes leaves some statuses stale until its next resync, such as a budget's after its workload is scaled. So
 its controllers are woken when the sides have differed for so long. Balsa's never are."""
-REPLAYS = 2
 MAX_SHRINKING_TRIES = 8
 
 _numbers = itertools.count()
@@ -36,26 +37,39 @@ class Difference(NamedTuple):
     lines: list[str]
 
     def is_like(self, other: Difference | None) -> bool:
-        return other is not None and bool(self._paths() & other._paths())
+        """Tell whether both have a line in common: the same values at one place, each on the same side."""
+        return other is not None and not set(self.lines).isdisjoint(other.lines)
 
-    def _paths(self) -> set[str]:
-        return {re.split(r": ", line, maxsplit=1)[0] for line in self.lines}
+
+class Outcome(NamedTuple):
+    lasting: Difference | None
+    by_chance: list[Difference]
+    """The differences that a replay did not show again."""
 
 
 class Players(NamedTuple):
     sides: Sides
     mirrors: tuple[Mirror, Mirror]
 
-    def evaluate(self, steps: list[Step]) -> tuple[Difference | None, int]:
-        """Return the first difference that replays show too, and how many steps ended alike before it.
+    def evaluate(self, steps: list[Step]) -> Outcome:
+        """Play the steps, and again while they show a difference. It lasts if every replay shows it too.
 
-        Controllers race with each other and draw lots, so Kubernetes does not always agree with itself.
+        Controllers race with each other and draw lots, so Kubernetes does not always agree with itself. A replay
+        that shows another difference is taken as a new first play, once.
         """
+        by_chance: list[Difference] = []
         found = self.play(steps, QUIET_S)
-        alike = len(steps) if found is None else len(found.steps) - 1
-        if found and all(found.is_like(self.play(found.steps, CAREFUL_QUIET_S)) for _ in range(REPLAYS)):
-            return found, alike
-        return None, alike
+        while found is not None and len(by_chance) < 2:
+            for quiet_s in REPLAYS_QUIET_S:
+                again = self.play(steps, quiet_s)
+                if again is None or not found.is_like(again):
+                    break
+                found = Difference(again.steps, [line for line in again.lines if line in found.lines])
+            else:
+                return Outcome(found, by_chance)
+            by_chance.append(found)
+            found = again
+        return Outcome(None, by_chance)
 
     def shrink(self, found: Difference) -> Difference:
         """Leave out one step after the other, as far as the difference stays."""
@@ -68,7 +82,7 @@ class Players(NamedTuple):
     def play(self, steps: list[Step], quiet_s: float) -> Difference | None:
         """Return the first difference that lasts."""
         namespace = f"scenario{next(_numbers):05}"
-        nodes = 2 if any("DaemonSet" in step for step in steps) else 1
+        nodes = nodes_for(steps)
         with client_of(self.sides.real) as real, client_of(self.sides.ours) as ours:
             actors = [Actor(*each, namespace, nodes) for each in zip((real, ours), self.mirrors, strict=True)]
             try:
@@ -90,18 +104,18 @@ def _lasting(actors: list[Actor], quiet_s: float) -> list[str]:
     def look() -> list[str]:
         return known.unexplained(differences(*(each.picture() for each in actors)))
 
-    def is_at_rest() -> bool:
-        return (
-            time.monotonic() - max(began, *(each.mirror.changed_at[each.namespace] for each in actors))
-            > quiet_s
-        )
+    def rest_s() -> float:
+        return time.monotonic() - max(began, *(each.mirror.changed_at[each.namespace] for each in actors))
 
-    def agree_within(timeout_s: float) -> bool:
+    def wait(give_up_s: float) -> list[str]:
+        """Wait until they agree, or have rested for `give_up_s`."""
         with suppress(AssertionError):
-            return until(lambda: is_at_rest() and not look(), timeout_s=timeout_s)
-        return False
+            until(lambda: rest_s() > give_up_s or (rest_s() > quiet_s and not look()), "", REST_TIMEOUT_S)
+        return look()
 
-    if not agree_within(quiet_s + WAKE_AFTER_S):
+    if lines := wait(quiet_s + WAKE_AFTER_S):
         actors[0].wake()
-        agree_within(AGREE_TIMEOUT_S)
-    return look()
+        lines = wait(quiet_s + AGREE_TIMEOUT_S)
+    for each in actors:
+        each.mirror.check()
+    return lines

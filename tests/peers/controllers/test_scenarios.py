@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
 import os
+import random
 import shutil
+import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack
@@ -14,13 +17,15 @@ from tests.control_plane.apiserver.harness import Harness
 from tests.peers.api.sides import FLAGS, Kubernetes, Sides, client_of, controller_manager, scheduler
 from tests.peers.controllers.drawing import WORKLOADS, draw
 from tests.peers.controllers.mirror import mirrored
-from tests.peers.controllers.playing import Difference, Players
+from tests.peers.controllers.playing import Players
 from tests.peers.seeds import seeds
 from tests.waiting import until
 
-pytestmark = pytest.mark.timeout(1800)  # replays and shrinking take many times as long as a scenario
+MINUTES = float(os.environ.get("BALSA_MINUTES") or 0)
+# Replays and shrinking take many times as long as a scenario.
+pytestmark = pytest.mark.timeout(1800 + MINUTES * 60)
 
-SEEDS = seeds(range(3 * len(WORKLOADS)))
+SEEDS = range(0) if MINUTES else seeds(range(3 * len(WORKLOADS)))
 WORKERS = 6
 SHRINKS = os.environ.get("BALSA_SHRINK") != "0"
 _SCALE = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
@@ -67,22 +72,50 @@ def _start(stack: ExitStack, side: Harness):
     return stack.enter_context(mirrored(client))
 
 
-@pytest.fixture(scope="module")
-def outcomes(players: Players) -> Iterator[dict[int, Future[tuple[Difference | None, int]]]]:
-    def evaluate(seed: int) -> tuple[Difference | None, int]:
-        found, alike = players.evaluate(draw(seed))
-        return (players.shrink(found) if found and SHRINKS else found), alike
+def _failure(players: Players, seed: int) -> str:
+    """Play a seed, and return the report of its lasting difference, or "" if it has none."""
+    found, by_chance = players.evaluate(draw(seed))
+    notes = [
+        f"by chance after step {len(each.steps)}: {line[:200]}"
+        for each in by_chance
+        for line in each.lines[:4]
+    ]
+    print("\n  ".join([f"seed {seed}: {'differs' if found else 'alike'}", *notes]), flush=True)
+    if found is None:
+        return ""
+    found = players.shrink(found) if SHRINKS else found
+    replay = f'BALSA_SEEDS={seed}:{seed + 1} make test-peers ARGS="-k test_a_generated_scenario"'
+    report = "\n".join([*map(str, found.steps), *found.lines, replay])
+    print(report, flush=True)
+    return report
 
+
+@pytest.fixture(scope="module")
+def failures(players: Players) -> Iterator[dict[int, Future[str]]]:
     pool = ThreadPoolExecutor(WORKERS)
-    yield {seed: pool.submit(evaluate, seed) for seed in SEEDS}
+    yield {seed: pool.submit(_failure, players, seed) for seed in SEEDS}
     pool.shutdown(cancel_futures=True)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_generated_scenario(outcomes, seed: int, record_property) -> None:
-    found, alike = outcomes[seed].result()
-    record_property("steps that ended alike", alike)
-    print(f"seed {seed}: {alike} of {len(draw(seed))} steps ended alike")
-    if found is not None:
-        replay = f'BALSA_SEEDS={seed}:{seed + 1} make test-peers ARGS="-k test_a_generated_scenario"'
-        pytest.fail("\n".join([*map(str, found.steps), *found.lines, replay]), pytrace=False)
+def test_a_generated_scenario(failures, seed: int) -> None:
+    if report := failures[seed].result():
+        pytest.fail(report, pytrace=False)
+
+
+@pytest.mark.skipif(not MINUTES, reason="BALSA_MINUTES is not set")
+def test_fresh_scenarios(players: Players) -> None:
+    """Begin one seed after the other until the time is up: those of `BALSA_SEEDS`, or from a random one on."""
+    first = random.randrange(10**4, 10**9)
+    fresh, end = iter(seeds(range(first, first + 10**6))), time.monotonic() + MINUTES * 60
+
+    def work(_: int) -> list[str]:
+        in_time = itertools.takewhile(lambda _: time.monotonic() < end, fresh)
+        return [_failure(players, seed) for seed in in_time]
+
+    with ThreadPoolExecutor(WORKERS) as pool:
+        played = [report for reports in pool.map(work, range(WORKERS)) for report in reports]
+    failed = [report for report in played if report]
+    print(f"{len(played)} seeds, of which {len(failed)} differ")
+    if failed:
+        pytest.fail("\n\n".join(failed), pytrace=False)
