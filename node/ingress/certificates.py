@@ -49,11 +49,12 @@ class _Own:
 @dataclass(frozen=True, slots=True)
 class Termination:
     """The TLS settings of a name. If `authorities` (PEM) is not empty, a client needs a certificate from one of
-    them.
+    them. With `asks`, a client is asked for a certificate even if it needs none.
     """
 
     pair: KeyPair
     authorities: bytes = b""
+    asks: bool = False
 
 
 class Certificates:
@@ -194,7 +195,7 @@ def _given(by_host: Mapping[str, ssl.SSLContext], host: str) -> ssl.SSLContext |
 
 
 def _mode(names: Collection[Termination], is_shared: bool) -> ssl.VerifyMode:
-    if not any(each.authorities for each in names):
+    if not any(each.authorities or each.asks for each in names):
         return ssl.CERT_NONE
     return (
         ssl.CERT_REQUIRED if all(each.authorities for each in names) and not is_shared else ssl.CERT_OPTIONAL

@@ -112,7 +112,8 @@ def _terminations(listener: Listener, working: Sequence[Listener]) -> dict[str, 
             names = (each for name in names_of(pair) for each in _common(listener.host, [name]))
             own = (each for each in names if not any(covers(other, each) for other in others))
             found |= dict.fromkeys(map(pattern, own), pair)
-    return {host: Termination(pair, listener.authorities) for host, pair in found.items()}
+    asks = listener.validation is not None
+    return {host: Termination(pair, listener.authorities, asks) for host, pair in found.items()}
 
 
 def _refuse_sets(served: Served, listener_sets: Iterable[Object]) -> _RefusedSets:

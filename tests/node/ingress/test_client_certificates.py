@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from certs.ca import CertificateAuthority, KeyPair
+from certs.client_certificates import shown_by_client
 from control_plane.client.gvr import CONFIGMAPS, CUSTOM_RESOURCE_DEFINITIONS, SECRETS
 from tests.node.ingress.test_server import GATEWAYS, HTTP_ROUTES, World, definition
 from tests.waiting import eventually
@@ -135,6 +136,11 @@ async def test_the_insecure_fallback_serves_everybody_and_says_so(world: Gateway
     status = await world.gateway("g", {"default": validation(mode="AllowInsecureFallback")}, listener("a"))
     assert status["conditions"][-1]["type"] == "InsecureFrontendValidationMode"
     assert await world.answers("a") == ["200", "200", "200"]
+    # It asks for a certificate all the same, so one that is shown arrives.
+    client = world.client(OURS.issue_client("a"))
+    shown = []
+    world._server._proxy.verify = lambda connection: shown.append(shown_by_client(connection)) or b""
+    assert (await world.get(client, "a"), [len(each) for each in shown]) == ("200", [1])
 
 
 async def test_an_open_name_at_the_same_port_does_not_lead_to_the_protected_one(world: Gateways) -> None:
