@@ -163,7 +163,8 @@ def _surplus(job: Object, active: Sequence[Object], target: int) -> list[Object]
     useless = _useless(job, active) if is_indexed(job) else []
     if useless or len(active) <= target:
         return useless
-    return pods.by_progress(active)[: len(active) - target]
+    by_index = sorted(active, key=lambda pod: index_of(pod) or 0)  # among equals, the lowest index goes
+    return pods.by_progress(by_index)[: len(active) - target]
 
 
 def _useless(job: Object, active: Sequence[Object]) -> list[Object]:

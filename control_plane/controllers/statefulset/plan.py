@@ -61,7 +61,7 @@ def with_claims_to_keep(stateful_set: Object, owned: Sequence[Object], now: floa
     pending. So a pod that is terminating takes its claim along, even if the set has been scaled up again.
     """
     by_ordinal = {number: pod for pod in owned if (number := identity.ordinal(stateful_set, pod)) is not None}
-    reached = []
+    reached: list[Object] = []
     for number in identity.ordinals(stateful_set):
         pod = by_ordinal.pop(number, None)
         if is_ordered(stateful_set) and (pod is None or not _is_healthy(stateful_set, pod, now)):

@@ -49,6 +49,12 @@ def conditions(loop: Stepper) -> list[str]:
             id="the unready one, whatever its index",
         ),
         pytest.param(
+            {**INDEXED, "parallelism": 1},
+            [tracked("a", 1), tracked("b", 0)],
+            ["b"],
+            id="the lowest index of equals",
+        ),
+        pytest.param(
             {"completions": 2}, [tracked("a", created_s=61), tracked("b")], ["b"], id="the younger one"
         ),
         pytest.param(
