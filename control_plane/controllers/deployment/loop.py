@@ -168,6 +168,8 @@ class DeploymentController(Controller):
             rollout.notes.append(
                 ("FoundNewReplicaSet", f'Found new replica set "{meta.name_of(new)}"', "True")
             )
+        elif _is_unannounced(deployment, annotations):
+            rollout.notes.append(_creation_note(meta.name_of(new)))
 
     async def _create_new(self, rollout: Rollout) -> None:
         deployment = rollout.deployment
@@ -186,7 +188,7 @@ class DeploymentController(Controller):
             self.record(deployment, WARNING, "ReplicaSetCreateError", text)
             await self._report_failure(rollout, text)
             raise
-        rollout.notes.append(("NewReplicaSetCreated", f'Created new replica set "{name}"', "True"))
+        rollout.notes.append(_creation_note(name))
         if count:
             text = f"Scaled up replica set {name} from 0 to {count}"
             self.record(deployment, NORMAL, "ScalingReplicaSet", text)
@@ -341,6 +343,24 @@ class DeploymentController(Controller):
             deployment = self.deployments.get(meta.namespace_of(pod), owner["name"])
             if deployment is not None and not rolling.is_rolling(deployment):
                 self.enqueue(deployment)
+
+
+def _creation_note(name: str) -> tuple[str, str, str]:
+    return "NewReplicaSetCreated", f'Created new replica set "{name}"', "True"
+
+
+def _is_unannounced(deployment: Object, of_new: dict[str, str]) -> bool:
+    """Tell from its annotations whether the new replica set was created without the status saying so.
+
+    The last rollout would then count as complete for good, and this one could never miss its deadline.
+    """
+    is_complete = (meta.condition(deployment, "Progressing") or {}).get("reason") == status.NEW_SET_AVAILABLE
+    shown = meta.annotations(deployment).get(revision.REVISION)
+    return (
+        is_complete
+        and shown not in (None, of_new.get(revision.REVISION))
+        and revision.REVISION_HISTORY not in of_new
+    )
 
 
 def _same(wanted: dict[str, Any], current: dict[str, Any]) -> bool:

@@ -159,3 +159,22 @@ async def test_a_deployment_that_is_being_deleted_does_not_wait_for_its_deadline
         loop.edit(DEPLOYMENTS, metadata=DELETING)
         loop.elapsed_s = 61
         assert await loop.step() is None
+
+
+async def test_a_rollout_is_reported_though_its_first_status_was_refused() -> None:
+    async with Stepper(DeploymentController) as loop:
+        done = {
+            "type": "Progressing",
+            "status": "True",
+            "reason": "NewReplicaSetAvailable",
+            "lastTransitionTime": at(-9),
+        }
+        made = deployment(strategy={"type": "Recreate"})
+        loop.add(
+            DEPLOYMENTS,
+            changed(made, metadata={"annotations": {revision.REVISION: "0"}}, status={"conditions": [done]}),
+        )
+        loop.refuse("PUT", "/deployments/web/status", "Conflict")
+        assert (await loop.step(), loop.writes[0]) == ("Conflict", "POST replicasets")
+        await loop.step()
+        assert meta.condition(loop.one(DEPLOYMENTS), "Progressing")["reason"] == "NewReplicaSetCreated"
