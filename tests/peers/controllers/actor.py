@@ -213,11 +213,25 @@ class Actor:
                     if not name.startswith("current")
                 }
             found[key] = obj
+        passed = self._passed_reasons()
         return found | {
             f"Event/{each['involvedObject']['kind']} {each['type']} {each['reason']}": "seen"
             for each in self._objects("Event")
-            if not _OF_A_STALE_CACHE.search(each.get("message", ""))
+            if not _OF_A_STALE_CACHE.search(each.get("message", "")) and each["reason"] not in passed
         }
+
+    def _passed_reasons(self) -> set[str]:
+        """Return the reasons of a budget's events whose cause is gone. A controller may have missed that moment."""
+        selected = [each for each in self._objects("Pod") if LABELS.items() <= meta.labels(each).items()]
+        verdicts = [
+            meta.condition(each, "DisruptionAllowed") or {} for each in self._objects("PodDisruptionBudget")
+        ]
+        holds = {
+            "NoPods": not selected,
+            "UnmanagedPods": not all(map(meta.controller_of, selected)),
+            "CalculateExpectedPodCountFailed": any(each.get("reason") == "SyncFailed" for each in verdicts),
+        }
+        return {reason for reason, is_true in holds.items() if not is_true}
 
     def _sorted(self, objects: list[Object]) -> list[Object]:
         """Sort by content, since names are drawn by chance."""

@@ -34,6 +34,9 @@ def draw(seed: int) -> list[Step]:
     steps += [("workload", kind, "web", spec), ("run_all",)]
     while len(steps) < STEPS:
         steps += rng.choices((_change, _fate, _companion), (4, 4, 3))[0](rng, kind, spec)
+    if _RIVAL in steps:  # two owners would race for a new pod
+        first = steps.index(_RIVAL)
+        steps[first:] = [step for step in steps[first:] if step != ("bare_pod",)]
     return steps + (_reuse_of_quota(rng) if rng.random() < 0.2 else [])
 
 
@@ -145,10 +148,10 @@ def _fate(rng: Random, _kind: str, _spec: Object) -> list[Step]:
 
 def _companion(rng: Random, _kind: str, _spec: Object) -> list[Step]:
     removal = ("delete", *rng.choice(_REMOVABLE), "Background")
-    rival = ("workload", "ReplicaSet", "rival", {"replicas": 1})
-    return [rng.choices((_around(rng), removal, rival), (8, 2, 1))[0]]
+    return [rng.choices((_around(rng), removal, _RIVAL), (8, 2, 1))[0]]
 
 
+_RIVAL = ("workload", "ReplicaSet", "rival", {"replicas": 1})
 _REMOVABLE = (("ConfigMap", "one"), ("ConfigMap", "one"), ("Service", "web"), ("ResourceQuota", "few"))
 
 
