@@ -24,7 +24,12 @@ DEFINITIONS = sources.definitions()
 # What the Go modules lack when they are of a later release than Balsa's.
 UNKNOWN_VERSIONS: tuple[str, ...] = ()
 UNKNOWN_FIELDS: frozenset[str] = frozenset()
-NOT_SERVED = ("internal.apiserver.k8s.io/v1alpha1", "storage.k8s.io/v1beta1")  # Balsa has no codec for them
+NOT_SERVED = (  # Balsa has no codec for them
+    "internal.apiserver.k8s.io/v1alpha1",
+    "lifecycle.k8s.io/v1alpha1",
+    "scheduling.k8s.io/v1beta1",
+    "storage.k8s.io/v1beta1",
+)
 NO_OBJECTS = ("WatchEvent",)  # a frame of a stream, which has no envelope
 
 
