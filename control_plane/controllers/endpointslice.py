@@ -59,13 +59,16 @@ def plan(
 ) -> Plan:
     """Plan which EndpointSlices of a service to create, update and delete.
 
-    An unchanged slice is in none of the lists.
+    An unchanged slice is in none of the lists. One that the service does not control is deleted and not used again,
+    since the garbage collector may be about to take it.
 
     `backends` is keyed by address family. `zones` has each node's zone, and `shares` each zone's relative size.
     `is_taken` tells whether another slice has a name.
     """
     planned = Plan()
-    left = list(current)
+    left: list[Object] = []
+    for each in current:
+        (left if meta.is_controlled_by(each, service) else planned.delete).append(each)
     for family in backends:
         fitting = [each for each in left if each["addressType"] == family]
         left = [each for each in left if each["addressType"] != family]
@@ -112,7 +115,7 @@ def _plan_family(
     if len(unused) == len(slices) and not new:
         new.append(((), []))  # a service without endpoints still has one slice that says so
     for current in unused:
-        if new and meta.is_controlled_by(current, service):
+        if new:
             _write(planned, service, current, *new.pop())
         else:
             planned.delete.append(current)

@@ -1,18 +1,19 @@
 """endpointslicemirroring: Endpoints that somebody writes by hand, for a service without selector, as slices.
 
-The addresses that have the same ports are mirrored by one slice for each family, whose name follows from what
-it holds, so that none is made twice. The slices belong to the Endpoints object.
+The ports that have the same addresses are mirrored by one slice for each family. A slice that is no longer needed
+is used again before a new one is made. The name of a new one follows from its ports, so that none is made twice.
+The slices belong to the Endpoints object.
 """
 
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import itertools
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from control_plane.api import meta
+from control_plane.api import meta, names
 from control_plane.api.errors import missing_is_fine
 from control_plane.api.meta import Object
 from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, SERVICES
@@ -51,19 +52,30 @@ def plan(
 
     `is_taken` tells whether another slice has a name.
     """
-    planned, left = Plan(), {meta.name_of(each): each for each in current}
-    for wanted in slices(endpoints) if endpoints is not None else ():
-        first = meta.name_of(wanted)
-        names = itertools.chain([first], (f"{first}-{number}" for number in itertools.count(1)))
-        wanted["metadata"]["name"] = next(name for name in names if name in left or not is_taken(name))
-        known = left.pop(meta.name_of(wanted), None)
+    planned, left = Plan(), sorted(current, key=meta.name_of)
+    taken = set(map(meta.name_of, left))
+    mirrors = list(slices(endpoints)) if endpoints is not None else []
+    alike = [_take(left, wanted, "addressType", "ports") for wanted in mirrors]
+    for wanted, found in zip(mirrors, alike, strict=True):
+        known = found or _take(left, wanted, "addressType")
         if known is None:
+            first = meta.name_of(wanted)
+            tried = itertools.chain([first], (f"{first}-{number}" for number in itertools.count(1)))
+            wanted["metadata"]["name"] = next(name for name in tried if not (name in taken or is_taken(name)))
             planned.create.append(wanted)
         elif _differs(known, wanted):
             metadata = {**known["metadata"], "annotations": {}, **wanted["metadata"]}
-            planned.update.append({**wanted, "metadata": metadata})
-    planned.delete += left.values()
+            planned.update.append({**wanted, "metadata": {**metadata, "name": meta.name_of(known)}})
+    planned.delete += left
     return planned
+
+
+def _take(left: list[Object], wanted: Object, *fields: str) -> Object | None:
+    """Remove and return the first slice that agrees with the wanted one in these fields."""
+    for at, each in enumerate(left):
+        if all((each.get(name) or []) == wanted[name] for name in fields):
+            return left.pop(at)
+    return None
 
 
 def slices(endpoints: Object) -> Iterator[Object]:
@@ -79,23 +91,32 @@ def slices(endpoints: Object) -> Iterator[Object]:
 
 
 def _merged(endpoints: Object) -> list[Object]:
-    """Join the subsets that have the same ports. An address counts once, as unready if any of them says so."""
-    groups: dict[frozenset[object], list[Object]] = {}
+    """Regroup the subsets so that the ports with the same addresses share one.
+
+    An address counts once for a port, as unready if any subset says so. Ports of the same name stay apart, because
+    a slice cannot have a name twice.
+    """
+    offers: dict[tuple[tuple[str, object], ...], list[Object]] = {}
     for subset in endpoints.get("subsets") or ():
-        ports = frozenset(tuple(_port(each).items()) for each in subset.get("ports") or ())
-        groups.setdefault(ports, []).append(subset)
-    merged = []
-    for group in groups.values():
+        for port in [_port(each) for each in subset.get("ports") or ()] or [{}]:
+            offers.setdefault(tuple(port.items()), []).append(subset)
+    merged: dict[object, Object] = {}
+    namesakes: Counter[object] = Counter()
+    for fields, group in offers.items():
         ready, unready = _addresses(group, "addresses"), _addresses(group, "notReadyAddresses")
-        only_ready = [each for key, each in ready.items() if key not in unready]
-        merged.append({**group[0], "addresses": only_ready, "notReadyAddresses": list(unready.values())})
-    return merged
+        ready = {key: each for key, each in ready.items() if key not in unready}
+        members, port = (frozenset(ready), frozenset(unready)), dict(fields)
+        namesakes[members, port.get("name")] += 1
+        made = {"addresses": list(ready.values()), "notReadyAddresses": list(unready.values()), "ports": []}
+        shared = merged.setdefault((members, namesakes[members, port.get("name")]), made)
+        shared["ports"] += [port] if port else []
+    return list(merged.values())
 
 
 def _addresses(subsets: list[Object], which: str) -> dict[tuple[str, str], Object]:
-    """Collect addresses by IP and target. Endpoints take any spelling of an IPv6 address, slices only one."""
+    """Collect addresses by IP and target. Endpoints take any spelling of an address, slices only one."""
     written = (each for subset in subsets for each in subset.get(which) or ())
-    found = ({**each, "ip": str(ipaddress.ip_address(each["ip"]))} for each in written)
+    found = ({**each, "ip": ip} for each in written if (ip := names.meant_ip(each["ip"])))
     return {(each["ip"], meta.nested(each, "targetRef", "uid", default="")): each for each in found}
 
 
@@ -104,7 +125,7 @@ def _by_family(subset: Object) -> dict[str, list[Object]]:
     ready = [(each, True) for each in subset.get("addresses") or ()]
     unready = [(each, False) for each in subset.get("notReadyAddresses") or ()]
     for address, is_ready in [*ready, *unready][:MAX_PER_SUBSET]:
-        family = f"IPv{ipaddress.ip_address(address['ip']).version}"
+        family = "IPv6" if ":" in address["ip"] else "IPv4"
         families.setdefault(family, []).append(_endpoint(address, is_ready))
     return families
 
@@ -151,8 +172,10 @@ def _slice(
 
 
 def _differs(known: Object, wanted: Object) -> bool:
+    (owner,) = meta.owner_references(wanted)
     return (
-        any(known.get(key) != wanted[key] for key in ("endpoints", "ports"))
+        any((known.get(key) or []) != wanted[key] for key in ("endpoints", "ports"))
+        or any(each["uid"] != owner["uid"] for each in meta.owner_references(known) if each.get("controller"))
         or meta.labels(known) != meta.labels(wanted)
         or meta.annotations(known) != meta.annotations(wanted)
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from control_plane.api import meta, selectors
+from control_plane.api import meta, names, selectors
 from control_plane.api.meta import Object
 from control_plane.controllers import pods
 
@@ -125,7 +125,7 @@ def _address(pod: Object, family: str) -> str:
     status = pod.get("status") or {}
     for each in status.get("podIPs") or ({"ip": status.get("podIP")},):
         if (address := each.get("ip")) and (":" in address) == (family == "IPv6"):
-            return str(address)
+            return names.meant_ip(address) if family == "IPv6" else str(address)
     return ""
 
 

@@ -7,6 +7,7 @@ import pytest
 from control_plane.api import meta
 from control_plane.client.gvr import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
 from control_plane.controllers import endpoints, topology_hints
+from control_plane.controllers import endpointslice_mirroring as mirroring
 from control_plane.controllers.endpoints import EndpointsController
 from control_plane.controllers.endpointslice import MANAGED_BY_LABEL, EndpointSliceController
 from control_plane.controllers.endpointslice_mirroring import EndpointSliceMirroringController
@@ -216,3 +217,75 @@ async def test_a_mirror_has_addresses_in_the_one_spelling_that_slices_accept() -
         loop.add(ENDPOINTS, changed(by_hand(0), subsets=[{"addresses": spellings}]))
         await loop.step()
         assert addresses(loop) == [["2001:db8::1"]]
+
+
+async def test_a_pod_is_shown_with_the_usual_spelling_of_its_address() -> None:
+    async with Stepper(EndpointSliceController) as loop:
+        loop.add(NODES, node("n1"))
+        loop.add(SERVICES, service(ipFamilies=["IPv6"]))
+        loop.add(PODS, pod("a", ready=True, ip="FD00:0:0::0A"))
+        await loop.step()
+        assert addresses(loop) == [["fd00::a"]]
+
+
+async def test_a_service_that_is_made_again_replaces_the_slices_that_are_garbage() -> None:
+    async with Stepper(EndpointSliceController) as loop:
+        loop.add(NODES, node("n1"))
+        loop.add(SERVICES, service())
+        loop.add(PODS, pod("a", ready=True, ip="10.0.0.1"))
+        await loop.step()
+        loop.drop(SERVICES)
+        loop.add(SERVICES, changed(service(), metadata={"uid": "again"}))
+        await loop.step()
+        assert ([each.split()[0] for each in loop.writes], addresses(loop)) == (
+            ["POST", "DELETE"],
+            [["10.0.0.1"]],
+        )
+
+
+def offering(*offers: tuple[str, str, int]) -> Obj:
+    """Make Endpoints with a subset for each address, name of a port, and number."""
+    subsets = [
+        {"addresses": [{"ip": ip}], "ports": [{"name": name, "port": port}]} for ip, name, port in offers
+    ]
+    return object_named("web", "default", subsets=subsets)
+
+
+@pytest.mark.parametrize(
+    ("offers", "expected"),
+    [
+        pytest.param([("10.0.0.1", "a", 1), ("10.0.0.1", "b", 2)], [("10.0.0.1", [1, 2])], id="one address"),
+        pytest.param(
+            [("10.0.0.1", "a", 1), ("10.0.0.2", "b", 2)], [("10.0.0.1", [1]), ("10.0.0.2", [2])], id="two"
+        ),
+        pytest.param(
+            [("10.0.0.1", "a", 1), ("10.0.0.1", "a", 2)],
+            [("10.0.0.1", [1]), ("10.0.0.1", [2])],
+            id="a slice cannot have a name twice",
+        ),
+        pytest.param([("010.0.0.1", "a", 1)], [("10.0.0.1", [1])], id="leading zeros"),
+    ],
+)
+def test_ports_with_the_same_addresses_share_a_mirror(offers: list, expected: list) -> None:
+    made = mirroring.slices(offering(*offers))
+    shown = [(each["endpoints"][0]["addresses"][0], [one["port"] for one in each["ports"]]) for each in made]
+    assert shown == expected
+
+
+async def test_a_mirror_keeps_its_name_when_its_port_changes() -> None:
+    async with Stepper(EndpointSliceMirroringController) as loop:
+        loop.add(SERVICES, service(selector=None))
+        loop.add(ENDPOINTS, by_hand(0))
+        first, second = ("10.0.0.1", "a", 1), ("10.0.0.2", "a", 2)
+        for offers, methods in (([first], ["POST"]), ([second], ["PUT"]), ([first, second], ["POST"])):
+            loop.edit(ENDPOINTS, subsets=offering(*offers)["subsets"])
+            assert (await loop.step(), [each.split()[0] for each in loop.writes]) == (None, methods)
+            assert (await loop.step(), loop.writes) == (None, [])
+
+
+def test_endpoints_that_are_made_again_take_over_their_mirror() -> None:
+    (before,) = mirroring.slices(by_hand(1))
+    planned = mirroring.plan(by_hand(1, metadata={"uid": "again"}), [before])
+    assert [(meta.name_of(each), meta.controller_of(each)["uid"]) for each in planned.update] == [
+        (meta.name_of(before), "again")
+    ]
