@@ -293,7 +293,8 @@ class GarbageCollector(Controller):
         """
         if await self._live(node.identity) is not None:
             return UNSEEN_OWNER_PERIOD_S
-        self._enqueue(self.graph.remove(node.identity.uid))
+        if node.virtual:  # A monitor may have shown it meanwhile, under another name than was looked up.
+            self._enqueue(self.graph.remove(node.identity.uid))
         return None
 
     async def _finish_foreground(self, node: Node) -> None:

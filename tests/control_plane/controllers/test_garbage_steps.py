@@ -118,3 +118,20 @@ async def test_a_wrong_reference_to_a_gone_owner_saves_no_other_dependent() -> N
         loop.add(PODS, pod("right", owner=job(), node=""))
         assert "uid-right" in await loop.woken()
         assert (await loop.step("uid-right"), loop.writes) == (None, ["DELETE pods right"])
+
+
+async def test_an_owner_that_is_seen_while_a_wrong_name_is_looked_up_is_still_collected() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(PODS, pod("wrong", owner=job("misspelt", uid="uid-web")))
+        get = loop.controller.client.get
+
+        async def slow_get(*what: object) -> Obj:
+            loop.add(JOBS, job(ownerReferences=[reference(job("gone"))]))
+            await loop.woken()
+            return await get(*what)
+
+        loop.controller.client.get = slow_get
+        await loop.step("uid-web")
+        loop.controller.client.get = get
+        assert (await loop.step("uid-web"), loop.writes) == (None, ["DELETE jobs web"])
