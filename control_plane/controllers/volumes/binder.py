@@ -26,6 +26,19 @@ RESYNC_S = 15.0
 BY_CLAIM = "claim"
 _RESERVED_FOR, _FREE_IN_CLASS, _WAITING = "reserved for", "free in class", "waiting in class"
 _NAMES_VOLUME = "names volume"
+# The provisioners of Kubernetes itself whose work CSI drivers have taken over. Nobody serves its other names.
+_LEFT_TO_DRIVERS = frozenset(
+    f"kubernetes.io/{name}"
+    for name in (
+        "aws-ebs",
+        "azure-disk",
+        "azure-file",
+        "cinder",
+        "gce-pd",
+        "portworx-volume",
+        "vsphere-volume",
+    )
+)
 WAITING_FOR_PROVISIONER = (
     "Waiting for a volume to be created either by the external provisioner '{}' or manually by the system "
     "administrator. If volume creation is delayed, please verify that the provisioner is running and correctly "
@@ -224,7 +237,7 @@ class PersistentVolumeBinder(Controller):
             await self._write_claim_status(claim, "Pending")
             return RESYNC_S
         provisioner = storage_class.get("provisioner", "")
-        if provisioner == "kubernetes.io/no-provisioner":
+        if provisioner.startswith("kubernetes.io/") and provisioner not in _LEFT_TO_DRIVERS:
             self.record(claim, WARNING, "ProvisioningFailed", f"no volume plugin matched name: {provisioner}")
             await self._write_claim_status(claim, "Pending")
             return None

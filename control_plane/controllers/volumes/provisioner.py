@@ -84,6 +84,7 @@ class LocalPathProvisioner(Controller):
             await self.client.create(PERSISTENT_VOLUMES, volume)
         except StatusError as error:
             if not is_already_exists(error):
+                self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, str(error)))
                 raise
         else:
             text = f"Successfully provisioned volume {meta.name_of(volume)} using {local_path.PROVISIONER}"

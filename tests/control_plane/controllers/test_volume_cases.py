@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from control_plane.client.gvr import PODS, STORAGE_CLASSES
-from control_plane.controllers.volumes import claims
+from control_plane.client.gvr import NODES, PODS, STORAGE_CLASSES
+from control_plane.controllers.volumes import claims, local_path
 from control_plane.controllers.volumes.attach_detach import AttachDetachController
 from control_plane.controllers.volumes.binder import PersistentVolumeBinder
 from control_plane.controllers.volumes.ephemeral import EphemeralVolumeController
 from control_plane.controllers.volumes.expander import PersistentVolumeExpander
-from tests.control_plane.controllers.objects import Obj, pod
+from control_plane.controllers.volumes.provisioner import LocalPathProvisioner
+from tests.control_plane.controllers.objects import Obj, node, pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, changed, object_named
 from tests.control_plane.controllers.test_volume_steps import (
     BOUND,
@@ -191,3 +192,27 @@ async def test_a_volume_or_a_class_wakes_only_the_claims_that_it_may_serve() -> 
         assert await loop.woken() == ["default/late", "v"]
         loop.add(STORAGE_CLASSES, LATE)
         assert await loop.woken() == ["default/late", "default/none"]
+
+
+@pytest.mark.parametrize(
+    ("provisioner", "reason"),
+    [("kubernetes.io/rbd", "ProvisioningFailed"), ("kubernetes.io/aws-ebs", "ExternalProvisioning")],
+)
+async def test_nobody_is_awaited_for_a_plugin_that_kubernetes_has_dropped(
+    provisioner: str, reason: str
+) -> None:
+    async with Stepper(PersistentVolumeBinder) as loop:
+        loop.add(STORAGE_CLASSES, object_named("old", provisioner=provisioner))
+        loop.add(CLAIMS, claim(storageClassName="old"))
+        await loop.step()
+        assert loop.event_reasons == [reason]
+
+
+async def test_a_claim_hears_that_its_volume_was_refused() -> None:
+    async with Stepper(LocalPathProvisioner) as loop:
+        loop.add(NODES, node("n1"))
+        loop.add(STORAGE_CLASSES, object_named("local", provisioner=local_path.PROVISIONER))
+        asked = {claims.STORAGE_PROVISIONER: local_path.PROVISIONER, claims.SELECTED_NODE: "n1"}
+        loop.add(CLAIMS, changed(claim(storageClassName="local"), metadata={"annotations": asked}))
+        loop.refuse("POST", "persistentvolumes")
+        assert (await loop.step(), loop.event_reasons) == ("Forbidden", ["ProvisioningFailed"])
