@@ -55,6 +55,7 @@ _UNOWNED = {  # by resource and subresource, where it is not the status alone
     ("customresourcedefinitions.apiextensions.k8s.io", "status"): tuple(
         ("metadata", key) for key in _OWN_METADATA
     ),
+    ("csinodes.storage.k8s.io", ""): (("status",),),
     ("persistentvolumes", "status"): (("status", "lastPhaseTransitionTime"),),
     (_REQUESTS, ""): (("spec",), ("status",)),
     (_REQUESTS, "status"): (("status", "conditions"),),

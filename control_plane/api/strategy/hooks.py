@@ -186,6 +186,12 @@ def _count_autoscaler(new: Object, old: Object | None = None) -> None:
         new["metadata"]["generation"] = meta.metadata(old or {}).get("generation", 0) + 1
 
 
+def _drop_empty_status(csi_node: Object, _: Object | None = None) -> None:
+    """Leave out a CSINode's empty status where the release has no such field."""
+    if not csi_node.get("status") and not feature_gates.is_at_least(37):
+        csi_node.pop("status", None)
+
+
 def _create_daemon_set(daemon_set: Object) -> None:
     given = meta.annotations(daemon_set).get(TEMPLATE_GENERATION, "")
     is_number = re.fullmatch(r"\+?[0-9]{1,18}", given)
@@ -312,6 +318,7 @@ HOOKS: Mapping[str, Hooks] = {
     "persistentvolumes": Hooks(create=_create_volume, status_update=_update_volume_status),
     "persistentvolumeclaims": Hooks(create=_create_claim, update=claims.prepare),
     "horizontalpodautoscalers.autoscaling": Hooks(create=_count_autoscaler, update=_count_autoscaler),
+    "csinodes.storage.k8s.io": Hooks(create=_drop_empty_status, update=_drop_empty_status),
     "jobs.batch": Hooks(create=_create_job),
     "daemonsets.apps": Hooks(
         create=_create_daemon_set, update=_update_daemon_set, status_update=_update_daemon_set_status

@@ -90,7 +90,9 @@ def test_format_1_opens_and_a_newer_one_is_named(tmp_path: Path) -> None:
     shutil.copy(Path(__file__).with_name("machine-format-1.json"), home.membership)
     agent, node = processes = joined.processes(home, joined.load(home), 1)
     flag_check.check(processes, [agent.component, node.component])
-    assert {"--node-ip=172.30.0.110", "--mtu=1450", "--max-pods=20"} <= set(node.argv)
+    assert {"--node-ip=172.30.0.110", "--mtu=1450", "--max-pods=20", "--emulated-version=1.36"} <= set(
+        node.argv
+    )
     home.membership.write_text('{"format": 2}')
     with pytest.raises(ClusterError, match="it has format 2"):
         joined.load(home)

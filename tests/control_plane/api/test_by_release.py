@@ -124,3 +124,7 @@ def test_the_claims_of_a_pod_outlast_a_status_without_them(is_new: bool) -> None
     old["status"]["resourceClaimStatuses"] = [{"name": "a"}]
     strategy_for(kind).prepare_for_status_update(new, old)
     assert (new == old) == is_new
+
+
+def test_a_csi_node_has_a_status(is_new: bool) -> None:
+    assert ("status" in stored("csinodes.storage.k8s.io", {"metadata": {"name": "n"}})[1]) == is_new
