@@ -125,6 +125,7 @@ class HorizontalPodAutoscalerController(Controller):
         lowest, highest = behavior.bounds(autoscaler)
         is_our_zero = _scales_to_zero() and meta.condition_is_true(autoscaler, _AT_ZERO)
         if current == 0 and not (is_our_zero and (lowest or _is_measured_without_pods(autoscaler))):
+            conds = conds if _scales_to_zero() else _say_zero(conds, False, now)
             text = "scaling is disabled since the replica count of the target is zero"
             return Decision(0, conditions.put(conds, "ScalingActive", False, "ScalingDisabled", text, now))
         if current > highest:

@@ -148,6 +148,16 @@ async def test_a_raised_minimum_ends_its_own_zero(metrics: list[Obj]) -> None:
         assert (loop.documents[SCALE]["spec"]["replicas"], at_zero(loop)) == (2, "False")
 
 
+async def test_without_the_gate_it_no_longer_claims_a_zero(gates) -> None:
+    gates("", 36)
+    async with Stepper(HorizontalPodAutoscalerController) as loop:
+        prepare(loop, 0, 0)
+        status = {"conditions": [{"type": "ScaledToZero", "status": "True", "reason": "ScaledToZero"}]}
+        loop.edit(HORIZONTAL_POD_AUTOSCALERS, status=status)
+        await loop.step()
+        assert at_zero(loop) is None
+
+
 @pytest.mark.parametrize(("minor", "expected"), [(36, (None, None)), (37, (7, "False"))])
 async def test_the_status_follows_the_release(gates, minor: int, expected: tuple) -> None:
     gates("", minor)
