@@ -1,0 +1,51 @@
+"""Builds the programs. Go fetches their modules by name, so call these functions outside the tests' network.
+
+All programs of `go/` share one release of Kubernetes' libraries, which are compiled once, and without
+optimization: that saves minutes. Kueue and chainsaw need an older release, and share the module `older/`.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from functools import cache
+from pathlib import Path
+
+from store.component import user_directories
+
+MODULE = Path(__file__).with_name("go")
+OLDER_MODULE = MODULE.with_name("older")
+FLAGS = ("-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false", "-ldflags=-s -w")
+ENVIRONMENT = {"CGO_ENABLED": "0"}
+
+
+@cache
+def program(package: str, module: Path = MODULE) -> Path:
+    """Compile a main package, and return the program."""
+    built = _place(package)
+    _go(module, "build", *FLAGS, "-o", str(built), package)
+    return built
+
+
+@cache
+def suite(package: str, module: Path = MODULE) -> Path:
+    """Compile the tests of a package, and return their program."""
+    built = _place(f"{package}.test")
+    _go(module, "test", "-c", "-vet=off", *FLAGS, "-o", str(built), package)
+    return built
+
+
+@cache
+def source(name: str, module: Path = MODULE) -> Path:
+    """Return the directory in which Go has unpacked the module of this name."""
+    _go(module, "mod", "download", name)
+    return Path(_go(module, "list", "-m", "-f", "{{.Dir}}", name).strip())
+
+
+def _place(package: str) -> Path:
+    return user_directories.cache() / "peers" / package.strip("./").replace("/", "-")
+
+
+def _go(module: Path, *words: str) -> str:
+    environment = os.environ | ENVIRONMENT
+    return subprocess.check_output(["go", *words], cwd=module, env=environment, text=True)

@@ -1,0 +1,41 @@
+"""A network with nothing but loopback: whatever a foreign program's defaults name, it reaches only our servers."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from balsa_cluster import Cluster
+from node import linux
+
+WAIT_S = 180.0
+
+
+@contextmanager
+def no_route_out() -> Iterator[None]:
+    """Move this thread, and so the threads and processes that it starts, into a new network namespace."""
+    if os.geteuid():
+        pytest.skip("a network namespace needs root")
+    with Path("/proc/thread-self/ns/net").open() as before:
+        linux.unshare(linux.CLONE_NEWNET)
+        try:
+            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+            yield
+        finally:
+            linux.setns(before.fileno(), linux.CLONE_NEWNET)
+
+
+@contextmanager
+def isolated_cluster(directory: Path, nodes: int = 1) -> Iterator[Cluster]:
+    """Run a small cluster in such a network. After a failure, its logs and objects are in `directory`."""
+    with no_route_out(), Cluster(small=True, nodes=nodes) as cluster:
+        try:
+            yield cluster
+        except BaseException:
+            cluster.export(directory / "cluster")
+            raise
