@@ -80,6 +80,11 @@ TUNING_GATES = """
     APIResponseCompression APIServerTracing NativeHistograms SchedulerQueueingHints ExecProbeTimeout KubeletPSI
     KubeletEnsureSecretPulledImages MemoryQoS QOSReserved NFTablesProxyMode
 """
+# These are always on. Earlier releases did not know them and ignored either value, so envtest refuses neither.
+_ONCE_UNKNOWN_GATES = """
+    MaxUnavailableStatefulSet NodeControllerLeaseCircuitBreaker DRADeviceTaintRules StorageVersionMigrator
+    ExcludeAdmissionWebhookVirtualResources
+"""
 PLUGINS = [getattr(factory, "name") for factory, _ in chain.PLUGINS]  # noqa: B009 - the type does not show it
 
 
@@ -90,6 +95,8 @@ def _feature_gates(items: Sequence[str], result: Translation) -> None:
         name = item.partition("=")[0].strip()
         if name not in feature_gates.DEFAULTS:
             result.ignored[f"--feature-gates={item}"] = "Balsa does not know this gate"
+        elif name in _ONCE_UNKNOWN_GATES.split():
+            result.ignored[f"--feature-gates={item}"] = "this gate is always on in Balsa"
         elif name in TUNING_GATES.split():
             result.ignored[f"--feature-gates={item}"] = "it changes no object of the API"
         else:

@@ -60,9 +60,9 @@ def translated(line):
         ),
         (
             "kube-apiserver --feature-gates=Unheard=true,kube:ClusterTrustBundle=true "
-            "--feature-gates=WatchList=true,APIResponseCompression=false",
+            "--feature-gates=WatchList=true,APIResponseCompression=false,StorageVersionMigrator=false",
             "--feature-gates=ClusterTrustBundle=true,WatchList=true",
-            2,
+            3,
         ),
         ("kube-apiserver --runtime-config=batch/v1=true,v1,api/v1=1,api/ga,apps/v1/deployments=true", "", 5),
         ("kube-apiserver --runtime-config=batch/v2alpha1=false,api/alpha=true", "", 2),
