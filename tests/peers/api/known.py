@@ -16,6 +16,9 @@ OF_VERSION: dict[str, str] = {
     r"^\S+ ResourceClaim .*\[(update status|merge) Update .*\] /metadata/labels": (
         "pkg/registry/resource/resourceclaim/strategy.go: a write of the status owns no metadata"
     ),
+    r"ResourceClaim/.*blockOwnerDeletion: True ≠ absent$": (
+        "pkg/controller/resourceclaim/controller.go: a pod's claim does not block its deletion"
+    ),
     r"terminatingReplicas: absent ≠": "pkg/features/kube_features.go: its gate is on since 1.35",
     r"Event/StatefulSet/.*: ((create|delete) .*: seen ≠ absent|(Create|Delete) .*: absent ≠ seen)$": (
         "pkg/controller/statefulset/stateful_pod_control.go: messages begin with a capital"
@@ -32,6 +35,9 @@ ON_PURPOSE: dict[str, str] = {
     ),
 }
 BY_CHANCE: dict[str, str] = {
+    r"\.rolling\.Deployment/.*Progressing\.(reason: NewReplicaSetCreated|message: Created new .*) ≠ ": (
+        "Kubernetes sees no progress if the new pod exists before it has written a status without one"
+    ),
     r'CustomResourceDefinition .*"Terminating"}/lastTransitionTime: ': "it changes if a second has begun meanwhile",
 }
 
