@@ -33,6 +33,10 @@ DRIVERS = {  # name: module or module:function, and what it measures
         "how long requests wait while a snapshot of 1 GiB is written",
     ),
     "store-steady": ("bench.store.bars:run_steady", "ten minutes of puts at full load"),
+    "store-large-requests": (
+        "bench.store.bars:run_large_requests",
+        "whether a range, snapshot or deletion of a million keys causes an election; it needs etcdctl",
+    ),
     "store-go": ("bench.store.go_client:run", "the three drivers below, beside etcd 3.7; they need Go"),
     "store-go-requests": (
         "bench.store.go_client:run_requests",

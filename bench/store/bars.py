@@ -11,7 +11,7 @@ from typing import Any
 
 import uvloop
 
-from bench.store import failover, memory, stall, steady, throughput, watchers
+from bench.store import failover, large_requests, memory, stall, steady, throughput, watchers
 from bench.store.clusters import both
 
 DISK = Path(__file__).parents[2]  # the checkout's, since a memory file system would make every sync free
@@ -31,6 +31,10 @@ def run_memory() -> dict[str, Any]:
 
 def run_stall() -> dict[str, Any]:
     return {"requests while a snapshot of 1 GiB is written": uvloop.run(_stall())}
+
+
+def run_large_requests() -> dict[str, Any]:
+    return {"requests for a million keys of 256 B": uvloop.run(_large_requests())}
 
 
 def run_steady() -> dict[str, Any]:
@@ -57,6 +61,11 @@ async def _memory() -> dict[str, Any]:
 async def _stall() -> dict[str, Any]:
     async with both(DISK, ("balsa",)) as clusters:
         return await stall.measure(clusters["balsa"])
+
+
+async def _large_requests() -> dict[str, Any]:
+    async with both(DISK, ("balsa",)) as clusters:
+        return await large_requests.measure(clusters["balsa"])
 
 
 async def _steady() -> dict[str, Any]:
