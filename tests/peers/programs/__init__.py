@@ -1,4 +1,4 @@
-"""Real programs and public suites, from the Go modules that `go/` and `older/` name.
+"""Real programs and public suites, from the Go modules that `go/`, `kueue/` and `chainsaw/` name.
 
     building.py    how each is built, into the user's cache
     network.py     the network namespace without a route out, in which all of them run

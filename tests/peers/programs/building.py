@@ -1,7 +1,7 @@
 """Builds the programs. Go fetches their modules by name, so call these functions outside the tests' network.
 
 All programs of `go/` share one release of Kubernetes' libraries, which are compiled once, and without
-optimization: that saves minutes. Kueue and chainsaw need an older release, and share the module `older/`.
+optimization: that saves minutes. Kueue and chainsaw each need an older release, so each has a module of its own.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 from store.component import user_directories
 
 MODULE = Path(__file__).with_name("go")
-OLDER_MODULE = MODULE.with_name("older")
+KUEUE_MODULE, CHAINSAW_MODULE = MODULE.with_name("kueue"), MODULE.with_name("chainsaw")
 FLAGS = ("-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false", "-ldflags=-s -w")
 ENVIRONMENT = {"CGO_ENABLED": "0"}
 
