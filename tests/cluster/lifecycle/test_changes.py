@@ -169,7 +169,9 @@ def test_the_supervisor_knows_what_has_to_change(home: Home) -> None:
     children = {each.name: Child(each) for each in plan.preview(before, home)}
     supervisor = Supervisor(home, children, {}, {}, plan=lambda: plan.preview(after, home))
     pending = supervisor._pending()
-    assert list(pending) == ["apiserver-1", "node-1", "node-2", "node-3", "scheduler-1", "apiserver-2"]
+    nodes = ["node-1", "node-2", "node-3"]
+    managers = ["controller-manager-1", "controller-manager-2"]  # they had the API servers' feature gates
+    assert list(pending) == ["apiserver-1", *nodes, *managers, "scheduler-1", "apiserver-2"]
     assert pending["apiserver-2"] is None
     moved = spec_file.completed(dataclasses.replace(before, ports={**before.ports, "apiserver": 20001}))
     supervisor.plan = lambda: plan.preview(moved, home)
