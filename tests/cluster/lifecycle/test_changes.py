@@ -165,13 +165,12 @@ def test_a_node_with_data_stays_unless_that_may_go(home: Home) -> None:
 def test_the_supervisor_knows_what_has_to_change(home: Home) -> None:
     before = stored(schedulers=1)
     after = dataclasses.replace(before, counts={**before.counts, "nodes": 3, "apiservers": 1})
-    after = spec_file.completed(dataclasses.replace(after, flags={"scheduler": ["--v=4"]}))
+    flags = {"apiserver": [f"--emulated-version={before.kubernetes_version()}"], "scheduler": ["--v=4"]}
+    after = spec_file.completed(dataclasses.replace(after, flags=flags))
     children = {each.name: Child(each) for each in plan.preview(before, home)}
     supervisor = Supervisor(home, children, {}, {}, plan=lambda: plan.preview(after, home))
     pending = supervisor._pending()
-    nodes = ["node-1", "node-2", "node-3"]
-    managers = ["controller-manager-1", "controller-manager-2"]  # they had the API servers' feature gates
-    assert list(pending) == ["apiserver-1", *nodes, *managers, "scheduler-1", "apiserver-2"]
+    assert list(pending) == ["apiserver-1", "node-1", "node-2", "node-3", "scheduler-1", "apiserver-2"]
     assert pending["apiserver-2"] is None
     moved = spec_file.completed(dataclasses.replace(before, ports={**before.ports, "apiserver": 20001}))
     supervisor.plan = lambda: plan.preview(moved, home)
