@@ -7,6 +7,7 @@ optimization: that saves minutes. Kueue and chainsaw each need an older release,
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -40,6 +41,15 @@ def source(name: str, module: Path = MODULE) -> Path:
     """Return the directory in which Go has unpacked the module of this name."""
     _go(module, "mod", "download", name)
     return Path(_go(module, "list", "-m", "-f", "{{.Dir}}", name).strip())
+
+
+def chainsaw() -> Path:
+    """Compile chainsaw from a copy of its source, with one more method, which Go 1.26 needs."""
+    name = "github.com/kyverno/chainsaw"
+    copy = shutil.copytree(source(name, CHAINSAW_MODULE), _place(f"{name}.source"), dirs_exist_ok=True)
+    added = 'package internal\n\nfunc (*TestDeps) ModulePath() string { return "" }\n'
+    (copy / "pkg/runner/internal/module_path.go").write_text(added)
+    return program(name, copy)
 
 
 def _place(package: str) -> Path:
