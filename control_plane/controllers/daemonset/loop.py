@@ -172,15 +172,18 @@ class DaemonSetController(Controller):
         known = [await history.labelled(self.client, each) for each in claimed]
         newest = await revisions.newest(self.client, DAEMON_SETS, daemon_set, known, revisions.of_daemon_set)
         digest, (duplicates, old) = revisions.digest_of(newest), history.split(known, newest)
+        orphans = ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
         for each in duplicates:
-            orphans = ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
             for pod in (*self.pods.by_index(_OF_DAEMON_SET, entry(each)), *orphans):
                 if meta.labels(pod).get(HASH_LABEL) == revisions.digest_of(each):
                     await self.pod_control.label(key, pod, {HASH_LABEL: digest})
-        unused = history.beyond_limit(
-            daemon_set, old, lambda each: self.pods.count_by_index(_OF_DAEMON_SET, entry(each)) > 0
-        )
-        for each in (*duplicates, *unused):
+        of_orphans = {meta.labels(pod).get(HASH_LABEL) for pod in orphans}  # they are adopted only after this
+
+        def is_used(revision: Object) -> bool:
+            is_of_orphan = revisions.digest_of(revision) in of_orphans
+            return is_of_orphan or self.pods.count_by_index(_OF_DAEMON_SET, entry(revision)) > 0
+
+        for each in (*duplicates, *history.beyond_limit(daemon_set, old, is_used)):
             await self.client.delete(
                 CONTROLLER_REVISIONS, meta.name_of(each), meta.namespace_of(each), uid=meta.uid_of(each)
             )

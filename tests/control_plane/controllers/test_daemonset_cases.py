@@ -168,6 +168,16 @@ async def test_orphaned_revisions_are_adopted_labelled_and_merged() -> None:
         assert (meta.labels(found)[revisions.HASH_LABEL], meta.is_deleting(found)) == ("kept", False)
 
 
+async def test_the_revision_of_a_pod_that_is_not_adopted_yet_is_kept() -> None:
+    async with Stepper(DaemonSetController) as loop:
+        loop.create(DAEMON_SETS, web(revisionHistoryLimit=0))
+        loop.add(NODES, N1)
+        loop.add(CONTROLLER_REVISIONS, recorded("used", 1, "web:0"), recorded("unused", 2, "web:00"))
+        loop.add(PODS, daemon("a", "used"))
+        await loop.step()
+        assert {"used", "unused"} & set(loop.names(CONTROLLER_REVISIONS)) == {"used"}
+
+
 async def test_a_refused_pod_leaves_a_status() -> None:
     async with Stepper(DaemonSetController) as loop:
         loop.add(DAEMON_SETS, web())
