@@ -27,7 +27,20 @@ def draw(rng: Random) -> list[tuple[Any, ...]]:
         change = rng.choice(({"taints": [_BUSY]}, {"taints": None}, {"unschedulable": rng.random() < 0.5}))
         leaving = [("delete_pod", rng.randrange(4)), ("reap",)]
         steps += rng.choice(([], [], [("reap",)], leaving, [("patch_node", change, rng.randrange(NODES))]))
-    return [*steps, ("reap",)]
+    return _without_ends_after_anti_affinity([*steps, ("reap",)])
+
+
+def _without_ends_after_anti_affinity(steps: list[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
+    """Let no pod end once one with anti-affinity exists.
+
+    kube-scheduler 1.34 does not retry the pods that such a pod has kept away, which 1.36 corrects (pull request
+    135325 of Kubernetes). Pods of lower priority then get their place.
+    """
+    repelling = (
+        at for at, each in enumerate(steps) if each[0] == "place" and "podAntiAffinity" in each[3]["affinity"]
+    )
+    first = next(repelling, len(steps))
+    return steps[:first] + [each for each in steps[first:] if each != ("reap",)]
 
 
 def _pod(rng: Random) -> Object:
