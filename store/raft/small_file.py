@@ -4,6 +4,7 @@
 
 No other member knows a member's identity or the metadata of its log, so a repair could not fetch them. They have
 second copies in `member/spare`, which only a repair reads. An earlier release's directory gets them at its start.
+This is format 1 of that folder; a later one gets other file names.
 """
 
 from __future__ import annotations

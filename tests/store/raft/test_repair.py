@@ -6,6 +6,7 @@ files. BALSA_SEEDS=A:B chooses other seeds.
 
 from __future__ import annotations
 
+import json
 import random
 from collections import deque
 from contextlib import suppress
@@ -21,7 +22,7 @@ from store.raft.repair import answers
 from store.raft.repair.repairer import Repairer
 from store.raft.storage import open_storage
 from tests.peers.seeds import seeds
-from tests.store.raft.memory_disk import PowerLoss
+from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import SimulatedCluster, small
 
 NO_OP = b"\x01"
@@ -280,6 +281,24 @@ def test_every_member_loses_its_identity_and_the_metadata_of_its_log(is_upgraded
         [segment] = store.files(name, "wal")
         disk.corrupt(segment, record.HEADER_BYTES + record.FRAME_BYTES)
         disk.corrupt(Path("/", name, "member", "identity"), 6)
+    store.start()
+    store.assert_whole()
+
+
+def test_a_stored_directory_with_spare_copies_of_format_1_is_repaired_from_them() -> None:
+    (store := Store("A")).stop()
+    disk = store.disks["A"] = MemoryDisk()
+    fixture = Path(__file__).with_name("testdata") / "member-with-spares-1.json"
+    for name, content in json.loads(fixture.read_text()).items():
+        (file := disk.create(Path(name))).write(bytes.fromhex(content))
+        file.sync()
+        disk.sync_dir(Path(name).parent)
+    [segment] = store.files("A", "wal")
+    entries = [each.payload for *_, each in places(disk.read(segment)) if each.kind is record.Kind.ENTRY]
+    assert [term for _, term in map(wal.unpack_entry, entries) if term is not None] == [0, 1]
+    disk.corrupt(segment, record.HEADER_BYTES + record.FRAME_BYTES)
+    disk.corrupt(Path("/A/member/identity"), 6)
+    store.acknowledged = [b"<write %d>" % number for number in range(3)]
     store.start()
     store.assert_whole()
 
