@@ -1,4 +1,17 @@
-"""Certificates, keys and kubeconfig files: everything that says who a process is."""
+"""Certificates, keys and kubeconfig files: everything that says who a process is.
+
+ca                   certificate authorities, and the certificates that they issue
+serviceaccount       the keys that sign and verify service-account tokens
+tls                  TLS contexts; `key_exchange` limits them to elliptic curves, and `openssl` calls OpenSSL
+                     directly
+verification         verifies certificate chains by Go's rules, with `name_constraints`
+client_certificates  lets a server request a client certificate and verify it after the handshake
+server_certificates  lets a client verify servers by Go's rules
+kubeconfig           reads and writes kubeconfig files; `kubeconfig_merge` edits one that has other entries too
+yaml_text            reads YAML as kubectl does
+files, durability    write private files atomically, and sync them to disk
+errors               the exceptions
+"""
 
 from balsa_compat import hook
 

@@ -3,8 +3,8 @@
 A server with more than one way to authenticate must not end a connection over a certificate that it does not know:
 a token may come with the request. Python's `ssl` can only refuse such certificates, OpenSSL can let them through,
 so its context is handed to OpenSSL directly. From then on a certificate proves that the client has its key and
-nothing more: `ssl.SSLObject.getpeercert()` shows names that nobody has checked. Who takes one from it asks
-`certs.verification`.
+nothing more: `ssl.SSLObject.getpeercert()` shows names that nobody has checked. A caller that wants to use such a
+name must first verify the certificate with `certs.verification`.
 """
 
 from __future__ import annotations

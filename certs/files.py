@@ -1,4 +1,5 @@
-"""Writing secrets so that a crash leaves the old file or the new one, and nobody else can read them."""
+"""Writes secret files atomically and privately: a crash leaves the old file or the new one, and no other user can
+read them."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Key exchange over elliptic curves alone.
+"""Limits TLS key exchange to elliptic curves.
 
 OpenSSL before 3.5 also offers groups of finite fields (RFC 7919) and prepares them again for each connection, which
-is four fifths of what a handshake computes. Whoever speaks TLS knows a curve; Go's clients and servers know nothing
-else.
+is four fifths of what a handshake computes. Every TLS peer supports a curve, and Go's clients and servers support
+nothing else.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One cluster's entries in a kubeconfig file that has entries of others: what is not ours stays as it is written.
+"""Edits one cluster's entries in a kubeconfig file, and leaves all other entries as they are written.
 
 The file is changed as a tree of YAML nodes, not as values: a password `0123` would come back as 83. Comments are
 lost, as with `kubectl config`; `has_comments` says whether there are any.

@@ -1,4 +1,4 @@
-"""Which names an authority may vouch for (RFC 5280 §4.2.1.10). Pure."""
+"""Checks X.509 name constraints, which limit the names that a CA may certify (RFC 5280 §4.2.1.10). Pure."""
 
 from __future__ import annotations
 

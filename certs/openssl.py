@@ -1,6 +1,6 @@
-"""The OpenSSL that Python's `ssl` uses, for what `ssl` has no function for.
+"""Gives direct access to the OpenSSL library that Python's `ssl` uses, for the functions that `ssl` does not wrap.
 
-Not every interpreter shows it. Each caller documents what happens without it.
+Not every interpreter exposes the library. Each caller documents what happens without it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The keys that sign service-account tokens, and those that prove them: RSA (RS256) or ECDSA (ES256, ES384, ES512).
+"""The keys that sign and verify service-account tokens: RSA (RS256) or ECDSA (ES256, ES384, ES512).
 
 Ours are ECDSA keys. A cluster that moves here brings its own, in whatever files kube-apiserver read: private or
 public keys, certificates, several in one file while a key is being changed.

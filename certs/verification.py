@@ -1,10 +1,9 @@
-"""Whether a peer's certificate comes from an authority that is trusted: RFC 5280 §6 with the choices of Go's
-crypto/x509, which kube-apiserver's users know.
+"""Verifies that a peer's certificate chains to a trusted CA, by RFC 5280 §6 with the choices of Go's crypto/x509,
+which kube-apiserver's users know.
 
-Any certificate of the authorities' file is an anchor as it stands: a root, an intermediate, a peer's own. From
-the peer's certificate upwards each one must be signed by the next, which must be an authority, be good now, and
-may restrict what those below it are for. The certificates between come from the peer; they prove nothing by
-themselves.
+Any certificate of the authorities' file is an anchor as it stands: a root, an intermediate, a peer's own. From the
+peer's certificate upwards each one must be signed by the next, which must be an authority, be valid now, and may
+restrict what those below it are for. The certificates between come from the peer; they prove nothing by themselves.
 """
 
 from __future__ import annotations
