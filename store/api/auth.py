@@ -1,5 +1,5 @@
-"""Authentication and authorization as the transports see it: users, roles, tokens, and on whose behalf a request
-comes.
+"""Authentication and authorization for the transports: manages users, roles and tokens, and identifies the user of
+a request.
 
 Passwords are checked here, against the replicated table, and only hashes and digests are proposed. The table
 itself decides again when a command is applied, in the name it was proposed in.

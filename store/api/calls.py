@@ -1,5 +1,5 @@
-"""How many calls began and how each ended, by method, through both transports; under the names that gRPC's servers
-give to Prometheus. With `timed` also how long each took, which costs a little more."""
+"""Counts the calls that began and ended, by method and result, for both transports, under the Prometheus names of
+gRPC's servers. With `timed` it also measures their duration, which costs a little more."""
 
 from __future__ import annotations
 

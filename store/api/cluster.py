@@ -1,5 +1,5 @@
-"""Membership: list, add, promote, update, remove, move the leader; the engine does it, the rules of etcd
-are here."""
+"""The membership calls: list, add, promote, update, remove, and move the leader. The Raft engine carries them out;
+etcd's rules for them are here."""
 
 from __future__ import annotations
 

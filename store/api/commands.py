@@ -1,4 +1,4 @@
-"""Commands: what a member proposes, as bytes in the Raft log.
+"""Encodes the commands that a member proposes as bytes for the Raft log.
 
     command = kind:u8 msgpack(request)
 

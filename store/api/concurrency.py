@@ -2,7 +2,7 @@
 
     <name>/<lease id in hex>    the key of one contender; the oldest of them (least create revision) has it
 
-Who is not the oldest waits for the deletion of the key just before its own; so a release wakes one. The
+Every contender but the oldest waits for the deletion of the key just before its own; so a release wakes one. The
 protocol is the one of etcd's client library, so both may be used on the same name at the same time.
 """
 

@@ -1,5 +1,5 @@
-"""The exit statuses of a member that the cluster has removed or knows by other data. Each has its own, so that a
-supervisor can tell them from a failure that a restart may fix.
+"""The exit statuses of a member that the cluster has removed, or whose data is not the data that the cluster knows
+it by. Each case has its own, so that a supervisor can tell them from a failure that a restart may fix.
 """
 
 from __future__ import annotations

@@ -74,7 +74,8 @@ class BadFeatureForLearner(RequestError):
 
 
 class NeedsVoter(BadFeatureForLearner):
-    """etcd's Go client asks another member only if the refusal has this code."""
+    """A learner has refused a request. etcd's Go client asks another member only if the refusal has
+    this code."""
 
     code = Code.FAILED_PRECONDITION
 

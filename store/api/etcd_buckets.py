@@ -1,4 +1,4 @@
-"""The state machine as the buckets of etcd's database, and back.
+"""Converts the state machine to the buckets of etcd's database, and back.
 
     key                  revision → mvccpb.KeyValue;  revision = main:u64 "_" sub:u64 ["t" for a deletion]
     lease                id:u64 → leasepb.Lease

@@ -1,4 +1,4 @@
-"""A state machine from the buckets of an etcd's database; see `etcd_buckets`."""
+"""Builds a state machine from the buckets of an etcd database; see `etcd_buckets`."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What a member does beside answering: free compacted memory, tend its scratch files, compact by itself, notify
-progress, sweep connections.
+"""A member's background tasks: freeing compacted memory, maintaining scratch files, auto-compaction, progress
+notifications, and sweeping connections.
 
 Auto-compaction runs on the leader only. `periodic` samples the revision and compacts to the one that was
 current a period ago; `revision` keeps the last N.

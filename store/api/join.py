@@ -1,7 +1,7 @@
-"""Joining a running cluster: its identity and members are asked of it, through the client listener.
+"""Joins a running cluster: asks one of its members, at the client listener, for the cluster's identity and members.
 
-The member was added before (`member add`), by its peer URLs; that is how it finds itself in the list. Who
-answers may not have applied the addition yet, and is asked again for a while. The member shows its peer
+The member was added before (`member add`), by its peer URLs; that is how it finds itself in the list. The member
+that answers may not have applied the addition yet, and is asked again for a while. The member shows its peer
 certificate, which the store's CA has signed as it has the clients'.
 """
 

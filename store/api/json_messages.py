@@ -1,5 +1,5 @@
-"""JSON objects one after another on a stream, as a JSON decoder takes them: with or without white space between
-them, on one line or many."""
+"""Splits a stream into JSON objects as a JSON decoder does: with or without white space between them, on one line
+or many."""
 
 from __future__ import annotations
 

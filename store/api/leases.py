@@ -1,6 +1,6 @@
-"""The leases' time: the member's clock, and on the leader the proposals that end leases.
+"""Tracks the deadlines of leases on this member, and on the leader proposes to revoke those that have expired.
 
-The observer of the state machine. Every member keeps deadlines; only the leader looks at them.
+It observes the state machine. Every member keeps deadlines; only the leader acts on them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Certificates between members that were given none, for development. They are made at each start.
+"""Generates peer certificates for members that were given none, for development. They are made at each start.
 
 A store of one member has an authority that nobody else has, so that no other member can join. Members with
 `http://` peer URLs on loopback share one authority of their user: they speak mutual TLS all the same, and no other

@@ -1,4 +1,4 @@
-"""Answers with many keys, encoded in slices so that they read as if they were encoded at once.
+"""Encodes responses with many keys in slices, with the same result as if they were encoded at once.
 
 The result is a list of pieces, since even to copy a whole answer may take long.
 """

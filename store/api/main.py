@@ -1,4 +1,4 @@
-"""`balsa store`: one member, from flags to a serving process and back; beside it commands about members.
+"""`balsa store`: runs one member from its start to its shutdown, and dispatches the subcommands about members.
 
 Start: flags → TLS → engine (which loads what is on the disk) → client listener, once the member takes part. Stop:
 no new connections, what is in flight is answered, the leader hands over, the log is closed. If the engine fails

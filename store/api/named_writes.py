@@ -1,4 +1,5 @@
-"""What a member does for named writes: it serves them, switches them on, and ends idle sessions.
+"""Serves named writes, which carry a session and a sequence number so that a retry is applied only once (see
+`sessions`). It also enables them in the cluster, and ends idle sessions.
 
 The entries of named writes belong to version 3 of the members' protocol, and a member of version 2 stops when it
 meets one. So the first session is opened only when a member has heard from all others that they read them, and has

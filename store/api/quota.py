@@ -1,4 +1,4 @@
-"""What a write would add to the size that the quota limits."""
+"""Estimates how much a write would add to the size that the storage quota limits."""
 
 from __future__ import annotations
 

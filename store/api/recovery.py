@@ -1,7 +1,7 @@
-"""A stopped member's state, from its directory: the newest snapshot and every entry of the log behind it.
+"""Rebuilds a stopped member's state from its directory: the newest snapshot, and every log entry after it.
 
-Entries count that were not known to be committed too: an acknowledged write is never left out, one whose outcome
-nobody was told may be in (as it may be after any failure).
+Entries that were not known to be committed are applied too. So an acknowledged write is never left out, and one
+whose outcome no client learned may be included (as after any failure).
 """
 
 from __future__ import annotations

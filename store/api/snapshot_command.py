@@ -1,8 +1,8 @@
 """`balsa store snapshot save|status|verify|restore`: the counterpart of etcdctl's commands.
 
-The file is etcd's: `etcdctl snapshot restore` makes an etcd of ours, and this a Balsa of an etcd's.
-`restore` makes the data directory of one member of a new cluster; with the same file and the same
---initial-cluster it is run once for each member.
+The file has etcd's format: `etcdctl snapshot restore` accepts Balsa's snapshots, and this command accepts etcd's.
+`restore` makes the data directory of one member of a new cluster; with the same file and the same --initial-cluster
+it is run once for each member.
 """
 
 from __future__ import annotations

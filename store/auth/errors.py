@@ -1,4 +1,4 @@
-"""What is refused by authentication and authorization, in etcd's codes and words.
+"""The errors of authentication and authorization, with etcd's codes and messages.
 
 AuthError (RequestError)
 ├── UserEmpty, UserNotFound, UserExists, RoleEmpty, RoleNotFound, RoleExists

@@ -1,7 +1,7 @@
 """Users, roles and permissions, and the commands that change them: what is in the log and in snapshots.
 
-A password never is: whoever proposes replaces it by a salted hash (`store.auth.passwords`); likewise a
-token by its digest.
+A password is never stored there: the proposing member replaces it by a salted hash (`store.auth.passwords`);
+likewise a token by its digest.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ PermissionType = Literal["READ", "WRITE", "READWRITE"]
 
 
 class Permission(Request):
-    """`range_end` as in a range request: none is one key, a zero byte is everything from the key on."""
+    """A permission on a range of keys. `range_end` is as in a range request: none means one key, and a zero byte
+    everything from the key on."""
 
     type: PermissionType = msgspec.field(default="READ", name="permType")
     key: bytes = b""

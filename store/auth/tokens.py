@@ -1,7 +1,7 @@
-"""Tokens that a member accepts, by the clock that the caller reads. Pure.
+"""Tracks the auth tokens that a member accepts, and their expiry. Pure: the caller passes the time.
 
-Every member keeps its own: which tokens there are comes through the log, how long each lives does not. A
-token that is used lives on. Only digests are kept.
+Every member keeps its own table: tokens are replicated through the log, and their deadlines are not. Using a token
+extends its life. Only digests are kept.
 """
 
 from __future__ import annotations

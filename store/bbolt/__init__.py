@@ -9,4 +9,6 @@
 A page that is longer than `PAGE_BYTES` goes on over the next ones (`overflow`). The tree of the root bucket
 maps names to buckets; a bucket is root:u64 sequence:u64, and when it is small (root 0) its only page follows
 in place.
+
+`reader` reads such a file, `writer` writes one, and `pages` has the structures that both use.
 """

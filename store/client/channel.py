@@ -1,4 +1,4 @@
-"""The client's end of a channel (see `channel_frames`).
+"""The client's end of a channel, Balsa's own multiplexed binary transport (see `channel_frames`).
 
 A call that was sent and has no answer ends with OutcomeUnknown, as over HTTP. A channel that is `retired` takes no
 further calls, and closes when the last one has ended.

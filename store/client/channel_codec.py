@@ -1,4 +1,4 @@
-"""Between the client's types and the store's own messages, for both ends of a channel."""
+"""Converts between the client's types and the store's own messages, for both ends of a channel."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What a channel carries: many small calls at once on one connection, without HTTP, JSON and base64.
+"""The wire format of a channel, which carries many small calls at once on one connection, without HTTP, JSON and
+base64.
 
 A client asks a member of Balsa's store for one by an HTTP upgrade. Then both sides send frames:
 

@@ -1,5 +1,5 @@
-"""Between the client's types and the JSON of etcd's gateway: int64 as strings, bytes as base64, zeroes left
-out.
+"""Converts between the client's types and the JSON of etcd's gateway: int64 as strings, bytes as base64, zeroes
+left out.
 
 Requests are built as plain dicts for orjson; responses are decoded by msgspec straight into typed structs
 (`strict=False` reads an int from its string). Field names are etcd's snake_case, which every gateway
@@ -197,7 +197,7 @@ class WatchBody(msgspec.Struct):
 
 
 class StreamError(msgspec.Struct):
-    """`code` is the gRPC code in newer gateways, `grpc_code` in etcd 3.4's."""
+    """The error that ends a stream. `code` is the gRPC code in newer gateways, `grpc_code` in etcd 3.4's."""
 
     code: int = 0
     grpc_code: int = 0

@@ -5,8 +5,8 @@ that refuses a connection, loses one, or is silent for long is passed over for a
 as another is left. A connection attempt that takes longer than its turn is not wasted: it goes on aside and
 its connection joins the idle ones.
 
-A burst of requests shares connections: who finds none idle takes what comes first, one that another request gives
-back or a new one, and only a few are opened at a time. A handshake costs as much as several requests.
+A burst of requests shares connections: a request that finds none idle takes the first that becomes available,
+whether returned or new, and only a few are opened at a time. A handshake costs as much as several requests.
 
 A member that offers a channel is asked for one, in the background. No call ever waits for that.
 """

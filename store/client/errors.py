@@ -45,7 +45,8 @@ class Code(IntEnum):
 
 
 class StoreError(Exception):
-    """Root; `code` is the gRPC status code when the store answered, else None."""
+    """The base of the client's errors. `code` is the gRPC status code if the store answered, and
+    else None."""
 
     def __init__(self, message: str, code: int | None = None) -> None:
         super().__init__(message)

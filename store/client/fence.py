@@ -1,4 +1,5 @@
-"""Guarded transactions that outlive a member's failure on a store without named writes, by etcd's API alone.
+"""Makes guarded transactions safe to retry after a member's failure, on a store without named writes, by etcd's API
+alone.
 
 A transaction is guarded if it first compares a key's mod revision for equality, and first puts or deletes that key.
 To repeat one whose answer was lost is not enough. A create that was applied and then deleted would be applied

@@ -1,4 +1,4 @@
-"""A user of the store, and the token that its password gets."""
+"""Logs a user in to the store with a password, and keeps the token."""
 
 from __future__ import annotations
 
@@ -33,7 +33,8 @@ class _Granted(msgspec.Struct):
 
 
 class Token:
-    """`header` is the line for requests: None before the next login, and empty where the store wants none."""
+    """A user's auth token. `header` is the line for requests: None before the next login, and empty where the store
+    wants none."""
 
     def __init__(self, login: Login) -> None:
         self.header: bytes | None = None

@@ -11,7 +11,7 @@ from store.client import types as t
 
 
 class Renaming:
-    """`prefixes` maps what keys begin with for the caller to what they begin with in the store. Other keys stay."""
+    """Rewrites key prefixes. `prefixes` maps the caller's prefixes to those in the store. Other keys stay."""
 
     def __init__(self, prefixes: Mapping[bytes, bytes]) -> None:
         self._there = dict(prefixes)

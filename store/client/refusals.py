@@ -1,4 +1,4 @@
-"""What a gateway answers instead of a result, as one of the client's errors.
+"""Converts the error responses of a JSON gateway into the client's errors.
 
 Gateways differ: an error of a unary call is flat, one of a stream is nested, and where etcd or a proxy before it
 does not get as far as the API it is plain text.

@@ -51,7 +51,8 @@ class DeleteRangeResponse(msgspec.Struct, frozen=True, tag=True):
 
 
 class TxnResponse(msgspec.Struct, frozen=True, tag=True):
-    """`responses` are in the order of the operations of the branch that was taken."""
+    """The result of a transaction. `responses` are in the order of the operations of the branch that
+    was taken."""
 
     revision: int
     succeeded: bool
@@ -78,7 +79,7 @@ class LeaseGrantResponse(msgspec.Struct, frozen=True):
 
 
 class LeaseTimeToLiveResponse(msgspec.Struct, frozen=True):
-    """`ttl_s` is -1 when the lease does not exist."""
+    """The remaining time of a lease. `ttl_s` is -1 when the lease does not exist."""
 
     id: int
     ttl_s: int

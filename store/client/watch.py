@@ -1,4 +1,4 @@
-"""A watch that outlives members.
+"""A watch that resumes on another member when its own fails.
 
 One stream to one member at a time. `_next` is the first revision that has not been delivered; when the
 stream ends for whatever reason, the watch is created again from there on the next endpoint, and anything

@@ -1,4 +1,12 @@
 """What every Balsa process shares: flags, structured logs, the process shell, health and metrics.
 
 It stands at the bottom because every other package uses it; it knows nothing of the store.
+
+the process      process, flags, logs, output (`-o`), exits, shortage, watchdog, faults, user_directories
+health, metrics  health, serving, series, histogram
+the event loop   blocking, eager, deadlines, timeouts, overload, ticks, time_slices
+memory           collector, trimming, free_pages, dictionary (compression), scratch (files), memory (a cache)
+sockets          data_protocol, tls_layer, unix_sockets, network_namespace
+HTTP             http_syntax, http_parser, http_connection, answers, http2_frames
+formats          protobuf, durations, alarms
 """

@@ -1,4 +1,4 @@
-"""etcd's status names the member of an alarm by a decimal ID; people know it by its name."""
+"""Explains the CORRUPT alarm in a member's status, with the member's name in place of etcd's decimal ID."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""`asyncio.Protocol` that receives into a buffer which is there already.
+"""A variant of `asyncio.Protocol` that receives into a preallocated buffer.
 
 For an `asyncio.Protocol` the event loop makes a new buffer of 256 KiB for each read and cuts it down to what came.
-In a process that holds much, to find room for it takes longer than to read, and the cuttings scatter its memory.
+In a process with a large heap, that allocation takes longer than the read, and fragments the memory.
 """
 
 from __future__ import annotations

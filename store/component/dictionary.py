@@ -1,8 +1,8 @@
-"""Values compressed against others that are like them.
+"""Compresses values with a zstd dictionary that is made of similar values.
 
-Most of a Pod is what every Pod says. So there is a dictionary: some values as they are, which zstd finds matches
-in. A Pod of 3 KiB then takes 200 bytes, at the cost of compressing it, and each can be read by itself. Values
-that are unlike the dictionary go into the next one, as soon as they have cost more than that will.
+Most of a Pod's bytes are the same in every Pod. So there is a dictionary: some values as they are, which zstd finds
+matches in. A Pod of 3 KiB then takes 200 bytes, at the cost of compressing it, and each can be read by itself.
+Values that are unlike the dictionary go into the next one, as soon as they have cost more than that will.
 """
 
 from __future__ import annotations

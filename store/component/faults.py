@@ -1,4 +1,4 @@
-"""What is wrong with this process on purpose: the hooks of `balsa chaos`.
+"""The hooks by which `balsa chaos` injects faults into this process.
 
 Whoever starts a process may name a file in BALSA_FAULTS. The process reads it at its start and whenever SIGNAL
 comes. Without the variable, or without the file, nothing is wrong, and a hook is the test of one attribute:

@@ -1,4 +1,4 @@
-"""Gives the kernel the pages on which Python has no object any more.
+"""Returns to the kernel the memory pages that hold no Python object any more.
 
 Python returns an arena of 1 MiB only when its last object is gone, and after a load nearly every arena has a
 survivor. So the free blocks are allocated here, and the pages that they cover are released. Those blocks are then

@@ -62,7 +62,8 @@ def metrics(request: web.BaseRequest, registry: CollectorRegistry = REGISTRY) ->
 
 
 class HealthServer:
-    """Serves on `sock` (bound; listening or not). A client certificate is asked for by the TLS context."""
+    """Serves health and metrics on `sock`, which is bound and may be listening. The TLS context decides whether a
+    client certificate is requested."""
 
     def __init__(
         self,

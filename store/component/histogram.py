@@ -9,7 +9,7 @@ from prometheus_client.core import HistogramMetricFamily
 
 
 class Histogram:
-    """One writer at a time. Values are seconds; the bounds are inclusive, as Prometheus' are."""
+    """A histogram of seconds, for one writer at a time. The bounds are inclusive, as Prometheus' are."""
 
     __slots__ = ("_bounds", "_counts", "_sum_s")
 

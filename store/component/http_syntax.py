@@ -40,7 +40,7 @@ class ProtocolError(Exception):
 
 
 class BadMessage(ProtocolError):
-    """A server answers with `status` and closes the connection."""
+    """A malformed message. A server answers with `status` and closes the connection."""
 
     def __init__(self, status: int, why: str) -> None:
         super().__init__(why)
@@ -48,7 +48,8 @@ class BadMessage(ProtocolError):
 
 
 class Callbacks:
-    """What httptools looks for. It skips None, and finds that much faster than a missing attribute."""
+    """The parser callbacks that httptools looks up. It skips None, and finds that much faster than a missing
+    attribute."""
 
     on_message_begin: Any = None
     on_url: Any = None

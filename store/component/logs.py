@@ -19,7 +19,7 @@ DEBUG_VERBOSITY = 4
 
 
 class Logger:
-    """`log.info("started", port=2379)`. Cheap when the level is off."""
+    """A structured logger, used as `log.info("started", port=2379)`. It is cheap when the level is off."""
 
     __slots__ = ("_logger",)
 

@@ -1,4 +1,4 @@
-"""Answers that are remembered for a while: bounded in number and in time."""
+"""A cache of answers, which bounds their number and their age."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sockets of another network namespace. A socket belongs for ever to the one in which it was made."""
+"""Creates sockets in another network namespace. A socket stays in the namespace in which it was created."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""How much slower than usual this machine is: it stretches single waits, and bounds how far retried ones grow.
+"""Estimates how much slower than usual this machine is. That factor stretches single timeouts, and bounds the
+growth of retried ones.
 
 Only the standard library is used, so that a cluster can be stopped where nothing is installed any more.
 """

@@ -1,4 +1,4 @@
-"""Metrics that cost next to nothing until somebody reads them: plain numbers by their labels, on one event loop.
+"""Cheap metrics: plain numbers by their labels, for use on one event loop.
 
 prometheus_client's own take a lock and ten microseconds for each observation; these are turned into its families
 when `/metrics` is asked for.

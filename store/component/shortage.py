@@ -1,4 +1,4 @@
-"""What a process can run out of, and how it tells its supervisor.
+"""The resources that a process can run out of, and how it reports a shortage to its supervisor.
 
 A process on a full disk cannot write into its log why it ends. So it ends with an exit status of its own for each
 shortage, which needs no file, no descriptor and no memory. Only the standard library is used here.

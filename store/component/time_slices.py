@@ -1,4 +1,4 @@
-"""Longer turns on a CPU for a process of the control plane while it is busy.
+"""Gives a busy control-plane process longer time slices on the CPU.
 
 Linux lets a process that wakes up preempt the running one. When the control plane has more work than the machine
 has cores, every write is then passed from process to process by itself, and each of them finds the CPU's caches

@@ -1,4 +1,5 @@
-"""Addresses of Unix sockets, which are shorter than a path may be: 107 bytes on Linux, and 103 on macOS."""
+"""Makes addresses for Unix sockets, which must be shorter than a path may be: 107 bytes on Linux, and
+103 on macOS."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Leases: the replicated table of them, and the clock by which they expire."""
+"""Leases: `table` is their replicated state, and `clock` has the deadlines at which they expire."""

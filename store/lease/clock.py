@@ -1,4 +1,4 @@
-"""When leases run out: deadlines of one member, by a clock that the caller reads. Pure.
+"""Tracks the deadlines of leases on one member. Pure: the caller passes the time.
 
 Every member follows the renewals it applies, so that a new leader has deadlines at once: never too early ones,
 since it applied each renewal after the leader did. On taking office it adds the time in which nobody led and so

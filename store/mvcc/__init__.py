@@ -1,1 +1,10 @@
-"""The multi-version key-value store: revisions, ranges, transactions and compaction. Pure, but for `cold`."""
+"""The multi-version key-value store: revisions, ranges, transactions and compaction. Pure, but for `cold`.
+
+store              the state machine
+messages, errors   its requests, responses and errors
+query, txn         range reads and transactions; `slices` splits long ones into steps
+index, log         the records by key, and the changes by revision
+snapshot           writes and loads the whole state
+content_hash       the hash by which members compare their keys
+compression, cold  save memory by compressing values and moving them to files; `repacking` does so in the background
+"""

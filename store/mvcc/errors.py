@@ -1,4 +1,4 @@
-"""What the state machine answers instead of a result, in etcd's codes and words.
+"""The errors that the state machine returns, with etcd's codes and messages.
 
     RequestError
     ├── EmptyKey, DuplicateKey, TooManyOps, ValueProvided, LeaseProvided, InvalidSort   the request is malformed

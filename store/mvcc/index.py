@@ -1,4 +1,4 @@
-"""The key index: every key to the records that are kept of it.
+"""The key index, which maps every key to its retained records.
 
 A key that has one record maps to it directly, one with a history to its records in revision order; with a
 million keys that difference is most of the memory. Live keys and keys whose newest record is a deletion are

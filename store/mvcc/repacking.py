@@ -1,4 +1,4 @@
-"""Background work that changes the form in which a store holds its records, and nothing that can be observed.
+"""Background work that changes how a store holds its records in memory, with no effect that clients can observe.
 
 Such work yields the bytes that it has handled. The store may change in any way between two of its steps.
 """

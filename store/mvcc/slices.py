@@ -1,4 +1,4 @@
-"""Work on many keys, a slice at a time.
+"""Splits work on many keys into slices, so that other requests can run in between.
 
 Such work is a generator that yields after each slice and returns its result. Whoever drives it lets others run in
 between, so it holds no iterator of the index across a `yield`. How work is sliced changes no result.

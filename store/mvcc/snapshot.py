@@ -1,4 +1,5 @@
-"""A point-in-time view of the store, written in pieces while requests go on being applied, and the way back.
+"""Writes a point-in-time view of the store in chunks while requests go on being applied, and loads a store from
+such chunks.
 
 History makes the view cheap. What is kept is, in two parts: for each key the oldest record, where the log
 no longer has it (in key order), and then the log itself up to the revision of the view. Requests applied
@@ -65,8 +66,8 @@ _decode = msgspec.msgpack.Decoder(Chunk).decode
 
 
 class MvccView:
-    """Taken in no time; `chunks` may be consumed at leisure, once. `close` it if it is not consumed to its
-    end."""
+    """A point-in-time view of the store, which is cheap to take. `chunks` may be consumed slowly, but only once.
+    `close` the view if it is not consumed to its end."""
 
     def __init__(self, store: MvccStore) -> None:
         self._store = store

@@ -1,5 +1,4 @@
-"""Transactions: what is refused before anything happens, the choice of a branch, and the plan that is then
-carried out.
+"""Transactions: their validation, the choice of a branch, and the plan that is then carried out.
 
 Order, as in etcd: shape (`check_txn`, also done before proposing) → all compares, of nested transactions
 too, against the state before the transaction → checks of the chosen operations (`check_operations`) →

@@ -1,6 +1,19 @@
-"""Consensus: a durable, linearizable replicated log behind the seam in `interface`.
+"""Raft consensus: a durable, linearizable replicated log behind the protocols in `interface`.
 
-`RaftNode` is the engine, `RaftConfig` what it is told. Who only needs the seam imports `store.raft.interface`.
+`RaftNode` is the engine, and `RaftConfig` its configuration. Code that needs only the protocols imports
+`store.raft.interface`.
+
+the engine     interface, config, errors, engine, turns (the event loop's side), replica (the deterministic core),
+               outbox, pace (idle heartbeats)
+pysyncobj      adapter, stock, safety (corrections of its defects)
+elections      election, prevote, leadership, stretch (longer timeouts under load)
+requests       requests, proposals, read_index, replication, applier
+membership     membership, pending_changes, discovery, identity, greeting
+the log        log, entry, packed_entries; on disk: wal, record, segment_file, watermark
+snapshots      snapshot, install, compaction, background
+the directory  storage, disk, small_file, offline (reading a stopped member's), repair/
+the network    transport, codec, late (injected delay)
+observation    view, events, measured
 """
 
 from store.raft.config import Join, Limits, RaftConfig

@@ -1,4 +1,5 @@
-"""pysyncobj behind names of our own. The only file that touches its private attributes, hence the exact pin.
+"""Wraps pysyncobj, the library that provides the Raft core. This is the only file that touches its private
+attributes, which are why its version is pinned exactly.
 
 What is used of it: roles and terms, voting, the follower's append, the leader's match and next indexes, the
 commit rule (§5.4.2), check-quorum and TimeoutNow. What is replaced through its extension points: the journal

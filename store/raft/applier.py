@@ -1,4 +1,5 @@
-"""Committed entries become state: in log order, each once, after the sync of the turn that committed them.
+"""Applies committed entries to the state machine: in log order, each once, after the sync of the turn that
+committed them.
 
 A change of members waits until the member cannot forget that it is committed. Members follow a change when they
 apply it: the one that stays of two would otherwise, after a crash, need the vote of the one that left.

@@ -1,4 +1,5 @@
-"""What a member does beside its turns: write snapshots, and put those in place that the leader sent.
+"""A member's background jobs, which run beside its turns (`turns`): writing snapshots, and installing those that
+the leader sent.
 
 One job at a time. A snapshot is written a piece at a time, the file work in a thread, no faster than a stated rate
 unless the log grows so fast that it must be. One that came is loaded a piece at a time beside the state that still

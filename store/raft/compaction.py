@@ -1,4 +1,4 @@
-"""When a snapshot of the state machine is due, and what of the log goes once it is there.
+"""Decides when a snapshot of the state machine is due, and how much of the log is dropped afterwards.
 
 With room to spare, the WAL holds up to some hundred MiB, so that snapshots are rare. On a disk that is nearly full
 it holds as little as it can: a member whose own WAL filled the disk could not write the snapshot that frees it.

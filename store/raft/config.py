@@ -1,4 +1,4 @@
-"""What a member of the consensus group is told when it starts: identity, peers, timings and limits.
+"""The configuration of a Raft member: identity, peers, timings and limits.
 
 Timings follow etcd's flags. The election timeout is the least time without a word from the leader; each member
 adds a random part of up to the same length again. A leader that dies is noticed much earlier, by its closed

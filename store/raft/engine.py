@@ -58,7 +58,7 @@ _log = logs.get("store.raft")
 
 
 class RaftNode:
-    """An `Engine` (see `interface`)."""
+    """The Raft engine of one member. It implements `Engine` (see `interface`)."""
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
-"""What the data of a log entry means. The first byte is its kind; pysyncobj writes one of them itself (NO_OP).
+"""The format of a log entry's data. The first byte is its kind; pysyncobj writes one kind itself (NO_OP).
 
-An entry of commands holds all that the leader took in one turn, its own and the followers', each under the session
-and numbers by which the member that waits for it knows it.
+An entry of commands holds all proposals that the leader took in one turn, its own and the followers'. Each carries
+the session and numbers by which the proposing member recognises it.
 """
 
 from __future__ import annotations

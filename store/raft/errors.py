@@ -1,4 +1,4 @@
-"""What goes wrong below consensus: on the disk and on the wire. (Errors of requests are in `interface`.)
+"""The errors of Raft's storage and transport. (Errors of requests are in `interface`.)
 
 StorageError               the member cannot start, or must stop
 ├── Corrupted              a file is damaged where no crash can have damaged it; the text says file and offset

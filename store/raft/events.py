@@ -1,4 +1,4 @@
-"""What a member has lately done in elections, and which of its entries it lost to another leader's.
+"""Records a member's recent election events, and which of its entries another leader has overwritten.
 
 Each event is a line of the process's log, and the last `MAX_EVENTS` are kept for `view`. None occurs while a leader
 works and all members hear it, so writes pay nothing.

@@ -1,8 +1,8 @@
 """A member's data id: a random number that is drawn when its directory is made, and kept beside the log.
 
-Raft counts on what members promised: their votes, and the entries that they acknowledged. A member whose
-directory was emptied has forgotten all of it, under an id that still counts. So the others know the data of each
-member by its number, and speak to no other (`greeting`).
+Raft counts on what members promised: their votes, and the entries that they acknowledged. A member whose directory
+was emptied has forgotten all of it, under an id that still counts. So the others remember each member's data id,
+and refuse a member that shows another one (`greeting`).
 
     data-dir/member/identity = crc32:u32 msgpack(data_id, joined, since, founded, met)
 

@@ -1,4 +1,4 @@
-"""The seam between consensus and the state machine it replicates.
+"""The interface between consensus and the state machine that it replicates.
 
 `Engine` is what the rest of the store knows of Raft: propose bytes, wait for a read index, ask for the
 status. `StateMachine` is what the engine knows of the store: apply committed commands in order, make a

@@ -1,4 +1,4 @@
-"""Messages of one connection that a slow network holds back: each arrives late, and all in their order."""
+"""Delays the messages of one connection to simulate a slow network, and keeps their order."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What the consensus engine does to disk and network, counted: the disk by a `Disk` around the real one, the
-network by a `PeerStats` for each peer."""
+"""Measures the Raft engine's I/O: the disk by a `Disk` that wraps the real one, and the network by a `PeerStats`
+for each peer."""
 
 from __future__ import annotations
 

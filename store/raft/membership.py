@@ -1,10 +1,10 @@
-"""Who the members are, and how that changes.
+"""The cluster's membership, and the rules for changing it.
 
 Rules, as in etcd's raft: one change at a time, appended only after the one before is applied (two quorums of
-neighbouring configurations always share a member); it takes effect when it is applied. A learner gets the log and
-answers for nothing: it neither votes nor counts. Nor does a member that was added and has not started: it counts
-from when it has published its name and which data it has, since nobody could tell before whether it still has
-them. Ids are etcd's: hashes of the peer URLs and the cluster's token.
+neighbouring configurations always share a member); it takes effect when it is applied. A learner receives the log,
+but neither votes nor counts for a quorum. Nor does a member that was added and has not started: it counts from when
+it has published its name and which data it has, since nobody could tell before whether it still has them. Ids are
+etcd's: hashes of the peer URLs and the cluster's token.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a stopped member's directory holds, read without changing it.
+"""Reads a stopped member's data directory without changing it.
 
 This serves inspection, and recovery from a lost quorum. With `up_to_damage` everything before the first damaged
 entry that no snapshot covers counts; what follows is lost, which nobody may do to a member that is to go on among

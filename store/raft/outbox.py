@@ -1,4 +1,5 @@
-"""The messages of a turn, held back until its sync. Only those that promise nothing of this member leave early."""
+"""Holds a turn's outgoing messages back until the log is synced. Only those that do not depend on this member's
+disk leave earlier."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""How long a member may sleep. Pure.
+"""Decides how long a member may sleep, so that an idle cluster sends fewer heartbeats. Pure.
 
 While every follower has all entries and answers every heartbeat, heartbeats only have to keep elections away, and
-five in two election timeouts do that. One without an answer brings the usual interval back, and so does a
-turn that comes late, since a busy machine needs the margin. Only liveness depends on this.
+five in two election timeouts do that. One without an answer brings the usual interval back, and so does a turn that
+comes late, since a busy machine needs the margin. Only liveness depends on this.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """When to stand for election: pre-vote, and the evidence that a leader is gone.
 
 Pre-vote (Raft thesis §9.6): before it raises its term, a member asks whether it could win; a member that cannot
-(cut off, or behind) thus never disturbs a leader that others hear. Who is asked agrees if the candidate's log is
-not behind its own and it has not heard a leader itself for an election timeout.
+(cut off, or behind) thus never disturbs a leader that others hear. A member that is asked agrees if the candidate's
+log is not behind its own and it has not heard a leader itself for an election timeout.
 
 A killed process has its connections closed by the kernel at once, so a closed connection from the leader is taken
 as evidence that it is gone: the member stops vouching for it and may ask without waiting for the timeout. Members

@@ -1,4 +1,4 @@
-"""The bytes of the write-ahead log: records, and how to tell a torn tail from corruption.
+"""The record format of the write-ahead log, and how to tell a torn tail from corruption.
 
     segment = header record*
     header  = "BALSAWAL" version:u16 reserved:u16 number:u64 crc32:u32

@@ -1,4 +1,5 @@
-"""One member as a deterministic machine: inputs in, duties out, in the order of etcd's raft.
+"""One Raft member as a deterministic state machine, which handles inputs in the order of etcd's raft. One pass
+through these steps is a turn:
 
     step         take inputs (connections, messages, proposals, time) and let the core act
     apply_ahead  if there is something to sync: apply what earlier turns made durable, answer

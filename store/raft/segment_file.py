@@ -1,4 +1,4 @@
-"""The file of a segment of the log: small appends, each synced at once, into room that is reserved.
+"""The file of one WAL segment, tuned for small appends into preallocated space, each synced at once.
 
 A sync should wait for its data and nothing else. So the file has its length from the start, and zeros are written
 ahead of small records: reserved room is only marked as unwritten, and the first sync of each block would have to
@@ -24,7 +24,7 @@ SMALL_WRITE_BYTES = 32 * 1024
 
 
 class SegmentFile:
-    """A `File`. What is written stays in this process until `sync`."""
+    """The `File` of a WAL segment. What is written is buffered in this process until `sync`."""
 
     def __init__(self, path: Path, flags: int, reserve_bytes: int) -> None:
         """Open the file for appending, and reserve its space. Raises OSError."""

@@ -1,4 +1,4 @@
-"""What pysyncobj is given in place of its own journal, transport and poller."""
+"""The objects that replace pysyncobj's own journal, transport and poller."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""By how much a member stretches its election timeout, since its disk is slow or its machine overloaded. Pure.
+"""Computes how much a member lengthens its election timeout when its disk is slow or its machine overloaded. Pure.
 
 With a fixed timeout, members whose syncs or turns all take longer depose one leader after the other, and each
 election adds to the load. A stretched member also stands later than the others, so that the quickest one leads.

@@ -1,11 +1,11 @@
 """Messages between members over mutual TLS: one connection for each pair.
 
 The member with the smaller id dials, and dials again when the connection is gone. The other one does when it hears
-nothing for a while: it may be the only one that takes both for members still, and learns so. Who the peer is, is
-what its certificate says: the common name must be the name of a member, and the greeting that both sides send
-first must name the same cluster. Whether they speak to each other then is for `greeting` to say; until it does,
-the receiver does not hear of the connection. Anything else, and any frame that does not decode, closes it.
-Then each side greets once more, with the latest version that it reads. Programs of version 2 ignore that.
+nothing for a while: it may be the only one that takes both for members still, and learns so. The peer is identified
+by its certificate: the common name must be the name of a member, and the greeting that both sides send first must
+name the same cluster. Whether they speak to each other then is for `greeting` to say; until it does, the receiver
+does not hear of the connection. Anything else, and any frame that does not decode, closes it. Then each side greets
+once more, with the latest version that it reads. Programs of version 2 ignore that.
 
 `send` never blocks and never buffers without bound: behind `outbox_bytes` of unsent data the connection is dropped,
 and replication begins again from what was acknowledged. What is lost with a connection is lost, as Raft expects.

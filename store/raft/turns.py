@@ -1,4 +1,5 @@
-"""The loop's side of a replica: its turns, one after another, driven by callbacks of the event loop.
+"""Drives a replica from the event loop, in turns. A turn takes the inputs that have arrived, syncs the log, and
+applies what is committed.
 
     idle ─▶ step ─▶ apply ahead ─▶ sync ─▶ release ─▶ finish ─▶ idle, or the next turn
               └─────── nothing to sync ───────▲

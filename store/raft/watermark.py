@@ -1,4 +1,5 @@
-"""How far the log was synced, noted outside it: the only way to tell a lost end from one that was never written.
+"""Records outside the WAL how far it was synced. This is the only way to tell a lost tail from one that was never
+written.
 
     member/wal.mark = crc32:u32 boot_id:16 batch:u64 term:u64 vote:u64 last:position floor:position
     position        = term:u64 index:u64                                                    (little endian)

@@ -1,4 +1,5 @@
-"""What the hub hands around: what a watcher wants, batches of changes, and the outbox of a connection.
+"""The types that the watch hub works with: a watcher's specification, batches of changes, and the outbox of a
+connection.
 
 An outbox is bounded: without room its watchers fall behind, which costs them nothing but a later read of
 history.

@@ -1,4 +1,4 @@
-"""One call: the messages of a request, as they come, and the answer, as the client takes it.
+"""One gRPC call: receives the messages of its request, and sends the response as fast as the client reads it.
 
 message = compressed:u8 length:u32 bytes
 """

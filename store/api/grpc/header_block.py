@@ -1,4 +1,4 @@
-"""Header blocks: what a call says of itself, and the few blocks that a gRPC server writes.
+"""Decodes the headers of a gRPC call, and encodes the few header blocks that a gRPC server sends.
 
 A client repeats its headers, so that a block is mostly a few indexes into the table that both sides keep.
 While that table does not change, equal blocks mean equal headers: they are decoded once. What we write is

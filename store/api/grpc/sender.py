@@ -1,4 +1,4 @@
-"""What a server sends on an HTTP/2 connection, as far as windows and the socket take it.
+"""Sends a server's output on an HTTP/2 connection, as far as the flow-control windows and the socket allow.
 
 Headers go at once; data that does not fit waits per stream, in order, and goes on in turns of one frame per
 stream, at most `TURN_BYTES` at a time, so that a slow socket is filled no faster than it drains. Trailers

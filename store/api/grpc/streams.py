@@ -1,4 +1,5 @@
-"""The other streams: lease keep-alive, snapshot, observing an election, the watch of grpc.health.v1."""
+"""The gRPC streams other than Watch: lease keep-alive, snapshot, observing an election, and the watch of
+grpc.health.v1."""
 
 from __future__ import annotations
 

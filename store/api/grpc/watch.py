@@ -1,4 +1,4 @@
-"""The Watch stream over gRPC: each message framed, long ones in fragments for those who take them."""
+"""The Watch stream over gRPC. Long responses are split into fragments for the clients that accept them."""
 
 from __future__ import annotations
 

@@ -22,7 +22,8 @@ Piece = tuple[bytes, int, int, int]
 
 
 class Assembled(NamedTuple):
-    """`entries` are in order. `wanted` is the highest index that is missing, or 0 if the log is whole."""
+    """A log that was assembled from the pool. `entries` are in order. `wanted` is the highest index that is
+    missing, or 0 if the log is whole."""
 
     entries: list[Entry]
     wanted: int

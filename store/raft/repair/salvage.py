@@ -34,7 +34,8 @@ class _Promises(NamedTuple):
 
 @dataclass(slots=True)
 class Salvage:
-    """`end` is that of the log before the damage. `last_batch` is the highest number that any batch has had."""
+    """What could be read from a damaged WAL. `end` is that of the log before the damage. `last_batch` is the
+    highest number that any batch has had."""
 
     metadata: bytes = b""
     promises: _Promises | None = None

@@ -1,4 +1,4 @@
-"""Find damage while a member runs, when its memory can still make it good with a new snapshot."""
+"""Scrubs a running member's files for damage, which a new snapshot from its memory can then still repair."""
 
 from __future__ import annotations
 
