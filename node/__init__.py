@@ -10,6 +10,12 @@ ingress/  the controller and proxy of Ingresses and Gateways
 registry/ a registry on loopback, by which tools push into the store of images
 machine/  the agent that connects the nodes of several machines
 hollow/   many simulated nodes in one process
+
+linux.py            system calls that Python's `os` lacks
+forks.py            the only place that forks
+subordinate_ids.py  the UID and GID ranges of a rootless user namespace
+disk_usage.py       measures the disk space of files
+offline.py          the meaning of `BALSA_OFFLINE`
 """
 
 from balsa_compat import hook

@@ -1,4 +1,4 @@
-"""What files take of a disk. Walking directories can take long: call it from a thread."""
+"""Measures the disk space that files use. Walking directories can take long: call it from a thread."""
 
 from __future__ import annotations
 

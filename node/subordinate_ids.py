@@ -1,4 +1,4 @@
-"""Several users in the user namespace of an ordinary user: the ranges of /etc/subuid and /etc/subgid.
+"""Maps the ranges of /etc/subuid and /etc/subgid into a rootless user namespace, so that it has several users.
 
 A process may map only its own user into a namespace that it has made. Ranges are written by newuidmap and newgidmap
 (Debian's package `uidmap`), which are set-user-ID and must run outside. Without them there is one user, under
@@ -125,7 +125,8 @@ def run_inside(work: Callable[[], None]) -> str:
 
 
 class _Outside:
-    """A child that stays in the namespace of now, and does its work for us when we have left it."""
+    """A child process that stays in the present user namespace, and acts there for its parent once that has left
+    it."""
 
     def __init__(self, work: Callable[[int], str]) -> None:
         parent = os.getpid()

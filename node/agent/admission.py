@@ -1,4 +1,5 @@
-"""What the node itself checks before it takes a pod. Pure; raises Rejected with kubelet's reason and message.
+"""The node's admission checks, which a pod must pass before it runs here. Pure; raises Rejected with kubelet's
+reason and message.
 
 The scheduler has checked the same, but it may be late, another scheduler may have bound the pod, or nobody has:
 `spec.nodeName` can be set by hand.

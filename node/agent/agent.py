@@ -1,7 +1,7 @@
 """The node agent: puts the parts together, and starts and stops them in order.
 
 Start: the informers and the node's side (network, then runtime) at the same time; then the node is registered,
-already Ready; then pods are taken. Stop: everything lets go, and pods go on running.
+already Ready; then pods are admitted. Stop: all parts shut down, and pods go on running.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What a container may do: from its security context and its pod's to what the runtime is told. Pure.
+"""Translates the security contexts of a container and its pod into the runtime's settings. Pure.
 
-What the container says wins over what its pod says.
+The container's settings take precedence over the pod's.
 """
 
 from __future__ import annotations

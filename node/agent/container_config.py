@@ -1,4 +1,4 @@
-"""From a container of a pod to what the runtime is asked for. Pure, but for what `Sources` looks up.
+"""Builds the runtime's configuration of a container from the pod's spec. Pure, except for what `Sources` looks up.
 
 Commands and arguments have their `$(NAME)` expanded with the container's environment. The restart back-off
 travels as an annotation (see `restart`).

@@ -1,4 +1,4 @@
-"""What a running container has used, read from the kernel when somebody asks. The same for every runtime.
+"""Reads a running container's resource usage from the kernel, on request. It works the same for every runtime.
 
 CPU time and memory come from the container's cgroup, of either version. Without one they are sums over its
 processes, as is disk I/O where no cgroup counts it. A figure that the kernel does not give is absent.

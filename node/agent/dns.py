@@ -2,7 +2,7 @@
 
 A policy that asks for the cluster's name servers gets the host's where the cluster has none. The host's search
 domains follow the cluster's own. Pods do not reach the host's name servers, of which many listen on its loopback:
-where the node itself asks them, that node takes their place.
+where the node forwards queries to them, pods get the node's address instead.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Which claims a pod uses (DRA), and which of their requests each container has. Pure."""
+"""Finds the ResourceClaims (DRA) that a pod uses, and which of their requests belong to each
+container. Pure."""
 
 from __future__ import annotations
 

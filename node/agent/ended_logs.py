@@ -1,10 +1,10 @@
-"""The logs of pods that are gone, for `balsa logs`.
+"""Keeps the logs of deleted pods, for `balsa logs`.
 
     <root>/logs/ended/<namespace>_<pod>_<uid>.<second>/pod.json     its labels, and when it ended
     …                                                 /<container>/<attempt>.log
     …                                                 /_earlier/<container>.log     of collected attempts
 
-Bounded for each node: the oldest make room.
+Their size is bounded for each node; the oldest are removed first.
 """
 
 from __future__ import annotations

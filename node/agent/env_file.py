@@ -1,8 +1,9 @@
-"""Variables that an earlier container left in a file (`fileKeyRef`, KEP-3721). Pure but for reading the file.
+"""Reads environment variables from a file that an earlier container has written (`fileKeyRef`, KEP-3721). Pure,
+except for reading the file.
 
 The syntax is the part of POSIX shell's that the documentation of Kubernetes 1.36 allows: `NAME='value'`, taken
 literally, over several lines if need be. The pod wrote the file, so it is read only where it lies inside its volume
-and is a file. What is wrong with it is told by line, never with what it says.
+and is a file. Errors name the line number, and never quote the content.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The actions that probes and lifecycle hooks share: exec, httpGet, tcpSocket, grpc, sleep.
 
-Each is tried once within its time and answers (well or not, what to say). A pod on the node's network is asked
-at the node's address; sockets are made on the node's side of the network, where pods can be reached.
+Each is tried once within its timeout, and returns whether it succeeded, with a message. A pod on the node's network
+is asked at the node's address; sockets are made on the node's side of the network, where pods can be reached.
 """
 
 from __future__ import annotations

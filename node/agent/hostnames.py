@@ -1,4 +1,4 @@
-"""The names by which a pod knows itself, as the kubelet gives them.
+"""Computes a pod's host name and fully qualified domain name, as the kubelet does.
 
 `hostname` (else the name of the pod) is its host name. With a `subdomain` the address of the pod has a full
 name as well, which `hostname -f` finds in /etc/hosts; `setHostnameAsFQDN` makes it the host name. A pod in the

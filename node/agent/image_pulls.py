@@ -1,6 +1,6 @@
-"""Which images a container needs, and whether they are fetched for it.
+"""Decides by the pull policy whether a container's images are pulled, and pulls them.
 
-What a policy says, the order of events and their words are kubelet's (pkg/kubelet/images).
+The meaning of each policy, the order of events and their wording are kubelet's (pkg/kubelet/images).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Wanted:
 
 
 class Waiting(Protocol):
-    """A pod's worker, as far as it waits for images."""
+    """The part of a pod's worker that waits for images."""
 
     @property
     def missing_images(self) -> set[Wanted]: ...

@@ -1,4 +1,5 @@
-"""Which log a request for a container's log means, and why there is none. Pure; the words are kubelet's."""
+"""Resolves a request for a container's log to one log, or explains why there is none. Pure; the messages are
+kubelet's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measuring this machine: processors, memory, disk, processes, names. From /proc, /sys and /etc."""
+"""Reads this machine's processors, memory, disk, processes and names from /proc, /sys and /etc."""
 
 from __future__ import annotations
 

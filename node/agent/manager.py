@@ -1,4 +1,4 @@
-"""All pods of this node: from what the API (and the manifests directory) wants and the runtime has, to workers.
+"""The pod manager: keeps a worker for each pod of this node, from the API, the static manifests and the runtime.
 
 One worker per uid. At start the runtime is asked first, so that a pod that already runs here is taken over; what
 runs here without an object is stopped and removed, once the informer is known to be complete. A pod that is new

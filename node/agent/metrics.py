@@ -1,4 +1,4 @@
-"""What the agent counts and times, under the kubelet's names. Levels are read when `/metrics` is asked for.
+"""The agent's Prometheus metrics, under the kubelet's names. Gauges are read when `/metrics` is requested.
 
 A kubelet relists all pods of its runtime every second (PLEG). This agent lists one pod at a time, whenever
 something has happened to it and at least once a minute; the `kubelet_pleg_*` metrics time those listings.

@@ -1,4 +1,4 @@
-"""The Node object: what this machine has and how it is. Pure, from a `Machine` that was measured."""
+"""Builds the Node object, with its capacity and status, from a `Machine` that was measured. Pure."""
 
 from __future__ import annotations
 

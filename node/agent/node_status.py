@@ -2,8 +2,8 @@
 
 Registration posts the whole object, status with it, so that the node is Ready with one request. Then the Lease in
 kube-node-lease is renewed every quarter of its duration; the status is measured every
-`--node-status-update-frequency` and written when the API shows another, or after five minutes. What others make of
-it (a node that was silent is called Unknown) is put right as soon as it is seen.
+`--node-status-update-frequency` and written when the API shows another, or after five minutes. A status that others
+have written (a silent node is marked Unknown) is corrected as soon as it is seen.
 """
 
 from __future__ import annotations

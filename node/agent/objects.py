@@ -29,7 +29,8 @@ class _Watched:
 
 
 class ObjectCache:
-    """`on_change(owner uid)` is called for every pod that refers to an object that changed."""
+    """A cache of watched objects. `on_change(owner uid)` is called for every pod that refers to an object that
+    changed."""
 
     def __init__(self, client: Client, on_change: Callable[[str], None]) -> None:
         self._client = client

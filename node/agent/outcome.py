@@ -1,4 +1,4 @@
-"""When a pod's end is decided, and how: Succeeded, Failed, or not yet. Pure.
+"""Decides whether a pod has reached its end, and whether that is Succeeded or Failed. Pure.
 
 Once decided it stays: by the API's terminal phase, by the agent (rejected, evicted: `view.outcome`), by
 activeDeadlineSeconds, or by containers that have ended and are not to be started again.

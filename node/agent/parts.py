@@ -1,4 +1,4 @@
-"""What a pod worker works with, injected: everything that is shared by the pods of this node."""
+"""The dependencies that are injected into each pod worker: everything that the pods of this node share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Names from API objects that become names of files on a node. Pure.
+"""Checks the names from API objects that become file names on a node. Pure.
 
 The API server validates them, but a saved cluster, a snapshot, a foreign etcd and static pods bypass it.
 """

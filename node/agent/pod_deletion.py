@@ -1,4 +1,4 @@
-"""The last request of a node for a pod that has stopped: it deletes the object."""
+"""Deletes the API object of a pod that has stopped. This is the node's last request for that pod."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ MAX_RETRY_S = 16.0
 
 
 class Attempts:
-    """One piece of work at a time: whether it is under way, and when to try it again."""
+    """The retry state of one piece of work: whether it is under way, and when to try it again."""
 
     def __init__(self) -> None:
         self.is_busy = False

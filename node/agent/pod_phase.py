@@ -1,6 +1,6 @@
 """The phase of a pod, from the states of its containers. Pure; the rules are kubelet's getPhase.
 
-A terminal phase is told only when nothing of the pod runs any more, for others (Job, schedulers) count on it
+A terminal phase is reported only when no container of the pod runs any more, because Jobs and schedulers assume
 that the pod's resources are free then.
 """
 

@@ -1,4 +1,4 @@
-"""The whole pod status, from a View and the status written last. Pure."""
+"""Builds the whole status of a pod from a View and the status that was written last. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""One task per pod: look, plan, act, wait. The shell around the pod state machine.
+"""The pod worker: one task for each pod that observes, plans, acts and waits. It does the I/O for the pod state
+machine.
 
 Serial per uid: a step looks at the runtime, asks `pod_state.plan`, reports the status, and starts what the plan
 asks for as tasks of its own; each that ends wakes the worker. So a slow pull, hook or stop never keeps the

@@ -1,4 +1,4 @@
-"""The counting of probes, pure: when a probe runs, and when its results become a verdict.
+"""The state of a probe: when it runs next, and when its results add up to a verdict. Pure.
 
 A verdict needs `failureThreshold` failures in a row, or `successThreshold` successes. Before the first verdict
 a container counts as alive, as not ready and as not started up. Times are seconds since the epoch.

@@ -1,5 +1,4 @@
-"""In-place resize (KEP-1287, KEP-5419), pure: what a pod asks for, what this node has given it, what its
-containers have.
+"""The decisions of an in-place resize (KEP-1287, KEP-5419). Pure. They compare three sets of resources:
 
     desired    the pod's spec, which `pods/resize` changes
     allocated  what the node counts for the pod: moves to the desired amounts when they fit (`judge`)
@@ -44,7 +43,7 @@ class Pending:
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """An allocated change that a container does not take."""
+    """An allocated resize that could not be applied to a container."""
 
     message: str
     retry_at_s: float

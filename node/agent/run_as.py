@@ -1,8 +1,8 @@
 """Chooses the user that a container runs as, and enforces `runAsNonRoot`. Pure; the rules and the messages are
 those of kubelet's verifyRunAsNonRoot.
 
-What the container says wins over what its pod says, and both win over the image. An image that is only a name here
-does not tell its user; where the pod wants none but root refused, the container gets an ordinary one.
+The container's settings take precedence over the pod's, and both over the image's. An image that is only a name
+here does not tell its user; if the pod only forbids root, the container gets an ordinary user.
 """
 
 from __future__ import annotations

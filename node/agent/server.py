@@ -1,4 +1,4 @@
-"""The kubelet API: what the apiserver, and whoever else may (`access`), ask of a node. HTTPS.
+"""The kubelet API, which a node serves over HTTPS to the API server and to other authorized clients (`access`).
 
     /healthz  /configz  /logs/  /pods  /stats/summary
     /metrics  /metrics/cadvisor  /metrics/probes  /metrics/resource  /metrics/slis

@@ -1,12 +1,12 @@
 """Decides when a running container without a readiness probe counts as ready. Pure.
 
 A kubelet looks at its containers about once a second, so it hardly ever sees one that ends at once as running, and
-rollouts, which replace pods by ready ones, stop there. This agent sees every start. It gives a container that no
-probe asks a little more than that second. A container that follows one which was ready for seconds only has to
-outlive that one, so that a crash loop gets no traffic at each restart.
+rollouts, which replace pods by ready ones, stop there. This agent sees every start. So a container without a probe
+counts as ready only after a little more than that second. A container that follows one which was ready for seconds
+only has to outlive that one, so that a crash loop gets no traffic at each restart.
 
-After a restart in place the API shows the container running and ready in one step, as a kubelet's next look does:
-who waits for a restart count may take it for ready then.
+After a restart in place the API shows the container running and ready in one step, as it does after a kubelet's
+next poll: a client that waits for a restart count may assume readiness then.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""The containers of a pod that are to be started: one after another, since a postStart hook holds back the
-containers behind it, as in kubelet. Why one could not be started is remembered until it is tried again."""
+"""Starts the containers of a pod one after another, since a postStart hook holds back the containers behind it, as
+in kubelet. The reason for a failed start is remembered until the next attempt."""
 
 from __future__ import annotations
 

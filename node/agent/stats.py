@@ -1,7 +1,7 @@
 """/stats/summary: what the node and its pods use, from /proc. The shape is kubelet's stats/v1alpha1.
 
-A container's usage is that of its process and all below it. CPU time of children that have ended counts for as
-long as their parent runs; usage per second is the difference between two looks.
+A container's usage is that of its process and all below it. CPU time of children that have ended counts for as long
+as their parent runs; usage per second is the difference between two samples.
 """
 
 from __future__ import annotations

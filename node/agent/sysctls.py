@@ -1,5 +1,5 @@
-"""Which kernel settings a pod may have: those that are its own and harm no other pod. Pure; rules and words are
-kubelet's (pkg/kubelet/sysctl).
+"""Decides which sysctls a pod may set: those that are namespaced and harm no other pod. Pure; rules and messages
+are kubelet's (pkg/kubelet/sysctl).
 
 A setting that is not divided into namespaces is the whole machine's, and no flag allows it.
 """

@@ -1,4 +1,4 @@
-"""Times as the API writes them (RFC 3339, whole seconds, UTC) from seconds or nanoseconds since the epoch."""
+"""Formats seconds or nanoseconds since the epoch as the API writes times: RFC 3339, whole seconds, UTC."""
 
 from __future__ import annotations
 

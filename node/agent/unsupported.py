@@ -1,5 +1,5 @@
-"""The fields of a pod that this node cannot honour: a Warning event for each, and no container starts without one
-that protects something. The table is in `control_plane.api.support`."""
+"""Reports the fields of a pod that this node cannot honour. Each gets a Warning event, and if such a field protects
+something, no container starts. The table is in `control_plane.api.support`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the pod state machine sees, and what it answers: immutable values, no behaviour beyond look-ups.
+"""The input and output of the pod state machine. They are immutable values, with no behaviour beyond look-ups.
 
     View (spec, runtime, probes, problems, what is under way, now)  ->  Plan (actions, outcome, wake_at_s)
 

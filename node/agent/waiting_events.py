@@ -1,4 +1,4 @@
-"""The events of a container that waits to be started again: each said once for what it waits for."""
+"""Records the BackOff events of a container that waits for a restart or for an image, once for each wait."""
 
 from __future__ import annotations
 

@@ -1,12 +1,14 @@
-"""Names: every node answers DNS for its own pods, as CoreDNS does elsewhere.
+"""Cluster DNS: every node answers the queries of its own pods, in place of CoreDNS.
 
-wire.py        messages: questions in, answers out                                     (pure)
-zone.py        the cluster's own names, by the specification of kubernetes/dns         (pure)
-directory.py   what the zone is made of: the informers of Services and EndpointSlices
-foreign.py     messages of other servers: how long they hold, what they say            (pure)
-upstream.py    asks the host's name servers, one after the other
-forwarder.py   all other names: asked for once, kept for a while
-resolver.py    from a packet to its answer, whoever knows it
-server.py      UDP and TCP
-node_dns.py    at which addresses a node answers, and when it gives way to a DNS server of the user
+wire.py         parses queries and encodes responses (pure)
+zone.py         the cluster's own names, by the specification of kubernetes/dns (pure)
+directory.py    gives the zone its Services and EndpointSlices, from informers
+names.py        the well-known names and addresses of a cluster
+resolv_conf.py  the content of a resolv.conf
+foreign.py      parses the responses of upstream servers (pure)
+upstream.py     asks the host's name servers, one after the other
+forwarder.py    forwards queries for all other names, and caches the answers
+resolver.py     answers a query from the zone or through the forwarder
+server.py       the UDP and TCP listeners
+node_dns.py     at which addresses a node answers, and when it gives way to a DNS server of the user
 """

@@ -1,4 +1,5 @@
-"""What the cluster's zone is made of: the informers that the service proxy has already, and no copy of its own.
+"""Looks up Services and EndpointSlices for the cluster's zone. It uses the service proxy's informers, and keeps no
+copy of its own.
 
 Addresses are indexed when one is first asked for: few clients ask for the name of an address.
 """

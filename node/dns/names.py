@@ -1,4 +1,4 @@
-"""Names and addresses that have a meaning of their own in a cluster."""
+"""The well-known names and addresses of cluster DNS."""
 
 from __future__ import annotations
 

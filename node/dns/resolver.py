@@ -1,5 +1,5 @@
-"""From a packet to its answer, whoever knows it: the cluster's zone, the host's name servers, or both (an alias
-that leads out of the cluster).
+"""Answers a DNS query from the cluster's zone, from the host's name servers, or from both (for an alias that leads
+out of the cluster).
 
 What the zone says is encoded once for each question as it was asked, up to MAX_READY of them, and forgotten when a
 service or an endpoint changes. Without name servers, names that are not the cluster's do not exist: clients believe

@@ -1,4 +1,4 @@
-"""DNS by UDP and TCP (RFC 7766): sockets in, packets to the resolver, answers out.
+"""The DNS listeners on UDP and TCP (RFC 7766). They pass queries to the resolver, and send its answers.
 
 Bounds: MAX_DATAGRAMS that wait for others' answers, beyond which they are dropped, as a network may;
 MAX_CONNECTIONS by TCP, each with MAX_WAITING questions at a time and closed after IDLE_TIMEOUT_S without one.

@@ -1,4 +1,4 @@
-"""The cluster's own names: what is asked, and what is answered. Pure.
+"""The cluster's DNS zone, which answers queries for the names of Services and pods. Pure.
 
 It follows the specification of kubernetes/dns (docs/specification.md), and CoreDNS' plugin `kubernetes` in what
 that leaves open:

@@ -1,4 +1,4 @@
-"""What a hollow pod will do, read from its object. Pure.
+"""Reads from a hollow pod's object which behaviour is to be simulated. Pure.
 
 Nothing runs, so a pod says by its command what it would do, or by annotations (labels serve as well) what it
 is to play:
@@ -11,8 +11,8 @@ is to play:
     hollow.balsa.dev/stop-after: 10s      what it takes of its grace when it is deleted
 
 Commands that are understood: `sleep N`, `true`, `false`, and a shell's `-c` with those, `exit N` and `echo`.
-Anything else runs for ever when it is to be restarted always, and ends well after --run-duration otherwise.
-All containers of a pod behave alike: as long as the longest, as badly as the worst.
+Anything else runs for ever when it is to be restarted always, and ends well after --run-duration otherwise. All
+containers of a pod behave alike: they run as long as the longest of them, and end with the worst result.
 """
 
 from __future__ import annotations

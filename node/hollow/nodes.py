@@ -1,7 +1,7 @@
 """The hollow nodes themselves: their objects, their status, their Leases.
 
-Level-triggered as everything: a node that the API shows as other than it is to be is written again, be it
-that somebody marked it lost while this process was down, or that its object asks for another behaviour:
+The loop is level-triggered: a Node that differs from its desired state is written again, whether somebody marked it
+lost while this process was down, or its object asks for another behaviour:
 
     hollow.balsa.dev/not-ready: <why>     it reports that it is not Ready
     hollow.balsa.dev/silent: "true"       it says nothing at all any more, as a node that lost its power
@@ -58,7 +58,7 @@ log = logs.get("hollow")
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What every hollow node has."""
+    """The properties that all hollow nodes have in common."""
 
     cpus: int = 32
     memory_bytes: int = 256 * 2**30

@@ -1,4 +1,5 @@
-"""What a hollow node agent keeps of the objects it watches: ten thousand pods in a few megabytes. Pure."""
+"""Trims the objects that a hollow node agent watches, so that ten thousand pods take a few
+megabytes. Pure."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Images in a file: what `docker save` and `podman save` write, and OCI layouts (of buildx, skopeo, ctr, ko, …).
+"""Reads image archives: those of `docker save` and `podman save`, and OCI layouts (of buildx, skopeo, ctr, ko, …).
 
-What comes through a pipe, or is packed as a whole, is written to the store's disk first: an archive names its
-images at its end.
+An archive that comes through a pipe, or is compressed as a whole, is written to the store's disk first: an archive
+names its images at its end.
 """
 
 from __future__ import annotations

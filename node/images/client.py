@@ -1,5 +1,5 @@
-"""The agent's side of the process that pulls (worker.py): it is started for the first image, and ends when no other
-is wanted for a while."""
+"""The agent's client of the process that pulls images (worker.py). That process is started for the first image, and
+ends when it has been idle for a while."""
 
 from __future__ import annotations
 

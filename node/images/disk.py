@@ -1,4 +1,5 @@
-"""Refuse what cannot fit before it is written: a full disk evicts the pods of every cluster on it."""
+"""Checks the free disk space before an image is written, because a full disk evicts the pods of every cluster on
+it."""
 
 from __future__ import annotations
 

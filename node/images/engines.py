@@ -1,5 +1,5 @@
-"""The machine's own Docker, Podman and containerd, as sources of images: what `docker build` has just made runs;
-nobody has to push or load it.
+"""Takes images from the machine's own Docker, Podman and containerd, so that an image which `docker build` has just
+made runs without a push or a load.
 
 Docker and Podman speak the Engine API on a unix socket, of which two calls are enough:
 

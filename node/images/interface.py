@@ -1,4 +1,4 @@
-"""What a container is made of: an image whose layers lie unpacked on this machine."""
+"""The types by which runtimes use images, whose layers lie unpacked on this machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The unpacked layers of a store, each once, in the directory of the powers that this process has (powers.py).
+"""Keeps the unpacked layers of the image store, each once, in the directory for this process's privileges
+(powers.py).
 
 <diff id>/ and <diff id>.json      its files; how many bytes they are, which directories it does not describe
 directories-<hash>/                what other layers say of such directories (parents.py)

@@ -1,4 +1,5 @@
-"""What a registry says of an image: an index of platforms, or a manifest with configuration and layers. Pure."""
+"""Parses what a registry serves for an image: an index of platforms, or a manifest with configuration and layers.
+Pure."""
 
 from __future__ import annotations
 

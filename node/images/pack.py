@@ -1,4 +1,4 @@
-"""A directory as a tar archive that is packed with zstd: the reverse of `unpack`.
+"""Packs a directory into a tar archive that is compressed with zstd: the reverse of `unpack`.
 
 Owners, modes, times, links and extended attributes are kept. Sockets and devices are left out.
 """

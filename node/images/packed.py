@@ -1,8 +1,8 @@
 """Keeps the packed layers of loaded images, because they cannot be fetched again from anywhere.
 
-The unpacked files of an image belong to the user numbers of their time (powers.py). When these change, because the
-user got a range of them or another one, a registry or an engine is asked again. What was loaded is unpacked again
-from what lies here, one file for each layer, by its diff id.
+The unpacked files of an image are owned by the UIDs that were available when they were unpacked (powers.py). When
+these change, because the user got a range of them or another one, a registry or an engine is asked again. What was
+loaded is unpacked again from what lies here, one file for each layer, by its diff id.
 """
 
 from __future__ import annotations

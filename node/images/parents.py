@@ -1,6 +1,7 @@
-"""Directories that a layer has only because files lie in them. Its archive does not say what they are like, and in
-an overlay the topmost layer decides: a file in /tmp would close /tmp. So a layer of nothing but such directories
-follows, with what the layers below say of them (containerd does the same while it unpacks).
+"""Repairs the attributes of implicit parent directories, which a layer has only because files lie in them. Its
+archive does not give their attributes, and in an overlay the topmost layer decides: a file in /tmp would take away
+the permissions of /tmp. So an extra layer of only such directories follows, with the attributes from the layers
+below (containerd does the same while it unpacks).
 """
 
 from __future__ import annotations

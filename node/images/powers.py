@@ -1,5 +1,5 @@
-"""What a process may do to the files of an image. A layer that was unpacked with other powers looks different on
-disk, so that each kind has a directory of its own in the store.
+"""The privileges (powers) that a process has over the files of an image. A layer that was unpacked with other
+privileges looks different on disk, so each kind has a directory of its own in the store.
 
 | kind    | who                                    | owners of files        | marks of overlayfs  |
 | `root`  | root of the machine                    | as in the image        | trusted.overlay.…   |

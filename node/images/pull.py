@@ -1,4 +1,5 @@
-"""Fetching an image: name → manifest → configuration → layers, and of those only what is not here yet."""
+"""Pulls an image: name → manifest → configuration → layers. Only what is not on this machine yet
+is fetched."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""One image's repository, asked by the distribution specification at every endpoint that is configured for it.
+"""The client of one image's repository. It speaks the OCI distribution API to every endpoint that is configured for
+it.
 
-Digests are checked as data comes. What fails is said in containerd's words; of several endpoints, the failure of
+Digests are checked as data comes. Errors have containerd's wording. If several endpoints fail, the error is that of
 the one that came furthest.
 """
 

@@ -1,4 +1,4 @@
-"""The images of this machine's user, shared by all of his clusters and their nodes.
+"""The image store of this machine's user, which all of that user's clusters and their nodes share.
 
     names/<hash of the name>.json      what a name stands for: {"name", "id", "digest", "at_s"}
     images/<id>.json                   configuration, layers, size, and the pull secrets that got it

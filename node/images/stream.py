@@ -1,4 +1,5 @@
-"""A layer as it is read: unpacked as it comes, counted, and hashed. It goes forward only, as `tarfile` reads.
+"""Reads a layer as a stream, which is decompressed, counted and hashed on the way. It goes forward only, as
+`tarfile` reads.
 
 The digest of what was unpacked (the `diff id` in the image's configuration) is the layer's name on this machine.
 """

@@ -1,4 +1,4 @@
-"""One layer's files, written below a directory and nowhere else.
+"""Writes one layer's files below a directory, and never outside it.
 
 Only this process writes there, so a path whose parts were seen to be directories stays one until an entry replaces
 it. Links of the layer are followed inside the directory alone: `..` ends at its top, and an absolute link begins

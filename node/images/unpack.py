@@ -1,5 +1,5 @@
-"""Unpacking one layer, in a process of its own: its work is Python's, which would hold up whoever else runs there,
-and several layers use several processors.
+"""Unpacks one layer in a process of its own. The work is done in Python and would block other tasks, and this way
+several layers use several processors.
 
     unpack.main(file, directory, limit, offset, size)    prints {"diff_id": …, "size_bytes": …, "implied": …}
                                                            or {"error": …}

@@ -1,4 +1,4 @@
-"""Layers unpacked by processes of their own, as many at a time as there are processors."""
+"""Runs the processes that unpack layers, as many at a time as there are processors."""
 
 from __future__ import annotations
 

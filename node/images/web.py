@@ -1,4 +1,5 @@
-"""HTTP as registries speak it: bounded redirects, proxies by the usual variables, and errors in Go's words.
+"""The HTTP client for registries. It bounds redirects, takes proxies from the usual variables, and words errors as
+Go does.
 
 Offline, nothing but this machine's loopback is asked, whatever a registry answers or redirects to.
 """

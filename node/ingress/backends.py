@@ -1,6 +1,5 @@
-"""The servers behind the ports of services, from Services and EndpointSlices: the pods themselves, as a load
-balancer before the cluster would reach them with their own addresses. Which one is next is decided as in the
-service proxy."""
+"""Finds the backends of a Service's port from its EndpointSlices. Requests go to the pods' own addresses, as from a
+load balancer in front of the cluster. The next backend is chosen as in the service proxy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which certificate a client is shown, by the name that it asks for (SNI).
+"""Chooses the TLS certificate for a client by the name that it asks for (SNI).
 
 Certificates are exchanged between two handshakes: connections that exist keep theirs. A name with a rule and
 without a usable Secret gets a certificate of the cluster's authority, made when it is first asked for; so does

@@ -1,5 +1,5 @@
-"""The loop of the ingress controller: whatever changes leads to one new set of routes, certificates and open ports,
-and then to statuses and events that say so."""
+"""The reconcile loop of the ingress controller. Any change leads to one new set of routes, certificates and open
+ports, and then to the statuses and events that report them."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Where the ports that routes name are on this machine.
+"""Opens the listeners on this machine for the ports that routes name.
 
 Browsers take every name under `.localhost` for 127.0.0.1, so HTTP and HTTPS have a port there, which is the
 cluster's own. Besides, all ports are at an address of the cluster in 127.0.0.0/8, under their own numbers where
-this machine gives them away (ports below 1024 are root's on most), and STEP further up otherwise. What is refused
-is tried again every RETRY_S. Pods reach that address too, always under the ports' own numbers.
-An address for other machines, where there is one, is served in the same way.
-So is the address that a Gateway has for itself, by further `Doors`.
+this machine allows that (ports below 1024 are root's on most), and STEP further up otherwise. What is refused is
+tried again every RETRY_S. Pods reach that address too, always under the ports' own numbers. An address for other
+machines, where there is one, is served in the same way. So is the address that a Gateway has for itself, by further
+`Doors`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Ingresses -> routes, certificates and what is wrong with them. Pure."""
+"""Converts Ingresses into routes and certificates, and collects their problems. Pure."""
 
 from __future__ import annotations
 

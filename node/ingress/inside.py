@@ -1,7 +1,7 @@
-"""Connections to pods, from this machine's side into the cluster's network.
+"""Opens connections from the host to pods in the cluster's network.
 
-A socket belongs for ever to the network in which it was made, so they are made in there, some at a time, and
-connected from here.
+A socket stays in the network namespace in which it was created. So sockets are created inside the cluster's, in
+batches, and connected from here.
 """
 
 from __future__ import annotations

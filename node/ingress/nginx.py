@@ -1,4 +1,4 @@
-"""What the annotations of ingress-nginx mean for the routes of an Ingress of the class `nginx`. Pure.
+"""Applies the annotations of ingress-nginx to the routes of an Ingress of the class `nginx`. Pure.
 
 Its defaults hold too, so that what works here works behind the real one: bodies of 1 MiB, answers within 60 s, and
 a redirect to HTTPS for the hosts of `spec.tls`.

@@ -1,5 +1,5 @@
-"""NetworkPolicies for what is forwarded: the server sees this machine instead of its client, so they are asked
-here, with the client's own address. Without any policy, this costs one watch."""
+"""Enforces NetworkPolicies on proxied requests. The backend sees this machine instead of the client, so the
+policies are evaluated here, with the client's own address. Without any policy, this costs one watch."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""From a request to what is done with it: the answer, or where it goes and with which head."""
+"""Routes a request: returns a direct response, or the backend and the head with which the request is
+forwarded."""
 
 from __future__ import annotations
 

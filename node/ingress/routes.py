@@ -1,4 +1,5 @@
-"""Which route a request takes: a pure function of a table, whatever the routes were made from.
+"""The routing table, which matches a request to a route. It is pure, and the same for routes of Ingresses and of
+Gateways.
 
 More specific hosts go first (a name, then patterns from the longest to the shortest, then no host at all), then
 more specific paths (exact, regular expression, prefix from the longest to the shortest), then more conditions, then

@@ -1,4 +1,4 @@
-"""All parts of the ingress controller together: a client of the API on one side, open ports on the other."""
+"""Assembles the ingress controller from its parts, between a client of the API and the listeners."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The control plane admits machines. It answers their CertificateSigningRequests, and removes those that leave.
 
-Who has a bootstrap token gets a Node, a range of pods and a lasting credential. Who has that credential gets a new
-certificate for its kubelet API, which is good for nothing else.
+A machine with a bootstrap token gets a Node, a pod CIDR and a lasting credential. With that credential it gets a
+new certificate for its kubelet API, which is valid for nothing else.
 """
 
 from __future__ import annotations

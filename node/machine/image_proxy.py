@@ -1,7 +1,8 @@
-"""On a joined machine: a Unix socket that its node takes for an engine, which leads to the control plane.
+"""On a joined machine, serves a Unix socket that its node uses like a Docker engine, and that fetches images from
+the control plane.
 
-Its machines are asked together, and the first of them that has the image gives it. One that was silent is left out
-for a while, so that a lost machine does not delay every container.
+The control-plane machines are asked concurrently, and the first of them that has the image gives it. One that was
+silent is left out for a while, so that a lost machine does not delay every container.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a joined machine knows of itself, and how it asks the cluster for a certificate."""
+"""A joined machine's record of its membership, and its requests to the cluster for a certificate."""
 
 from __future__ import annotations
 

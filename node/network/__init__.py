@@ -11,4 +11,14 @@ policy/                 NetworkPolicies: who may reach whom
 netfilter/              the kernel's packet filter
 pacing.py               the rest after a costly sync of the proxy, the policies or the ingress
 relay.py, datagrams.py  copying between sockets, for egress and for the service proxy
+
+interface.py, errors.py  what the two modes, netns.py and loopback.py, have in common
+addresses.py             fixed addresses, and the allocation of the others
+ipv6.py, links6.py       the addresses and links of IPv6
+pod_routes.py            routes traffic between pods of one node through that node
+balancer_routes.py       routes from pods to this machine's load balancers
+port_mappings.py         host ports that lead to ports of a node
+held_sockets.py          sockets that the supervisor holds over restarts
+spare_sockets.py         a pool of sockets that were made inside a namespace
+listening.py             finds the ports on which pods listen
 """

@@ -1,7 +1,7 @@
-"""The addresses of the cluster's own that are fixed, and which ones a range has left. Pure.
+"""The fixed addresses of a cluster's network, and the allocation of free addresses from a range. Pure.
 
-Addresses are handed out in turn and a released one comes last, so that what still knows a pod by its old
-address does not meet another one there at once.
+Addresses are allocated round-robin, and a released one is reused last. So a client that still knows a pod's old
+address does not reach another pod there at once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Copying of datagrams: a client's belong to one flow, with a socket of its own towards a server.
+"""Relays UDP datagrams. Those of one client form a flow, which has its own socket towards a server.
 
 A flow ends when it was silent for a time, or when the server refuses; the next datagram begins a new one. Bounds:
 the number of flows (the one silent longest makes room), and MAX_WAITING datagrams of a flow whose socket is not

@@ -1,4 +1,5 @@
-"""The cluster's own network, for the launcher: what the kernel allows, and making and ending the fabric.
+"""Creates and destroys the fabric, the network namespace that connects a cluster's nodes, and finds out what the
+kernel allows. The launcher uses it.
 
 The launcher's process calls, while it has one thread:
 

@@ -1,4 +1,4 @@
-"""The network interface: who gives a pod its address, and where sockets are made.
+"""The interface of a node's network, which gives pods their addresses and creates sockets on the node's side.
 
 A node lives in a namespace of the cluster's own (`netns`) or on the host's loopback (`loopback`). A socket
 belongs to the namespace it was created in, so the agent, which runs on the host's side, asks this interface

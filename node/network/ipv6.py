@@ -1,12 +1,12 @@
-"""IPv6 beside IPv4 in the cluster's own network: which addresses there are. Pure, but for `missing`.
+"""The IPv6 addresses of a dual-stack cluster network. Pure, except for `missing`.
 
-Whoever has an address of IPv4 has the same one of IPv6, so nothing is handed out twice and nothing noted down:
+Each IPv6 address is derived from the IPv4 address, so nothing is allocated twice or recorded:
 
     node   172.30.0.11    fd00:172:30::11
     pod    10.244.1.27    fd00:10:244:1::27
 
-Where the machine itself has no way for IPv6, pods know one to the cluster's ranges only: all else is an unreachable
-network at once, and programs take the IPv4 address of the same name.
+Where the machine itself has no IPv6 route, pods have routes to the cluster's ranges only: all else is an
+unreachable network at once, and programs take the IPv4 address of the same name.
 """
 
 from __future__ import annotations

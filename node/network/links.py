@@ -1,5 +1,5 @@
-"""What is configured inside the namespaces: bridges, veth pairs, addresses, routes. Every function is called
-in a thread that has entered the namespace it names, is idempotent, and blocks for some milliseconds.
+"""Configures bridges, veth pairs, addresses and routes inside the namespaces. Every function is called in a thread
+that has entered the namespace it names, is idempotent, and blocks for some milliseconds.
 
     fabric   br0 172.30.0.1/24            forwards between nodes
     node     eth0 on br0, cni0 = first address of the pod CIDR, forwards between its pods and the fabric

@@ -1,7 +1,7 @@
-"""What `links` configures, once more for IPv6. Every function is called in a thread that has entered the namespace
-it names, after its namesake, and is idempotent: so a cluster can get IPv6 while it runs.
+"""The IPv6 counterpart of `links`. Every function is called in a thread that has entered the namespace it names,
+after its namesake, and is idempotent: so a cluster can get IPv6 while it runs.
 
-Addresses are usable at once: the kernel is not to ask first whether somebody else has them.
+Addresses are usable at once: duplicate address detection is off.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Where the programs of pods listen, read from the kernel's tables of sockets. Nothing is sent to a pod."""
+"""Finds the ports on which the programs of pods listen, from the kernel's socket tables. Nothing is
+sent to a pod."""
 
 from __future__ import annotations
 

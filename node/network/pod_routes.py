@@ -1,7 +1,7 @@
-"""Pods of one node reach each other through the node instead of directly.
+"""Routes traffic between the pods of one node through the node, instead of directly over the bridge.
 
-The packet filter of the node then sees both ways of each connection, so that it can lead one elsewhere and still
-know the answers. On the bridge between pods it sees nothing of them.
+The packet filter of the node then sees both directions of each connection, so that it can redirect one and still
+recognise the replies. On the bridge between pods it sees nothing of them.
 
 Each function is called in a thread that has entered the namespace, and is idempotent.
 """

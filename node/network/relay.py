@@ -1,4 +1,4 @@
-"""Copying between TCP connections: what comes in at a listening socket goes on to where `reach` leads.
+"""Relays TCP connections from a listening socket to the server that `reach` connects to.
 
 Each connection is two transports that copy into each other. A side that reads slowly pauses the other, so that
 no more than BUFFER_BYTES wait in each direction; an end of stream is passed on as a half-close, a reset as a reset.

@@ -1,6 +1,7 @@
-"""Sockets of a namespace, made before they are needed: entering it takes longer than to connect.
+"""A pool of sockets that are created in a network namespace in advance, because entering it takes longer than
+connecting.
 
-The first one that is wanted brings some others along. When few are left, more are made meanwhile.
+The first request creates a batch of them. When few are left, more are created in the background.
 """
 
 from __future__ import annotations

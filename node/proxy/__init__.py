@@ -8,7 +8,7 @@ slices.py           what the node keeps of EndpointSlices
 service_proxy.py    follows the API, and has the table applied by a proxier:
 
 userspace.py        listens, and copies connections (userspace_tcp.py, userspace_udp.py, balancer.py)
-nftables.py         has the kernel lead them (nft_table.py: what its packet filter is told; pure)
+nftables.py         has the kernel forward them (nft_table.py builds the nftables table; pure)
 
 refusals.py         has the kernel refuse what NetworkPolicies forbid, before the userspace proxy would accept it
 health_check.py     says whether a service has endpoints on this node
@@ -16,5 +16,6 @@ status.py           kube-proxy's ports 10256 and 10249: health, mode, and what m
 host_ports.py       node ports and load balancers on the host's loopback, which one agent of the cluster owns
 shared_listener.py  how the other agents stand in for that one
 handover.py         established connections, from an agent that is restarted to its successor
-local_addresses.py  the addresses of services belong to the node
+local_addresses.py  makes the addresses of Services local to the node
+published.py        host ports that lead to this node, like kind's extraPortMappings
 """

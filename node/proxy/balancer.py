@@ -1,7 +1,8 @@
-"""Which backend the next client gets. Pure but for the clock it is given.
+"""Chooses the backend for each new client. Pure, except for the clock that it is given.
 
-Backends take turns. With ClientIP affinity a client keeps its backend until it has been silent for the timeout,
-or the backend is gone. At most MAX_CLIENTS clients are remembered; past that the one silent longest is forgotten.
+Backends are chosen round-robin. With ClientIP affinity a client keeps its backend until it has been silent for the
+timeout, or the backend is gone. At most MAX_CLIENTS clients are remembered; past that the one silent longest is
+forgotten.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The health check port of a service: one answer by HTTP, whether the service has ready endpoints on this node.
+"""Serves a Service's `healthCheckNodePort`, which tells over HTTP whether the Service has ready endpoints on this
+node.
 
-With the words of kube-proxy (pkg/proxy/healthcheck), which load balancers before the nodes understand.
+The response is that of kube-proxy (pkg/proxy/healthcheck), which external load balancers understand.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Who listens for node ports and load balancers on the host's loopback: one agent of the cluster, whichever holds
-the lock.
+"""Elects, by a lock, the one agent of the cluster that serves NodePorts and load balancers on the host's loopback.
 
 The lock is the kernel's (flock on a file in the state directory), so it is free the moment its holder dies,
 however it dies, and another agent takes over at once.

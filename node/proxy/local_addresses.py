@@ -1,4 +1,4 @@
-"""The addresses of services belong to the node: what is sent there ends at it, or is led elsewhere by it.
+"""Makes the addresses of Services local to the node, so that packets for them end there or are forwarded by it.
 
 Cluster addresses are one range. An external address is the node's for as long as a service names it. Addresses of
 nodes and pods are never taken, because their owners could no longer be reached.

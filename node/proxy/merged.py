@@ -1,4 +1,5 @@
-"""One table from what many owners want, kept up to date at the cost of what changes. Pure."""
+"""Merges the entries of many owners into one table. An update costs only as much as what has
+changed. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The proxy in the kernel: packets to a service are led to one of its pods by the node's packet filter.
+"""The nftables mode of the service proxy: the node's packet filter forwards packets for a Service to one of its
+pods.
 
 Servers see their true clients. Connections do not depend on this process, and neither does the table, which the
 next agent replaces in one step. What the kernel cannot do is left to the userspace proxy: listeners on the host and

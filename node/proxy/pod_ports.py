@@ -1,4 +1,4 @@
-"""The `hostPort`s of a pod: what its node listens on for it, as a pure function of the pod.
+"""Computes the listeners that a node needs for the `hostPort`s of a pod. Pure.
 
 Without a `hostIP`, or with 0.0.0.0, that is the node's address and its loopback, as when a program listens there.
 They lead to the pod from its first address on, ready or not. A `hostIP` that the node does not have is ignored.

@@ -1,7 +1,8 @@
-"""In userspace mode, the kernel refuses this node's pods at services of which policies forbid them every endpoint.
+"""In userspace mode, has the kernel refuse a pod's connection to a Service if NetworkPolicies forbid it every
+endpoint.
 
 The proxy decides for each connection anyway, but only after the kernel has completed the handshake. A client that
-only connects, such as `nc -z`, would take that for an open way.
+only connects, such as `nc -z`, would take that for an open port.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a node's proxy listens on, as a pure function of a Service, its EndpointSlices and the node.
+"""Computes the proxy's listeners and their backends from a Service, its EndpointSlices and the node. Pure.
 
 The internal traffic policy counts for the cluster address, the external one for node ports. Outside addresses
 belong to every node, so that each client of one has come from inside the cluster, where kube-proxy disregards the

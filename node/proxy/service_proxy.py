@@ -48,7 +48,7 @@ log = logs.get("proxy")
 
 
 class Proxier(Protocol):
-    """How the table gets into force: what the node does with a connection to a listener."""
+    """The mode of the proxy, which puts the table into force and so decides how connections are forwarded."""
 
     async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
         """Put the table into force. `changed` has all listeners that may differ from before. Return those that
@@ -62,7 +62,7 @@ class Proxier(Protocol):
 
 
 class StandIn(Protocol):
-    """Something of the node's own that serves at the address of a service as long as the service cannot."""
+    """A server of the node's own that answers at the address of a Service while the Service cannot."""
 
     def listeners(self) -> Iterable[Listener]:
         """Return the listeners that the stand-in would serve."""

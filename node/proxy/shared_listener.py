@@ -1,4 +1,4 @@
-"""A port of the host whose socket all agents of the machine have, and that one of them serves.
+"""A listening socket on the host that all agents of the machine hold, and that one of them serves.
 
 The owner (host_ports.py) accepts. The others only watch the socket's queue, and accept for a while when clients
 have been waiting there for _NEGLECT_S: the owner is paused, or hangs. They do not accept all the time, since each

@@ -1,4 +1,5 @@
-"""The proxy that listens: for each listener of the table a socket, whose connections this process copies.
+"""The userspace mode of the service proxy: it opens a socket for each listener of the table, and copies its
+connections.
 
 It needs nothing of the kernel. Servers see this node instead of their clients, so NetworkPolicies are asked here.
 A listener that cannot be opened (its port is taken) is tried again with the next table. Under a supervisor, the

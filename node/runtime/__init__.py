@@ -1,1 +1,9 @@
-"""Container runtimes behind one interface shaped like CRI: `process` is our own, `cri` speaks to containerd."""
+"""Container runtimes behind one interface shaped like CRI: `process` is our own, `cri` speaks to containerd.
+
+interface  the interface, its types and its errors
+process/   the built-in runtime
+cri/       the client of CRI runtimes
+beside     runs the built-in runtime beside another one, for the pods of a RuntimeClass
+inherited  resets the process settings that containers must not inherit from a shell
+leftovers  ends a node's pods without its agent
+"""

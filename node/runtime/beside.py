@@ -1,5 +1,5 @@
-"""The built-in runtime beside another one: a RuntimeClass with the handler `balsa` chooses it for its pods. It
-starts with the first of them; all other pods, and all that is said of the node, are the usual runtime's.
+"""Runs the built-in runtime beside another one, for the pods whose RuntimeClass has the handler `balsa`. It starts
+with the first such pod. All other pods, and all information about the node, come from the default runtime.
 """
 
 from __future__ import annotations

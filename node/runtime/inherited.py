@@ -1,4 +1,5 @@
-"""What a process inherits from the shell in which the cluster was started, and a container must not.
+"""Resets the process settings that come from the shell in which the cluster was started, so that containers do not
+inherit them.
 
 On a real node containers descend from a system service. Here they would get that shell's `ulimit`, nice value and
 ignored signals. So the process from which a runtime's containers descend resets these to a service's.

@@ -1,7 +1,7 @@
 """Runs eviction: measures every `interval_s`, sets the node's conditions, and evicts one pod in each round.
 
-Pods beyond their own storage limits go first, all of them. Only when somebody has to go are pods measured whole;
-otherwise only those with a limit are.
+All pods that exceed their own storage limits are evicted first. The usage of every pod is measured only when one
+has to be evicted; otherwise only pods with a limit are measured.
 """
 
 from __future__ import annotations

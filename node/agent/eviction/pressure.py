@@ -1,4 +1,4 @@
-"""What a node is short of, over time. Pure but for its own memory: `observe` is called with each measurement.
+"""Tracks which resources a node is short of, over time. It does no I/O: `observe` is called with each measurement.
 
 met          available below the threshold; once its grace was over, until the minimum reclaim is reached too
 condition    true at once, false when nothing of its kind was met for the transition period

@@ -1,4 +1,4 @@
-"""When a node is short of something: `memory.available<100Mi`, `nodefs.available<10%`. Parsed from flags."""
+"""Parses eviction thresholds from flags, such as `memory.available<100Mi` and `nodefs.available<10%`."""
 
 from __future__ import annotations
 

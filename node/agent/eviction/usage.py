@@ -1,4 +1,4 @@
-"""What pods use of this machine, measured: memory and processes from /proc, files by their blocks.
+"""Measures the resource usage of pods: memory and processes from /proc, and files by their disk blocks.
 
 The runtime knows what containers have written outside of their volumes. Walking directories can take long: call it
 from a thread.

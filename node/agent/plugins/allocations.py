@@ -1,4 +1,5 @@
-"""Which container has which devices, on disk: a restarted agent gives none of them away twice."""
+"""The checkpoint of which container has which devices. It is on disk, so that a restarted agent allocates no device
+twice."""
 
 from __future__ import annotations
 

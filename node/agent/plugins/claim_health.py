@@ -1,4 +1,5 @@
-"""The health of a DRA driver's devices, as it reports it. What it has not repeated in time is unknown again."""
+"""Tracks the device health that a DRA driver reports. A report that is not repeated in time expires, and the health
+is unknown again."""
 
 from __future__ import annotations
 

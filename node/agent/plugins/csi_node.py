@@ -1,4 +1,5 @@
-"""What the API knows of this node's storage drivers: the CSINode object, and the Node's annotation and labels."""
+"""Publishes this node's CSI drivers in the API: in the CSINode object, and in the Node's annotation
+and labels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""One device plugin: its devices as it lists them, for as long as it answers."""
+"""The client of one device plugin. It follows the plugin's list of devices for as long as the
+plugin answers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Device plugins: what they offer becomes the node's extended resources, and what pods get of them.
+"""Advertises the devices of device plugins as the node's extended resources, and allocates them to pods.
 
 As in kubelet, a pod's devices are allocated when the node takes it, and a pod that cannot have them fails; a
 resource whose plugin is gone counts with its devices unhealthy, and with none after GRACE_S.

@@ -1,7 +1,7 @@
-"""`device-plugins/kubelet.sock`, where device plugins register.
+"""Serves `device-plugins/kubelet.sock`, where device plugins register.
 
-They watch for this socket, so it is there from the start; gRPC is loaded when somebody comes. Who comes is led to
-the server that answers then.
+Plugins watch for this socket, so it exists from the start. gRPC is loaded only when the first one connects, and
+connections are relayed to the gRPC server that is started then.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What devices add to a container, whoever gives them: device plugins or drivers of resource claims."""
+"""The changes that devices make to a container, whether they come from device plugins or from DRA drivers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""All drivers of this node: who may register, and what pods get of them."""
+"""The agent's entry point to all drivers of this node: it accepts their registrations, and provides their resources
+to pods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a driver mounts for a pod, from the driver's mount namespace into ours.
+"""Copies the mounts that a CSI driver makes for a pod from the driver's mount namespace into the agent's.
 
 A kubelet's drivers share their mounts with the machine (`mountPropagation: Bidirectional`). Here nothing may appear
 among the machine's mounts; so the agent has a mount namespace of its own, from which those of pods are made, and

@@ -1,8 +1,9 @@
-"""Where drivers and the agent meet.
+"""The directories in which drivers and the agent find each other's sockets and files.
 
 Manifests of drivers name a kubelet's directories (`/var/lib/kubelet/plugins_registry`, `…/device-plugins`,
-`/var/run/cdi`) as hostPath volumes. A machine has several nodes, and nothing of it is ours to change; so each node
-keeps these below its own directory, and a hostPath volume of such a path shows what the node has there.
+`/var/run/cdi`) as hostPath volumes. A machine has several nodes, and Balsa must not change the machine's own
+directories; so each node keeps these below its own directory, and a hostPath volume of such a path shows what the
+node has there.
 """
 
 from __future__ import annotations

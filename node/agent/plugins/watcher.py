@@ -1,4 +1,5 @@
-"""kubelet's plugin watcher: a driver registers by a socket in `plugins_registry`, where it answers who it is.
+"""kubelet's plugin watcher: a driver registers by creating a socket in `plugins_registry`, on which it identifies
+itself.
 
 A socket that is new, or another one under an old name, is asked with GetInfo; the handler of its type takes the
 driver or refuses it, and the driver is told. When the socket is gone, so is the driver.

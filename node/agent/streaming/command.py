@@ -1,5 +1,5 @@
-"""What exec and attach have in common, whatever they travel on: options, outcome, terminal sizes. The words and
-the Status documents are the kubelet's."""
+"""The parts of exec and attach that do not depend on the transport: options, outcome, terminal sizes. The messages
+and the Status documents are the kubelet's."""
 
 from __future__ import annotations
 

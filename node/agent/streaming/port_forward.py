@@ -1,4 +1,4 @@
-"""Connections into a pod, over three kinds of upgrade:
+"""Forwards connections into a pod (port-forward), over three kinds of HTTP upgrade:
 
     SPDY                     for each connection an error stream and a data stream, paired by `requestid`
     WebSocket, tunneled      the same SPDY inside the messages of a WebSocket (SPDY/3.1+portforward.k8s.io)

@@ -1,4 +1,5 @@
-"""The endpoints: which container is meant, whether it runs, and which protocol is spoken.
+"""The handlers of exec, attach and port-forward. They find the container, check that it runs, and negotiate the
+protocol.
 
     /exec/{namespace}/{pod}[/{uid}]/{container}?command=&input=1&output=1&error=1&tty=1
     /attach/{namespace}/{pod}[/{uid}]/{container}?input=1&...

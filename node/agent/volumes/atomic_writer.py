@@ -1,4 +1,4 @@
-"""Files that change all at once, as kubelet's atomic writer lays them out.
+"""Replaces all files of a volume atomically, in the layout of kubelet's atomic writer.
 
     volume/..2026_11_20_17_05_09.123456789/key    the content
     volume/..data -> ..2026_11_20_17_05_09.123456789

@@ -1,4 +1,4 @@
-"""Removing what a pod has written, which may be read-only or not ours."""
+"""Removes the files that a pod has written, even if they are read-only or belong to another user."""
 
 from __future__ import annotations
 

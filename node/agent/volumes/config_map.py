@@ -1,4 +1,4 @@
-"""configMap: see `api_object`."""
+"""The volume type configMap. `api_object` has what it shares with secret."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Growing file systems: when a claim's volume has become larger, its driver is asked to let the node use that.
+"""Expands CSI volumes on the node: when a claim's volume has become larger, its driver is asked to grow the file
+system.
 
 The driver's resizer enlarges the volume and writes its capacity into the PersistentVolume; what the claim's status
 says is what the node has done. So both are compared for each volume that is mounted here, and nothing is

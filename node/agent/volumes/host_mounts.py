@@ -1,4 +1,5 @@
-"""Paths of this machine that a node shows elsewhere, written `[NODE=]PATH:NODE_PATH[:ro]`. Pure."""
+"""Parses the mounts that show a path of this machine at another path of a node:
+`[NODE=]PATH:NODE_PATH[:ro]`. Pure."""
 
 from __future__ import annotations
 

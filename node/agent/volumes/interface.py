@@ -1,4 +1,4 @@
-"""What a volume type is: one file that registers one Plugin (see `registry`).
+"""The interface of a volume type. Each type is one file that registers one Plugin (see `registry`).
 
 `set_up` is idempotent and is called again when something it reads may have changed, and after a restart of the
 agent; it returns the directory or file on the host that containers mount, and when to be called again at the

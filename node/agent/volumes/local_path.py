@@ -6,7 +6,7 @@ a directory that is missing is not made again: the pod would take the empty one 
 
 When the volume is being deleted and its policy says Delete, the agent removes the directory and takes its name out
 of the annotation, on which the controller lets the volume go. Everything is read from the API and the disk at each
-look, so that a restart at any point changes nothing. What belongs to a volume that was retained is left alone.
+sync, so that a restart at any point changes nothing. What belongs to a volume that was retained is left alone.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Where the path of a hostPath volume lies. A machine has several nodes, and nothing of it is ours to change.
+"""Maps the path of a hostPath volume to a path on this machine. The machine has several nodes, and Balsa must not
+change its own directories.
 
 what `--host-mounts` names                the machine's path that it leads to
 /var/lib/kubelet, /var/run/cdi            the node's (plugins/places.py)

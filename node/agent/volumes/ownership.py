@@ -1,4 +1,5 @@
-"""fsGroup, as far as the agent may: the group of the volume's files, group access, set-gid directories.
+"""Applies fsGroup as far as the agent's privileges allow: it sets the group of the volume's files, group access,
+and set-gid on directories.
 
 Without privileges a file can only be given to one's own groups; then it stays as it is, and since the pod's
 processes run as the agent's user they can use it all the same.

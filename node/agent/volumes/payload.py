@@ -1,4 +1,5 @@
-"""From API objects to files, pure: path -> content and mode, for configMap, secret, downwardAPI and projected."""
+"""Turns API objects into the files of configMap, secret, downwardAPI and projected volumes: a map from path to
+content and mode. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""secret: see `api_object`."""
+"""The volume type secret. `api_object` has what it shares with configMap."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""What the volumes of claims hold and could hold: `volume` in /stats/summary, and the metrics that dashboards read.
+"""Measures the usage and capacity of claims' volumes, for `volume` in /stats/summary and for the metrics that
+dashboards read.
 
-The volume's driver is asked where it can tell, the file system for all others. Neither more often than once a
-minute, as with kubelet: some drivers ask a server in their turn.
+The volume's driver is asked if it can tell, and the file system otherwise. As with kubelet, that happens at most
+once a minute, because some drivers ask a server in turn.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""The Gateway API: from its objects to routes, open ports, certificates and conditions. Pure.
+"""The Gateway API: from its objects to routes, open ports, certificates and conditions.
+
+watching.py follows the objects in the API, and controller.py writes their statuses. The rest is pure:
 
 conditions.py   what an object's status says, and since when
 references.py   what may be referred to from another namespace

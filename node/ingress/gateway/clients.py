@@ -1,4 +1,5 @@
-"""Which clients a listener for HTTPS lets in: `spec.tls.frontend` of its Gateway. Pure."""
+"""Reads a Gateway's `spec.tls.frontend`, which says how an HTTPS listener validates client
+certificates. Pure."""
 
 from __future__ import annotations
 

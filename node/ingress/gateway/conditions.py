@@ -1,4 +1,4 @@
-"""Conditions of the Gateway API: each says of one aspect whether it is well, and why."""
+"""Builds the status conditions of Gateway API objects."""
 
 from __future__ import annotations
 

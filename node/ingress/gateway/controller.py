@@ -1,5 +1,5 @@
-"""Gateways and their routes, for the ingress controller: reads what is there, and writes statuses as the
-conformance tests of the Gateway API want them."""
+"""The Gateway API's part of the ingress controller. It reads Gateways and their routes, and writes their statuses
+as the conformance tests expect."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Rules of HTTPRoutes and GRPCRoutes -> routes. A rule that refers to what is not there, or may not be referred to,
-is answered with 500, for the share of requests that would have gone there."""
+"""Converts the rules of HTTPRoutes and GRPCRoutes into routes. A rule with a missing or forbidden reference is
+answered with 500, for the share of requests that would have gone there."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Gateways -> the listeners at one address. Those of one port are told apart by their hosts, and of two that want
-the same the older Gateway's has it."""
+"""Converts Gateways into the listeners at one address. Listeners on one port are told apart by their hosts; if two
+conflict, that of the older Gateway wins."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ReferenceGrants: a namespace says who of other namespaces may refer to what it has."""
+"""Evaluates ReferenceGrants, by which a namespace lets objects of other namespaces refer to its own."""
 
 from __future__ import annotations
 

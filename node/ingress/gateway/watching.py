@@ -1,5 +1,5 @@
-"""The objects of the Gateway API, as long as its custom resources are installed. They are the user's to install and
-to remove, at any time."""
+"""Watches the objects of the Gateway API while its CRDs are installed. The user may install and remove those at any
+time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""One connection of HTTP/2, of a server or a client: settings, header blocks and windows; streams are its users'.
+"""One HTTP/2 connection, as a server or a client. It handles settings, header blocks and flow-control windows, and
+leaves the streams to its callers.
 
 A stream's window is opened again when its data have gone on, so that a slow reader holds the sender of this stream
 back, and no other. The connection's own window is opened at once: MAX_STREAMS times STREAM_WINDOW bounds what

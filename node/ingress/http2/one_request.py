@@ -1,5 +1,5 @@
-"""A stream of HTTP/2 as a client of the proxy for HTTP/1.1: its body goes out in chunks or with its length, and the
-answer is read again and sent as frames."""
+"""Adapts an HTTP/2 stream to the HTTP/1.1 proxy: the request's body is sent in chunks or with its length, and the
+response is parsed and sent back as frames."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Streams of a client's connection, each led to the server that its route names: over HTTP/2 where the server
-speaks it (gRPC), over HTTP/1.1 otherwise."""
+"""Relays each stream of a client's HTTP/2 connection to the backend that its route names: over HTTP/2 where the
+backend speaks it (gRPC), over HTTP/1.1 otherwise."""
 
 from __future__ import annotations
 

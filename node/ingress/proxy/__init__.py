@@ -1,1 +1,9 @@
-"""The ingress controller's HTTP/1.1 reverse proxy."""
+"""The ingress controller's HTTP/1.1 reverse proxy.
+
+client_side  the connections of clients
+server_side  the pool of connections to backends
+exchange     forwards one request and its response
+mirror       sends copies of requests to a second backend
+message      the heads of requests and responses (pure)
+interface    the types that the router, HTTP/1.1 and HTTP/2 share
+"""

@@ -1,11 +1,11 @@
-"""Connections of clients: one request at a time; what comes early waits for its turn.
+"""Serves the HTTP/1.1 connections of clients, one request at a time; a pipelined request waits for its turn.
 
 Bounds: the size of a head, the time for it, the time of silence between requests and until an answer begins, the
 number of connections. An answer that comes before the end of its request's body lets the client finish, up to
 MAX_SURPLUS_BYTES.
 
-Parting: every answer ends its connection. Draining: who is idle is let go at once, the others after their answer.
-Tunnels (WebSockets) end with the process.
+While the proxy is parting, every answer closes its connection. While it is draining, idle connections are closed at
+once, and the others after their answer. Tunnels (WebSockets) end with the process.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""One request on its way to a server, and the answer on its way back. Bodies pass in both directions as they come;
-who reads slowly holds the other side back.
+"""Forwards one request to a backend, and its response to the client. Bodies are streamed in both directions, and a
+slow reader holds the other side back.
 
     connecting ──▶ request sent ──▶ head of the answer ──▶ its body ──▶ done
         ▲  │              │                   └─▶ (101) tunnel: whatever comes goes to the other side

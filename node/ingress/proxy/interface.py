@@ -1,4 +1,4 @@
-"""What the router and both versions of HTTP know of the proxy."""
+"""The types that the router, HTTP/1.1 and HTTP/2 share in the proxy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HTTP/1.1 as a proxy sees it: heads are read, bodies pass as they came. Pure.
+"""Parses the heads of HTTP/1.1 messages for the proxy; bodies pass unchanged. Pure.
 
 `store/component/http_syntax.py` parses them. Heads are rewritten, so a lax response goes on in strict form.
 """

@@ -1,4 +1,5 @@
-"""Copies of requests that go to a second server. Nobody waits for its answers, and nobody is held back by it."""
+"""Mirrors requests to a second backend. Its responses are not waited for, and it never slows the
+original request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Connections to servers, which are kept for the next request.
+"""The pool of keep-alive connections to backends.
 
 An idle connection may end at any moment, and a request that was sent then is lost. So one that must not be sent
 twice only takes a connection that was in use within the last FRESH_S.

@@ -1,4 +1,4 @@
-"""Connections of the machine's own: a socket belongs to the namespace of the process that makes it."""
+"""Opens egress connections in the machine's own network namespace, which is that of the agent's process."""
 
 from __future__ import annotations
 

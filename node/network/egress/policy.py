@@ -1,4 +1,5 @@
-"""Which addresses lead out of the cluster, and where to. Pure, but for the host's own addresses.
+"""Decides which destinations are outside the cluster, and which address each leads to. Pure, except for reading the
+host's own addresses.
 
 Three kinds of destination:
 

@@ -1,4 +1,4 @@
-"""What takes the packets that lead out of the cluster to the agent, inside a node's namespace.
+"""The nftables rules in a node's namespace that divert packets for outside destinations to the agent.
 
     pod ─ cni0 ─▶ held: the first packet of a TCP connection waits until the agent knows what is outside
                   taken: it is refused there and then, or handed to the agent's socket (TPROXY)

@@ -1,4 +1,4 @@
-"""Egress for TCP: first the connection to the outside, then the pod's.
+"""Egress for TCP. The agent connects to the outside destination first, and only then accepts the pod's connection.
 
     first packet held ─ connected ────▶ let go; the pod's connection is accepted and joined to ours
                       ├ refused, no route ─▶ answered so

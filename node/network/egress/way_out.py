@@ -1,4 +1,4 @@
-"""The egress of one node, put together."""
+"""Assembles the egress of one node from its rules and its TCP and UDP relays."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tables, chains, rules and sets of nf_tables, changed together or not at all.
+"""Changes nftables tables, chains, rules and sets in one atomic batch.
 
     batch = Batch()
     batch.renew_table("balsa")                                     # empty, whatever was there

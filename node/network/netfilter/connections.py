@@ -1,9 +1,9 @@
 """Tells conntrack of connections that existed before it tracked any.
 
-It begins to follow connections with the first rule that asks for them. Of those that exist it would take whoever
-sends next for the one who has connected; a server that talks to its client would seem to be the client.
+Conntrack starts with the first rule that needs it. For an existing connection it would take the next sender for the
+initiator, so a server that writes to its client would seem to be the client.
 
-What to tell is read from /proc/net/tcp and tcp6: who uses a port on which it listens as well has been connected to.
+The connections are read from /proc/net/tcp and tcp6. One whose local port also has a listener counts as incoming.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What a rule consists of: expressions that are evaluated in order, until one does not match or decides.
+"""The nftables expressions that make up a rule. They are evaluated in order, until one does not match or gives a
+verdict.
 
     tcp dport 80 accept    ->    [protocol(TCP), compare(*destination_port(), …)]
 

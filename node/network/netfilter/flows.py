@@ -1,7 +1,7 @@
-"""What the kernel knows of connections that it follows, and making it forget some (conntrack).
+"""Finds and deletes entries of the kernel's connection tracking (conntrack).
 
-It leads all packets of a connection to where it has led the first one. UDP has no end, so that a client who goes on
-with one port is led to a server that is gone until the kernel forgets the connection.
+The kernel sends all packets of a connection where it has sent the first one. A UDP flow has no end, so a client
+that keeps its port would be sent to a server that is gone until the entry is removed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The VXLAN device of a machine's fabric. It lives there, and only its UDP socket is on the machine's own network.
+"""The VXLAN device of a machine. It is in the fabric's namespace, and only its UDP socket is on the machine's own
+network.
 
 Only peers are heard. The filter drops frames unless their source address is a peer's, and the device itself drops a
 frame with such an address that comes from another machine than its permanent entry names.

@@ -1,4 +1,4 @@
-"""VXLAN without root, where no device may have a socket on the machine's own network.
+"""Relays VXLAN datagrams for a rootless cluster, in which no device may have a socket on the machine's own network.
 
     fabric: vxlan0 ── underlay: its socket ══ veth ══ relay: has every peer's address ── threads ── the machine
 

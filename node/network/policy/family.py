@@ -1,6 +1,8 @@
-"""NetworkPolicies in one IP family of a node: its nodes and services, the table, and its pods' filters.
+"""The NetworkPolicy state of a node for one IP family: the addresses of nodes and Services, the table, and its
+pods' filters.
 
-Nodes are let in everywhere. They speak for pods that use services, and ask the table before they do.
+Traffic from nodes is always allowed. They connect on behalf of pods that use Services, and check the table before
+they do.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Carries what has changed in the API into tables, one object at a time."""
+"""Applies changes from the API to the policy tables, one object at a time."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""What the rest of a node asks about NetworkPolicies. Without any, this costs one watch: all else is loaded with
-the first."""
+"""The entry point to NetworkPolicies for the rest of a node. Without any policy it costs one watch: the rest of the
+package is loaded with the first one."""
 
 from __future__ import annotations
 

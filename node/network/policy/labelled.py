@@ -1,4 +1,4 @@
-"""Which pods or namespaces a selector matches, looked up and not searched. Pure."""
+"""An index of labels, which finds the pods or namespaces that a selector matches without a scan. Pure."""
 
 from __future__ import annotations
 

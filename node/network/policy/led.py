@@ -1,8 +1,7 @@
-"""What pods may reach through services, where the node's packet filter leads their connections
-(node/proxy/nftables.py).
+"""Enforces NetworkPolicies on connections to Services that the node's nftables forward (node/proxy/nftables.py).
 
 A pod's own rules see the address of the service, not the pod behind it. So they let services pass, and the node
-filters, by the address that the connection was led to. At the server, its own rules see the true client.
+filters, by the destination after DNAT. At the server, its own rules see the true client.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What NetworkPolicies know of a pod, and what they open to it. Pure."""
+"""The data model of NetworkPolicies: a pod as policies see it, and the traffic that they allow to it (openings).
+Pure."""
 
 from __future__ import annotations
 

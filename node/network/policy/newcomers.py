@@ -1,4 +1,4 @@
-"""Keep a refusal from a pod that this node has not heard of yet.
+"""Keeps NetworkPolicies from resetting the connection of a new pod that this node has not heard of yet.
 
 A pod on another node can connect before its address is in the API. A policy that admits it by its labels would then
 answer with a reset, and the client would give up. The node drops that reset instead, so TCP sends its SYN again, as

@@ -1,4 +1,4 @@
-"""From one NetworkPolicy to its openings. Pure."""
+"""Parses one NetworkPolicy into the traffic that it allows (its openings). Pure."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""What NetworkPolicies let pods send and receive, as a function of policies, pods and namespaces. Pure.
+"""Computes what NetworkPolicies let each pod send and receive, from policies, pods and namespaces. Pure.
 
-A pod that no policy selects for a direction is open in it; else its filter has the openings of all policies that
-do, and no others. A connection needs an opening on both sides. Pods of the host's network are part of their node,
-which cannot be told from what it does for its pods: it is let in everywhere.
+A pod that no policy selects for a direction is not isolated in it. Otherwise its filter allows what any of the
+selecting policies allows (their openings), and nothing else. A connection must be allowed on both sides. Pods with
+hostNetwork count as their node. A node's own traffic cannot be told from what it sends for its pods, so it is
+allowed everywhere.
 
 A table is about one IP family. Where pods have both, there are two tables, which follow from the same policies.
 

@@ -1,4 +1,4 @@
-"""What a CRI runtime says of pods, in the agent's words. Pure."""
+"""Converts the responses of a CRI runtime into the agent's types. Pure."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """How a sandbox of a CRI runtime gets its network from Balsa: the agent's side of cni_plugin.py.
 
 The runtime calls a CNI plugin when it makes a sandbox, and when it ends one. Ours asks the agent, which gives the
-pod what every pod gets from the node's network. Asked only while the agent itself waits for the runtime, it need
-not be there at any other time.
+pod what every pod gets from the node's network. The agent is asked only while it waits for the runtime itself, so
+it need not be running at any other time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What a node has in a runtime that others may use too: a label says whose each thing is."""
+"""Lists this node's sandboxes and containers in a runtime that others may use too. A label marks the
+node's own."""
 
 from __future__ import annotations
 

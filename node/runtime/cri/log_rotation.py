@@ -1,5 +1,5 @@
-"""A CRI runtime writes the logs of containers, and leaves their size to the node. Bounds and names are those of the
-runtime `process`."""
+"""Rotates container logs, which a CRI runtime writes but does not limit. Sizes and file names are those of the
+`process` runtime."""
 
 from __future__ import annotations
 

@@ -1,10 +1,11 @@
-"""What was asked for, on disk: a CRI runtime gives back less than the agent has to know of its pods after a
-restart.
+"""Keeps the configuration of sandboxes and containers on disk, because a CRI runtime returns less than a restarted
+agent needs to know.
 
 <root>/sandboxes/<id>.json     SandboxConfig
 <root>/containers/<id>.json    ContainerConfig, with the limits and annotations of the last update, and its sandbox
 
-What the runtime has and is not written here was being made when the agent was killed, and has never run.
+A sandbox or container that the runtime has and that is not recorded here was being made when the agent was killed,
+and has never run.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the agent asks for, in CRI's words. Pure."""
+"""Converts the agent's types into CRI requests. Pure."""
 
 from __future__ import annotations
 

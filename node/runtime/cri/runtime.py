@@ -1,6 +1,6 @@
 """CriRuntime: any runtime behind a CRI socket (see interface.py for the contract).
 
-The runtime has the truth about what runs; what was asked for is ours (records.py).
+The runtime is the source of truth for what runs; the requested configuration is kept by the agent (records.py).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The runtime's gRPC services behind a unix socket. gRPC is loaded here only, since few need it.
 
-What the runtime refuses is said in its own words: kubelet shows them, and people search for them.
+Errors keep the runtime's own wording: kubelet shows them, and people search for them.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Where a runtime lives: whoever answers at its socket tells in which mount namespace the volumes of its containers
-must be."""
+"""Mounts volumes in the mount namespace of a CRI runtime, which is found through the process that listens at its
+socket."""
 
 from __future__ import annotations
 

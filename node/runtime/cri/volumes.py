@@ -1,4 +1,5 @@
-"""What of the machine a container may mount: like the runtime `process`, but for one that knows no hidden files."""
+"""Prepares a container's mounts for a CRI runtime. It hides the same host paths as the `process` runtime, by
+mounting empty files and directories over them."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Finds out what changed in the runtime: from its events where it has them (containerd 1.7), by looking every
-second where not, as kubelet does."""
+"""Detects changes in the runtime: from its events where it has them (containerd 1.7), and otherwise by polling
+every second, as kubelet does."""
 
 from __future__ import annotations
 

@@ -7,4 +7,10 @@
                                                  containers
 
 The shim owns what must survive the agent: the processes, their logs and their exit codes.
+
+the runtime   runtime, sandbox (a pod in memory), records (on disk), events, `rubbish` (background deletion)
+the shim      shim/, shim_client
+launch spec   spec, with identity (user), limits (cgroups), mounts, volumes, etc_files, isolation and seccomp/
+images        images, set_images, known_images, decisions, image_files
+exec, attach  streaming, exec_output, pumps
 """

@@ -3,7 +3,8 @@ for an image's name in a cluster, and holds for all nodes and replicas until the
 
     <images>/decided/<name, percent-encoded>    {"source": "host" or "registry", "why": …, "session": …}
 
-Who comes first decides. A session is the life of the process that started this one: the cluster's supervisor.
+The first node that needs the image decides. A session is the life of the process that started this one: the
+cluster's supervisor.
 """
 
 from __future__ import annotations

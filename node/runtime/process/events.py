@@ -1,4 +1,4 @@
-"""Runtime events: who subscribed hears that a sandbox changed, once however often it did since it last looked.
+"""Notifies subscribers that a sandbox has changed. Several changes since a subscriber's last read become one event.
 
 What is pending is a set of sandboxes, so its size is bounded by their number and nothing is ever lost.
 """

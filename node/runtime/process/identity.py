@@ -1,4 +1,4 @@
-"""As whom a container runs: user, groups and home, by what its image's /etc/passwd and /etc/group say.
+"""Resolves a container's user, groups and home directory from its image's /etc/passwd and /etc/group.
 
 The rules are those of a kubelet with containerd and runc, but for one: they forget the group of an image's
 `USER 1000:2000`, and we do not. So a group that the image does not have is no error either.

@@ -1,4 +1,4 @@
-"""Looking a file up in an image whose layers are not mounted together: what overlayfs would show."""
+"""Looks a file up in the layers of an image without mounting them, and finds what overlayfs would show."""
 
 from __future__ import annotations
 

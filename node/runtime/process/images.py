@@ -1,4 +1,4 @@
-"""What a container's image is on this node. The first that applies decides:
+"""Decides which files a container's image name stands for on this node. The first source that applies is used:
 
 1. what the user has set for its name (set_images.py), loaded into the store, or built with this machine's engine;
 2. the programs of this machine, where that was decided for the name (decisions.py);

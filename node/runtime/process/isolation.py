@@ -1,4 +1,4 @@
-"""What separates a pod from the host here, and what of the host it must never see."""
+"""Describes how pods can be isolated on this host, and which of the host's files they must never see."""
 
 from __future__ import annotations
 

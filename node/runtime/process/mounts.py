@@ -1,4 +1,5 @@
-"""What is mounted in a container, as the shim is told: the pod's volumes, images, and what its image declares.
+"""Builds the list of a container's mounts for the shim: the pod's volumes, images, and the volumes that its image
+declares.
 
     {"source": path of the host, ...}                      a volume of the pod
     {"layers": [...], "source": path among their files}    the files of an image (KEP-4639)

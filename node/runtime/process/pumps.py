@@ -1,5 +1,4 @@
-"""Bytes between a process's descriptors and the caller's streams, on the event loop. Descriptors are
-non-blocking."""
+"""Copies bytes between a process's non-blocking descriptors and the caller's streams, on the event loop."""
 
 from __future__ import annotations
 

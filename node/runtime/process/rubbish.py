@@ -1,4 +1,4 @@
-"""Deleting what containers have written, which may take long, without anybody waiting for it.
+"""Deletes the files of containers in the background, because that may take long.
 
 A directory is moved aside, at once and as a whole, and deleted by a thread, one after another. What is left when
 the process ends goes at the next start.

@@ -1,8 +1,8 @@
 """ProcessRuntime: the agent's side of the `process` runtime (see interface.py for the contract).
 
-The truth about processes is the shims'; this side remembers what they said, and what was asked for. Both are on
-disk (records.py), so `start` finds every pod of an earlier agent: a shim that answers goes on being used, one
-that does not has taken its pod with it.
+The shims are the source of truth for processes; this side remembers their reports and the requested configuration.
+Both are on disk (records.py), so `start` finds every pod of an earlier agent: a shim that answers goes on being
+used, one that does not has taken its pod with it.
 """
 
 from __future__ import annotations

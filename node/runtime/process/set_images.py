@@ -1,4 +1,4 @@
-"""What the user says that the name of an image stands for (`balsa image set`), one directory each:
+"""The images that the user has defined with `balsa image set`, one directory each:
 
     <images>/<name, percent-encoded>/config.json     the OCI image configuration
     <images>/<name, percent-encoded>/rootfs/         its files, unpacked by hand

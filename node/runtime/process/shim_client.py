@@ -1,4 +1,4 @@
-"""The agent's ends of the two conversations: with its spawner, and with each pod's shim."""
+"""The agent's clients for its spawner and for each pod's shim."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""From CRI's container configuration to the launch spec that the shim carries out. Pure but for a look at the
-image's users and at what is mounted.
+"""Converts CRI's container configuration into the launch spec that the shim carries out. Pure, except for reading
+the image's users and what is mounted.
 
 The spec is JSON in the container's directory. Everything is decided here; the shim only obeys.
 """

@@ -1,4 +1,5 @@
-"""A filter that tells when a program changes its user or group, for where only one of each exists."""
+"""A seccomp filter that reports when a program changes its user or group, for namespaces that have only one of
+each."""
 
 from __future__ import annotations
 

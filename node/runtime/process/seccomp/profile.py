@@ -1,4 +1,4 @@
-"""From a profile to the filter that carries it out, as runc does it.
+"""Compiles a seccomp profile into a filter, as runc does.
 
 A name that this machine does not have is passed over. A system call that is newer than all that the profile names
 is answered as if the kernel did not have it, so that programs take the older one. Where the same argument has

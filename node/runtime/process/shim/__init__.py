@@ -1,2 +1,11 @@
-"""What runs on the pod's side of the `process` runtime. Standard library only: these processes are many, so
-they are forked from one small interpreter that never sees site-packages."""
+"""The shim of the `process` runtime: one process for each pod, which starts and holds the pod's containers.
+
+It uses only the standard library: these processes are many, so they are forked from one small interpreter that
+never sees site-packages.
+
+the process   spawner (forks shims), server (the loop), clients (its socket), probe (what the kernel allows)
+containers    container, processes, launch (between clone and exec), quick_stop
+their files   rootfs, layers, host_view, kernel_files, copying
+their limits  cgroups, memory_watch, capabilities, own_users (user namespaces), one_user
+their output  logs, attachment, output_watch
+"""

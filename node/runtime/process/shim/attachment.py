@@ -1,4 +1,5 @@
-"""Who is attached to a container's output: pipes to the agent, each with a bounded buffer of what it did not take.
+"""Manages the clients that are attached to a container's output. Each is a pipe to the agent, with a bounded buffer
+of unread data.
 
 A live reader loses nothing: while one is MAX_PENDING_BYTES behind, the container's output is not read, so that the
 container waits for it. One that takes nothing at all for STALL_S is dropped, so that a container never waits long

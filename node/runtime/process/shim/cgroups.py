@@ -1,4 +1,4 @@
-"""Limits by cgroups, version 1 or 2, and what they tell afterwards.
+"""Applies a container's limits with cgroups v1 or v2, and reads their counters.
 
 A plan is made by the agent's side (see node/runtime/process/limits.py) and carried out here:
 `{"directories": the container's, "parents": what goes with the last one in it, "settings": [[file, value], ...],

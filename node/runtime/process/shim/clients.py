@@ -1,7 +1,7 @@
-"""The shim's side of its socket: who is connected, what they ask, what they are answered.
+"""Manages the connections to the shim's socket: reads their requests, and sends the responses.
 
 One JSON object per message of a SOCK_SEQPACKET connection, file descriptors beside it. A handler returns the
-answer, or None when it comes later (`answer`). An error is answered as {kind, error}, and costs nobody else.
+answer, or None when it comes later (`answer`). An error is answered as {kind, error}, and affects no other client.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The root of a container without an image of its own: the machine's files, as they are, with its changes above.
+"""Builds the root file system of a container without an image of its own: the machine's files, below a writable
+layer.
 
 As root that is one overlay of /, and one of each disk that is mounted below it. In a user namespace there is none
 of a directory below which something is mounted: each top-level directory gets its own; where that fails too, its

@@ -1,4 +1,4 @@
-"""From a cloned child to the container's own program.
+"""Sets up a cloned child as a container, and executes the container's program.
 
 Everything here runs in a child of the shim, between clone and exec. It ends in exec or in `os._exit`: what
 went wrong is written, as JSON, to a close-on-exec status pipe, whose end without a message is success.

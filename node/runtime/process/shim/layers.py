@@ -1,4 +1,4 @@
-"""Overlays of a container: directories that nobody changes, below one that takes what the container writes.
+"""Mounts a container's overlays: read-only directories below one writable layer.
 
 The writable layer is a directory of the container's, on disk; where no overlay can write there (the state directory
 itself lies on an overlay), it is a tmpfs that only this container sees. In it are, for overlay number N:

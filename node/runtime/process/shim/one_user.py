@@ -1,4 +1,5 @@
-"""Where only one user exists: noticing that an image's program wants to be another one, which the kernel refuses.
+"""Detects that a container's program tries to change its user in a namespace that has only one, which the kernel
+refuses.
 
 A program may go on without what it wanted (an nginx whose workers cannot start serves nothing). So the container is
 ended, and its status says why. The kernel tells it by a descriptor that comes with a filter of system calls

@@ -1,4 +1,5 @@
-"""A container's output on its way to those attached: read while they take it, held back while they do not.
+"""Applies back-pressure to a container's output: it is read while the attached clients keep up, and held back while
+they do not.
 
 A pipe is watched for reading unless somebody attached is behind; an attached client's pipe is watched for
 writing while something waits for it. A client that takes nothing at all is let go, so that it cannot hold the

@@ -1,8 +1,8 @@
-"""Users of the pod's own (`hostUsers: false`), where root has started the cluster: its containers' root is nobody
-on the machine. As an ordinary user's cluster lives in a user namespace, its pods need no other.
+"""User namespaces for pods (`hostUsers: false`) in a cluster that root has started, so that the containers' root
+has no privileges on the machine. A rootless cluster is in a user namespace already, so its pods need no other.
 
 A container's tree is built by root of the machine, as for all others, but what is made there belongs to the root
-that the container will have. Files of images and volumes keep their owners: their mounts are mapped (Linux 5.12;
+that the container will have. Files of images and volumes keep their owners: their mounts are ID-mapped (Linux 5.12;
 overlays of such mounts 5.19, file systems in memory 6.3).
 """
 
