@@ -14,16 +14,20 @@ bottom, each layer imports only those below it:
     faults/             the kinds of faults, and how the supervisor injects and heals them
     state/              the files of the state directory
     cluster_file/       balsa.yaml, and the configuration files of kind
-    settings.py         every setting of `balsa up`, declared once
+    settings.py         every setting of `balsa up`, declared once; setting_kinds.py has their classes
     components/         one declaration for each program that a cluster is made of
     object_names.py     KIND/NAME, as kubectl reads it
     wording.py          numbers with their nouns
     health.py           why a cluster cannot answer
-    machine_status.py, other_servers.py     how the control-plane machines stand; requests to them
+    shortages.py, store_damage.py           what the host has run out of; which members had damaged data
+    machine_status.py, other_servers.py     the status of the control-plane machines; requests to them
     client.py, control.py, stop.py          HTTPS to the components; the supervisor's control socket
     store_access.py     endpoints and credentials of the store, or of an existing etcd
     home.py, cluster_spec.py, errors.py     the paths, the specification and the errors that all share
-    role.py             what a machine is in its cluster
+    role.py             the role of a machine in its cluster
+
+Three helpers concern the command itself: source.py identifies the code that a process runs, commit.py names its
+commit, and surroundings.py resets inherited process settings.
 """
 
 from balsa_compat import hook

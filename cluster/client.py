@@ -1,4 +1,4 @@
-"""Ask the processes of a cluster over HTTPS, with blocking requests, as short-lived commands need them."""
+"""Blocking HTTPS clients for the processes of a cluster, as short-lived commands need them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Which commit this code is, for `balsa --version`. The build hook runs this file too, without Balsa installed."""
+"""Finds the git commit of this code, for `balsa --version`. The build hook runs this file too, without Balsa
+installed."""
 
 from __future__ import annotations
 

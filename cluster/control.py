@@ -1,4 +1,5 @@
-"""The supervisor's control socket: one JSON object a line, one answer a line, then the connection ends.
+"""The protocol of the supervisor's control socket: a client sends one line of JSON and gets one line back, and then
+the connection ends.
 
 The requests and their answers are declared below, and `call` pairs them. An error answers {"error": "..."}; no
 request but `stop` ends the supervisor. The socket is in the state directory, which only its owner can enter, and it
@@ -104,7 +105,8 @@ class Start(TypedDict):
 
 
 class Freezing(TypedDict):
-    """Suspend the detection of hung processes while the process `holder` lives, which stops them on purpose."""
+    """Suspend the detection of hung processes while the process `holder` lives, because it stops them
+    on purpose."""
 
     op: Literal["freezing"]
     holder: int

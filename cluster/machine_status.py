@@ -1,4 +1,4 @@
-"""How each control-plane machine stands, and how many of them the cluster could lose now."""
+"""Gathers the status of each control-plane machine, and how many of them the cluster could lose now."""
 
 from __future__ import annotations
 

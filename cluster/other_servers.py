@@ -1,6 +1,7 @@
-"""Ask the control-plane machines of a cluster, this one included, through their agents. It blocks.
+"""Sends blocking requests to the agents of a cluster's control-plane machines, this one included.
 
-A machine that is off says nothing, so all are asked at once, and briefly. `machines.server_api` is the other side.
+A machine that is off never answers, so all are asked concurrently, with a short timeout. `machines.server_api` is
+the other side.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What a machine is in its cluster. `Home.role` tells it from the files, `ClusterSpec.role` from the settings."""
+"""The role of a machine in its cluster. `Home.role` derives it from the files, and `ClusterSpec.role` from the
+settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a setting of `balsa up` has to say about itself, and the kinds that there are. Pure.
+"""The classes by which the settings of `balsa up` are declared. Pure.
 
 A setting's class says where the value is kept:
 

@@ -1,4 +1,5 @@
-"""Which code a process runs, so that a command can tell whether a cluster runs the same.
+"""Identifies the code that a process runs, so that a command can tell whether a cluster runs the same code as it
+does.
 
 A checkout changes with every `git pull`, while its version number stays. So the code is known by a digest of its
 files. Sizes and times of modification are quicker to read, and decide alone when they are unchanged.

@@ -1,4 +1,4 @@
-"""How a cluster's store is reached: Balsa's own members, or an existing etcd."""
+"""The endpoints and credentials of a cluster's store, which is Balsa's own members or an existing etcd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `balsa status` says of members of the store whose data was found wrong."""
+"""Describes, for `balsa status`, the members of the store whose data was found to be damaged."""
 
 from __future__ import annotations
 

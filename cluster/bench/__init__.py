@@ -2,9 +2,9 @@
 
 what to measure   plan.py (pure): the workloads and their steps; loads/ has their requests, objects.py their bodies
 a whole cluster   cluster_load/
-whom              targets.py; connection.py, http1.py and grpc.py speak to it; etcd.py has the store's messages
+the target        targets.py; connection.py, http1.py and grpc.py speak to it; etcd.py has the store's messages
 the generator     generator.py drives the clients; tally.py and histogram.py (pure) count
 a run             run.py; faults.py injects, budget.py (pure) bounds what is written
-what it makes     places.py: namespace.py and key_space.py hold and remove it, with chores.py and owner.py
+its test data     places.py: namespace.py and key_space.py hold and remove it, with chores.py and owner.py
 the result        result.py, verdict.py, text.py (all pure); report.py
 """

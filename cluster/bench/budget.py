@@ -1,4 +1,4 @@
-"""How much a run may write, so that it never fills a store. Pure.
+"""Limits how much a benchmark may write, so that it never fills a store. Pure.
 
 Deleted data stay in a store's history until it is compacted, and a benchmark has no business compacting. If the
 store tells its size, each measurement may use a quarter of the room that is left. If not, they share the limit.

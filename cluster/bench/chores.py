@@ -1,4 +1,4 @@
-"""Requests before and after a measurement, which are retried: a fault may have just ended."""
+"""Retries the set-up and clean-up requests around a measurement, because a fault may have just ended."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the generator's two protocols share: a client that has one connection and one request at a time.
+"""The base of the load generator's HTTP/1.1 and gRPC clients, which have one connection and one request at a time.
 
 Nothing is retried, since the generator counts what a client would see. After a failure, the next request opens a
 connection to the next URL. A general client would need about as much CPU time for a request as the server does.

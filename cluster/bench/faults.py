@@ -1,4 +1,5 @@
-"""The faults of `balsa chaos` during a measurement: one after another, with pauses before, between and after."""
+"""Injects faults of `balsa chaos` during a measurement: one after another, with pauses before, between
+and after."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The keys and leases of a run, which hold all that its store workloads make; and a store's free room."""
+"""Manages the keys and leases that hold all data of a run's store workloads, and finds out how much free space a
+store has."""
 
 from __future__ import annotations
 

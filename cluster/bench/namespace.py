@@ -1,4 +1,4 @@
-"""The namespace of a run, which holds all that its API workloads make, and goes with it."""
+"""Manages the namespace that holds all objects of a run's API workloads, and is deleted at the run's end."""
 
 from __future__ import annotations
 

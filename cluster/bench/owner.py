@@ -1,4 +1,5 @@
-"""The ID of a run, which is in the names of what it makes. It tells leftovers from a run that goes on."""
+"""The ID of a run, which is part of the names of everything that the run creates. It tells the leftovers of an
+ended run from the data of one that is still going on."""
 
 from __future__ import annotations
 

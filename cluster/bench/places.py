@@ -1,4 +1,4 @@
-"""The places in a target where runs keep what they make: a namespace in the API, a prefix in the store."""
+"""Manages where runs keep their data in a target: a namespace in the API, and a key prefix in the store."""
 
 from __future__ import annotations
 

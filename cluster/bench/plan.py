@@ -1,4 +1,4 @@
-"""The workloads, and the steps that a command line makes of them. Pure."""
+"""Declares the workloads, and turns a command line into the steps of a run. Pure."""
 
 from __future__ import annotations
 

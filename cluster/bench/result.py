@@ -1,4 +1,4 @@
-"""What a run has measured. `-o json` and `--save` write it, and `--compare` reads it. Pure."""
+"""The results of a run. `-o json` and `--save` write them, and `--compare` reads them. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""One run: reach the target; for each step prepare, measure and tidy; then remove all that the run has made.
+"""Runs one benchmark: connects to the target; prepares, measures and cleans up each step; then removes all that the
+run has created.
 
 SIGINT, SIGTERM and SIGHUP end the measurement, whose figures so far count, and the cleanup follows. A second signal
 ends the cleanup too. Then, as whenever the cleanup fails, the outcome says what is left.

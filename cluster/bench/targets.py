@@ -1,4 +1,4 @@
-"""What is measured: the user's own cluster, or a Kubernetes or an etcd that a flag names.
+"""Chooses the target of a benchmark: the user's own cluster, or a Kubernetes or an etcd that a flag names.
 
 No variable of the environment chooses a target. KUBECONFIG often names a cluster that must not be loaded.
 """

@@ -1,4 +1,5 @@
-"""What follows from a run's results: its one verdict, its exit status, and why a figure may mislead. Pure."""
+"""Derives a run's verdict and exit status from its results, with warnings about figures that may
+mislead. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What `balsa chaos deployment/shop` stands for: faults that strike its pods, and checks of its Services."""
+"""Expands a workload, as in `balsa chaos deployment/shop`, into faults for its pods and checks of
+its Services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What became of pods and nodes during a run, from the cluster's journal."""
+"""Reads from the cluster's journal what happened to pods and nodes during a run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Is a history of concurrent transactions linearizable? Wing and Gong's search with Lowe's memory.
+"""Checks whether a history of concurrent transactions is linearizable, by Wing and Gong's search with Lowe's
+memoization.
 
 An operation is a transaction on keys: compares, and operations for either outcome. A single put, read,
 delete or compare-and-swap is a small one. The model is a map from key to (value, version): the version

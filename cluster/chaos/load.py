@@ -1,4 +1,5 @@
-"""Clients that write down what they asked and were told, and watchers that write down what they were shown.
+"""The load for the store's consistency check: clients that record their requests and responses, and watchers that
+record their events.
 
 Keys come in groups of four that transactions join, and a group is used for a few seconds: a history of
 millions of operations then falls apart into small ones, each of which is searched for a linearization.

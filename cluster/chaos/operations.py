@@ -1,5 +1,5 @@
-"""What a checking client asks, and how what it was told goes into the history; for simulated members and
-real ones alike.
+"""Chooses the operations of a client in the consistency check, and records their results in the history. It serves
+simulated members and real ones alike.
 
 Reads, writes, deletes, compare-and-swap on what was last seen, transactions over several keys, in fixed
 proportions.

@@ -1,4 +1,5 @@
-"""What a run has seen, and the verdict that follows from it. Pure. Times are seconds since the run began."""
+"""The observations of a run, and the verdict that follows from them. Pure. Times are seconds since the
+run began."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""What a run is to do: faults, the steady state, limits. A file and flags say the same things under the same names,
-so both become `Settings` first, from which the command that replays a run is written too. Pure."""
+"""The plan of a run: its faults, steady-state checks and limits. A plan file and the flags have the same settings
+under the same names, so both are first turned into `Settings`. The command that replays a run is written from those
+too. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""One try of a check. A probe returns why the check fails, or an empty text; it may also raise one of FAILURES."""
+"""Probes, each of which makes one attempt at a check. A probe returns why the check fails, or an empty text; it may
+also raise one of FAILURES."""
 
 from __future__ import annotations
 

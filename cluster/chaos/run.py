@@ -1,4 +1,5 @@
-"""One run: wait for the steady state; then round after round strike, wait until all is well again, and rest.
+"""Runs one chaos experiment: waits for the steady state; then, round after round, injects faults, waits for
+recovery, and rests.
 
 A run ends early when the cluster does not recover, since more faults would say nothing. Whatever ends it, its
 faults end too: this process holds their leases.

@@ -1,4 +1,5 @@
-"""From a plan, its seed and the cluster's processes to rounds of strikes. Pure, so that a run can be replayed.
+"""Draws the rounds of faults (strikes) from a plan, its seed and the cluster's processes. Pure, so that a run can
+be replayed.
 
 The strikes of a round overlap, and a round begins when the cluster has recovered from the one before. So limits
 that hold within each round hold at all times. Who leads and which pods exist is known only when the time has come;

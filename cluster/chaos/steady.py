@@ -1,4 +1,4 @@
-"""Watching the steady state: the user's checks all the time, and the cluster's own health between rounds."""
+"""Monitors the steady state: the user's checks all the time, and the cluster's own health between rounds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Histories of a cluster's own store, one after another, so that a long run needs no more memory than a short one.
+"""Records and verifies histories of the cluster's own store during a run. It takes one history after another, so
+that a long run needs no more memory than a short one.
 
 The keys lie outside those of Kubernetes and belong to a lease of the store: they go even if this process is killed.
 An existing etcd gets no faults, and no such load.

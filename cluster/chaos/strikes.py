@@ -1,4 +1,5 @@
-"""Carrying out one strike: the supervisor is asked for a lease, or the API server to delete pods. It blocks."""
+"""Injects one planned fault, by asking the supervisor for a fault lease or the API server to delete pods. The calls
+block."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The picture of a run: a chart for each check; lanes for what was struck, and for pods and nodes. Pure."""
+"""Draws the timeline of a run: a chart for each check, and lanes for the targets of faults and for pods and nodes.
+Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""How a fault or a check is written: what it is, then options, as in `pause store leader for=2s..5s`. Pure."""
+"""The syntax of faults and checks: a description followed by options, as in
+`pause store leader for=2s..5s`. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a cluster file says."""
+"""The parsed content of a cluster file."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ class Build:
 
 @dataclass(slots=True)
 class Description:
-    """`chosen` has settings as `settings.apply` takes them. `images` has names and the paths of archives."""
+    """The content of a cluster file. `chosen` has settings as `settings.apply` takes them. `images` has names and
+    the paths of archives."""
 
     name: str = ""
     chosen: dict[str, Any] = field(default_factory=dict)

@@ -1,4 +1,5 @@
-"""What a configuration file of kind means here. Whatever has no meaning gets a warning with its line."""
+"""Translates a configuration file of kind (Kubernetes in Docker) into Balsa's terms. Whatever has no meaning here
+gets a warning with its line."""
 
 from __future__ import annotations
 

@@ -5,6 +5,14 @@ when that command is typed. `parser` picks the command and reports errors, `sugg
 word meant, and `hints` spells suggested commands for the user's shell. `start` is what `up` and `run`
 share, with `application` for what follows the manifests, and `project_file` for the balsa.yaml that `up` finds.
 `selection` and `implied` find the cluster that a user means, and `targets` the processes.
+
+lifecycle       up, down, run, status, ls, doctor/
+access          env, kubeconfig, net, dashboard
+machines        token, join, cloud
+diagnosis       logs, why, export
+earlier states  at, history, revert, open, snapshot, save
+faults, tests   signals (kill, pause, resume), chaos, bench/, sweep (test-operator), envtest
+others          image/, completion
 """
 
 from __future__ import annotations

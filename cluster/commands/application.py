@@ -1,4 +1,5 @@
-"""What `balsa up` does after it has applied a file: wait for its workloads, and say where they answer."""
+"""The last step of `balsa up` after it has applied manifests: wait for their workloads, and print where they can be
+reached."""
 
 from __future__ import annotations
 

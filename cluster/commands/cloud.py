@@ -1,4 +1,5 @@
-"""`balsa cloud`: does to the cluster's machines what a cloud would do, and makes the cloud fail on request."""
+"""`balsa cloud`: acts on the cluster's machines as a cloud provider would, and makes the local cloud fail on
+request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The variables by which kubectl and etcdctl, and Balsa's own commands about a store, find a cluster."""
+"""`balsa env`: the environment variables by which kubectl, etcdctl and Balsa's own store commands find
+a cluster."""
 
 from __future__ import annotations
 

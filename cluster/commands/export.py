@@ -1,5 +1,6 @@
-"""`balsa export DIR`: write the evidence for a later review. Objects and events are left out while no API server
-answers; Secrets always are, and in the journal they are encrypted with a key that stays behind."""
+"""`balsa export DIR`: write a cluster's diagnostic data into a directory, for a later review. Objects and events
+are left out while no API server answers. Secrets are always left out; in the journal they are encrypted with a key
+that is not exported."""
 
 from __future__ import annotations
 

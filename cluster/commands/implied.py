@@ -1,4 +1,5 @@
-"""The cluster that a command means when nothing names one: that of the project's file, or of kubectl's context.
+"""Finds the cluster that a command means when none is named: that of the project's balsa.yaml, or of kubectl's
+context.
 
 Neither overrules `--name`, the environment, or a cluster in a nearer directory.
 """

@@ -1,4 +1,4 @@
-"""`balsa net`: a command inside the cluster's network."""
+"""`balsa net`: run a command inside the cluster's network."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is typed after `balsa`: which command it is, and how errors are answered."""
+"""Parses the command line of `balsa`: picks the subcommand, and reports usage errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The balsa.yaml that `balsa up` finds by itself: which cluster it is for, and what needs a yes first."""
+"""Handles the balsa.yaml that `balsa up` finds by itself: which cluster it is for, and what the user must confirm
+first."""
 
 from __future__ import annotations
 

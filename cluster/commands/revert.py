@@ -1,4 +1,5 @@
-"""`balsa revert KIND/NAME --to TIME`: make an object, or a whole namespace, as it was, from the journal.
+"""`balsa revert KIND/NAME --to TIME`: restore an object, or a whole namespace, to an earlier state from the
+journal.
 
 It writes through the API, with the resourceVersion that it has read, so admission and validation apply, and a
 change that somebody makes meanwhile is never overwritten.

@@ -1,7 +1,7 @@
-"""`balsa run -- COMMAND`: a fresh cluster around a command, and gone with it.
+"""`balsa run -- COMMAND`: start a fresh cluster, run the command against it, and delete the cluster afterwards.
 
-The command finds the cluster by its environment, and has standard input and output for itself; what is said of the
-cluster goes to standard error. The cluster belongs to this process, so that it is deleted even after a SIGKILL.
+The command finds the cluster by its environment, and has standard input and output for itself; messages about the
+cluster go to standard error. The cluster belongs to this process, so that it is deleted even after a SIGKILL.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""What `balsa up` and `balsa run` share: a start from flags, a cluster file and a saved cluster, in this order of
-precedence. What only the files need is imported when there is one."""
+"""The start that `balsa up` and `balsa run` share. It takes settings from flags, a cluster file and a saved
+cluster, in this order of precedence. The code for the files is imported only if there is one."""
 
 from __future__ import annotations
 

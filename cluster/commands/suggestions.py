@@ -1,4 +1,4 @@
-"""What a person probably meant by a command or flag that does not exist. Pure."""
+"""Suggests what the user probably meant by a command or flag that does not exist. Pure."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Which process a person means: a name ("store-2"), a component ("scheduler", when it has one process, or with
---leader), or everything ("all"). Who leads is asked of the processes themselves."""
+"""Resolves a command's target to processes. A target is a name ("store-2"), a component ("scheduler", when it has
+one process, or with --leader), or "all". The processes themselves are asked who leads."""
 
 from __future__ import annotations
 

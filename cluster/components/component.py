@@ -1,4 +1,5 @@
-"""What the launcher knows of a component: one declaration. All else is the component's own flags."""
+"""The types that declare a component to the launcher. Beyond its declaration, the launcher knows only a component's
+flags."""
 
 from __future__ import annotations
 

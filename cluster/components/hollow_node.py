@@ -1,4 +1,4 @@
-"""Simulated nodes, all played by one process."""
+"""Declares the component that simulates all hollow nodes in one process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What components have in common of which one process works at a time: the holder of a Lease."""
+"""The shared parts of the components that use leader election: only the process that holds a Lease
+is active."""
 
 from __future__ import annotations
 

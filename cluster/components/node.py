@@ -1,4 +1,4 @@
-"""The nodes: an agent and a service proxy each."""
+"""Declares the nodes, each of which runs a node agent and a service proxy."""
 
 from __future__ import annotations
 

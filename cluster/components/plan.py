@@ -1,4 +1,4 @@
-"""From what a cluster is made of to the processes that make it: a pure function, so that `balsa up --dry-run`
+"""Computes the processes of a cluster from its specification. This is a pure function, so that `balsa up --dry-run`
 prints exactly what would be started."""
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What the first page says of the applications: all that is wrong, as `balsa why` finds it, and their URLs."""
+"""The data of the dashboard's first page: the problems that `balsa why` finds in the applications, and
+their URLs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Everything that pages show, as it is now, with what has changed. Pure.
+"""The board: the current rows of everything that the dashboard shows, and the changes that each open page still
+needs. Pure.
 
 A page that is slow to read gets the newest state of each object and not every step to it, so nothing piles up: what
 waits for a page is at most one entry for each object.

@@ -1,4 +1,5 @@
-"""What a page is told, over one WebSocket: all rows, the past as far as it is known, then changes as they come.
+"""The WebSocket feed of an open page. It sends all rows, the past as far as it is known, and then changes as they
+come.
 
 {"hello": {...}}                                  who asks, which cluster, what time it is here
 {"rows": kind, "items": [[id, row], …]}           as there were when the page was opened

@@ -1,4 +1,4 @@
-"""The page's own files, read once and sent as they stand: there is nothing to build."""
+"""Serves the dashboard's static files. They are read once and sent unchanged; there is no build step."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Keeps the board equal to the API: a list of each kind, then a watch, for as long as the command runs.
 
-Whoever may not list a kind in all namespaces gets that of the kubeconfig's own, as with kubectl; what may not be
-seen there either is said on the page.
+A user who may not list a kind in all namespaces gets the kubeconfig's own namespace, as with kubectl. If that is
+forbidden too, the page says so.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Single questions to the API, with the user's own credentials: objects, logs, terminals.
+"""Forwards the page's requests for objects, logs and terminals to the API, with the user's own credentials.
 
-Only reading passes, and no answer is ever a page: what a pod answers through the API's proxy would otherwise be a
-script of this page's own origin.
+Only reads are forwarded, and no response is served as a web page: what a pod answers through the API's proxy would
+otherwise be a script of this page's own origin.
 """
 
 from __future__ import annotations

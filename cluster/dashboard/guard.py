@@ -1,4 +1,5 @@
-"""Which requests come from the page itself, and what its browser may load. Pure.
+"""Protects the dashboard from other sites: checks that a request comes from the page itself, and limits what its
+browser may load. Pure.
 
 Another site's page can send requests here too. It cannot choose `Host` and `Origin`: a name that was made to point
 to this machine is refused by the first, everything else that changes or opens something by the second.

@@ -1,4 +1,4 @@
-"""What went wrong with the processes, from one look at them to the next: kills, pauses, faults, elections. Pure.
+"""Detects kills, pauses, faults and elections by comparing successive polls of the cluster's processes. Pure.
 
 An incident is a row with `at`, `process`, `component` and `cause`. One of the store's leader also has `gap`, the
 longest time in which the probe got no answer; and unless that member led on in its term, `terms` (before and after)

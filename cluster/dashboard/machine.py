@@ -1,7 +1,7 @@
-"""The machine's side of the board: the cluster's processes, and what members of the store say of their log.
+"""Keeps the board up to date with this machine: the cluster's processes, and the status of the store's members.
 
-What is asked only while a page is open: the supervisor and the store every second, who leads and how much memory
-everybody uses less often, since that costs more.
+Polling runs only while a page is open. The supervisor and the store are polled every second; leaders and memory
+usage less often, since they cost more.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What the cluster's journal knows: what happened before anybody looked, who did it, and because of what."""
+"""Serves the dashboard's history from the cluster's journal: what changed before a page was opened, who changed it,
+and why."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose program is at the other end of a connection within this machine."""
+"""Checks whether the other end of a local TCP connection belongs to the user of this process."""
 
 from __future__ import annotations
 

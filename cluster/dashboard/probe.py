@@ -1,9 +1,9 @@
 """Probes the store while a page is open, so that an idle cluster shows its latency and its outages too.
 
-The probe deletes a key that does not exist. That takes the whole way of a write, through the leader and the
-disks of a majority, but makes no revision: no watch, journal or user sees it. Who may only look reads the key
-instead, which needs a leader and a majority as well. So does everybody while the Raft view is open, in which
-the log should stand still.
+The probe deletes a key that does not exist. That takes the whole way of a write, through the leader and the disks
+of a majority, but makes no revision: no watch, journal or user sees it. A read-only user reads the key instead,
+which needs a leader and a majority as well. So does everybody while the Raft view is open, in which the log should
+stand still.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Who reaches a service: the pods behind it, and whom NetworkPolicies let through to them.
+"""Computes who can reach a Service: the pods behind it, and the clients that NetworkPolicies let through to them.
 
-The answer is that of the table that the nodes enforce. Clients are told by what made them, since a page of ten
-thousand pods tells nobody anything.
+The answer is that of the table that the nodes enforce. Clients are grouped by their workload, since a list of ten
+thousand pods would be of no use.
 """
 
 from __future__ import annotations

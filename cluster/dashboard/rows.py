@@ -1,4 +1,4 @@
-"""What the page shows of an object of the API: a short row. Pure.
+"""Reduces an API object to the short row that the dashboard shows of it. Pure.
 
 Each has `name`, `ns`, `labels`, `made` (seconds since the epoch), `owner` (the uid of what controls it), `by` (who
 wrote it last) and `tone`: `ok`, `busy` (on its way), `bad` or `done`. Pods are called what kubectl prints under

@@ -1,4 +1,4 @@
-"""The page's server: which address does what, and for whom.
+"""The dashboard's HTTP server: its routes, and who may use them.
 
     GET  /, /app.js, …                 the page itself, for everybody: there is nothing of the cluster in it
     POST /login                        a link's code → a cookie and a key

@@ -1,4 +1,5 @@
-"""Who may use the page: whoever came by a link that the command has made. Pure.
+"""The dashboard's login sessions. Only a browser that came by a link which the command has made may use the page.
+Pure.
 
 A link works once, and for some minutes. It is changed into two secrets that only work together: a cookie, which no
 script can read, and a key, which the page keeps and sends in a header. Browsers send a cookie of 127.0.0.1 to

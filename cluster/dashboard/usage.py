@@ -1,4 +1,4 @@
-"""What pods use, each and by node, from the metrics API, while a page is open.
+"""Fetches the resource usage of pods from the metrics API while a page is open, for each pod and summed by node.
 
 The figures of the nodes themselves would be those of the one machine that they share, and so all the same.
 """

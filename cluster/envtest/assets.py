@@ -1,4 +1,5 @@
-"""The directory for KUBEBUILDER_ASSETS: one for each installation and choice, in the user's cache."""
+"""Makes the directory for KUBEBUILDER_ASSETS. The user's cache has one for each installation and set
+of options."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`etcd` is a store member, and `kube-apiserver` an API server without Balsa's add-ons.
+"""The programs that envtest starts: `etcd` is a store member, and `kube-apiserver` an API server without Balsa's
+add-ons.
 
 Controllers, a scheduler and simulated nodes are children of the API server's process, which end with it. They are
 administrators by a token that only they are given.

@@ -1,4 +1,5 @@
-"""The cable between a node and the cluster's bridge, which all packets of its pods to other nodes take.
+"""Cuts or delays the link (the cable) between a node and the cluster's bridge, which carries all packets of its
+pods to other nodes.
 
     whole    bridge ── port ══ node
     cut      bridge    port ══ node                                   packets vanish, and nobody is told

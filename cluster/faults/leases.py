@@ -1,5 +1,6 @@
-"""Faults as the supervisor holds them. Each is a lease: it ends when its time is over, when the process that holds
-it has ended, when somebody heals it, or with the cluster. So no fault depends on a command that can be killed.
+"""The supervisor's table of active faults. Each is a lease: it ends when its time is over, when the process that
+holds it has ended, when somebody heals it, or with the cluster. So no fault depends on a command that can be
+killed.
 
 What is wrong with a process is worked out again from all its leases at each change, so they may end in any order. A
 process has at most one lease of each kind, and one for its link to each member of the store, which bounds

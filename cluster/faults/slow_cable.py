@@ -1,4 +1,5 @@
-"""A program that copies frames between packet sockets, late: `slow_cable.py FROM:TO:DELAY_S …`, with descriptors.
+"""A program that copies frames between packet sockets with a delay: `slow_cable.py FROM:TO:DELAY_S …`, where FROM
+and TO are descriptors.
 
 It ends with its standard input, and sends what it still holds. It uses only the standard library, to start fast.
 """

@@ -1,13 +1,15 @@
 """Start a cluster and change it, from the command that waits for the result.
 
-up           the story of `balsa up`: prepare the state, fork the supervisor (`launch`), wait (`readiness`)
+up           the steps of `balsa up`: prepare the state, fork the supervisor (`launch`), wait (`readiness`)
 changes      apply the requested settings to the stored specification (pure)
 reconfigure  validate a change (`flag_check`) and carry it out: `rollout`, `store_size`, `node_removal`
 etcd         check an existing etcd, and mark the cluster's keys in it; `store_move` copies them to another store
-shared       what a start does besides on one of several control-plane machines
+shared       the extra steps of a start on one of several control-plane machines
 settings_trial  how these machines change their shared settings, all or none (pure)
 declared     the objects that follow from the settings: labels and taints of nodes, the registry's announcement
 manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them
+builds       build the images of a cluster file
+upgrade      bring a running cluster to the code of this command
 power        turn the machines of the local cloud off and on
 unfinished   finish, undo or refuse what a killed command has left
 crash_loop   find out why a process keeps exiting

@@ -1,4 +1,4 @@
-"""The images that a cluster file builds, by the user's own Docker or Podman."""
+"""Builds the images that a cluster file lists, with the user's own Docker or Podman."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What `balsa up` changes on an existing cluster: what is typed counts, and all else stays as stored. Pure."""
+"""Applies the settings of `balsa up` to an existing cluster: those that are given change, and all others stay as
+stored. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""An existing etcd as a cluster's store: what is checked before a start, and the mark that says whose its keys are.
+"""Prepares an existing etcd as a cluster's store: checks it before a start, and writes a mark that says which
+cluster owns the keys.
 
 The mark lies beside the prefix, as in /registry.balsa_owner, and holds the cluster's token and directory. A second
 key, /registry.balsa_moving, is there while a move has not copied all keys.

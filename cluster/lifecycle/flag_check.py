@@ -1,4 +1,4 @@
-"""Whether a component takes its flags: asked of its own parser, before anything is stored."""
+"""Validates a component's flags with the component's own parser, before anything is stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The supervisor's process, as the command that starts it sees it."""
+"""Starts the supervisor's process, and keeps track of it for the command that has started it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a person sees while a cluster starts: a line for each stage, and on a terminal what is being waited for.
+"""Prints the progress of a cluster's start: a line for each stage, and on a terminal what is being waited for.
 
     ✓ store has a leader         2.0 s
     ⠹ apiserver ready            3.1 s

@@ -1,6 +1,6 @@
-"""Is it up yet: asks the processes themselves, as a client would, until each stage is reached.
+"""Waits until a cluster is ready, by polling its processes as a client would until each stage is reached.
 
-The stages are those that the components declare, in their order. What the cluster has no process for is no stage.
+The stages are those that the components declare, in their order. A component without processes has no stage.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Gives a cluster that is there another shape: other numbers of processes, other flags, another port.
+"""Reconfigures an existing cluster: other numbers of processes, other flags, another port.
 
-What cannot be is refused before anything is written. What is new is started at once. Nodes that are to go are
-emptied first, so a cluster that was stopped is started with them.
+An impossible change is refused before anything is written. New processes are started at once. Nodes that are to be
+removed are drained first, so a stopped cluster is started with them.
 """
 
 from __future__ import annotations

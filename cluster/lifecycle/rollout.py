@@ -1,5 +1,5 @@
-"""Makes a running cluster what cluster.json says: its supervisor starts, replaces and ends one process after the
-other.
+"""Rolls out a changed cluster.json to a running cluster: its supervisor starts, replaces and ends one process after
+the other.
 
 cluster/supervisor/rolling.py has the order and the waiting; this adds what the user sees.
 """

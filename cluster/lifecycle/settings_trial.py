@@ -5,7 +5,7 @@ the other. Each notes what it had, restarts what they change, and keeps them for
 offer. When all have passed, the command writes them into the store's record, under the next generation. That write
 is the commit, and a machine that was off follows it when it is back.
 
-The way back needs neither the store, which the settings may have broken, nor the command, which may be killed.
+The rollback needs neither the store, which the settings may have broken, nor the command, which may be killed.
 
 `next_step` is the command's decision, and `lifecycle.shared` its shell. `verdict` and `fate` are each machine's,
 and `machines.settings_change` is their shell.

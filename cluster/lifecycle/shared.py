@@ -1,5 +1,6 @@
-"""What `balsa up` does besides on one of several control-plane machines: it does not start one that was removed,
-goes on waiting for a majority, and has all machines take changed settings, or none (`settings_trial`)."""
+"""The extra steps of `balsa up` on one of several control-plane machines. It refuses to start a machine that
+was removed, keeps waiting for a majority, and has either all machines take changed settings or none
+(`settings_trial`)."""
 
 from __future__ import annotations
 

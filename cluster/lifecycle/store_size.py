@@ -1,4 +1,4 @@
-"""More or fewer members of a running store, one at a time.
+"""Adds members to a running store or removes them, one at a time.
 
 A new one starts as a learner, which does not count for the majority until it has all data (`store.api.rejoin`). One
 that goes is taken out of the membership before its process ends, so that the others need it no more. The wanted

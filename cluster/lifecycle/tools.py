@@ -1,4 +1,4 @@
-"""Kustomizations and Helm charts, by the user's own kubectl and helm."""
+"""Runs the user's own kubectl and helm for kustomizations and Helm charts."""
 
 from __future__ import annotations
 

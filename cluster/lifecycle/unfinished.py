@@ -1,4 +1,5 @@
-"""What a start does about commands that were killed. `state.intents` lists what they leave."""
+"""Finishes, undoes or refuses, at a start, the work of commands that were killed. `state.intents` lists what they
+leave."""
 
 from __future__ import annotations
 

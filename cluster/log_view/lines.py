@@ -1,4 +1,5 @@
-"""One log as lines with times: its end, or what was written since some time, and then what is added to it.
+"""Reads one log as timestamped lines: its end, or what was written since some time, and then what is appended to
+it.
 
 Times are texts that sort as the times do. A line without one, as of a traceback, belongs to the line before it.
 """

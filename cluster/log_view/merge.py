@@ -1,4 +1,4 @@
-"""`balsa logs` with more than the name of one process: which lines, and how they are shown."""
+"""Selects and prints the lines of several logs, for `balsa logs` with more than the name of one process."""
 
 from __future__ import annotations
 

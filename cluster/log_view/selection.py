@@ -1,4 +1,4 @@
-"""Which logs the names and flags of `balsa logs` mean.
+"""Resolves the names and flags of `balsa logs` to a selection of logs.
 
 Pods are found by their files, so names and labels work while the cluster is down. Only what the files cannot say
 has to be asked: the pods of KIND/NAME, and which run of a container is the previous one.

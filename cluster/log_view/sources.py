@@ -1,4 +1,4 @@
-"""Which logs there are, in the state directory, and which of them are asked for.
+"""Finds the log files in the state directory, and picks those that were asked for.
 
 logs/<process>.log
 nodes/<node>/logs/pods/<namespace>_<pod>_<uid>/<container>/<attempt>.log

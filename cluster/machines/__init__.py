@@ -20,7 +20,7 @@ recovery       going on after a lost majority
 server_agent   keeps a machine in step with the store's record
 settings_change  its part in a change of the shared settings
 registration   keeps their Nodes in step with them
-load_balancers gives out their addresses while the first machine is away
+load_balancers assigns the addresses of LoadBalancer Services while the first machine is away
 rivals         notices a second cluster after a reset
 server_api     what it serves to the others
 image_copies   copies of their images

@@ -1,6 +1,6 @@
-"""Each control-plane machine's journal sees every change, but only the server that answered a request knows its
-author. So the machines stream their notes to each other, in time for the recorder, which waits a second for
-them."""
+"""Shares the authors of API requests between the control-plane machines. Each machine's journal sees every change,
+but only the server that answered a request knows its author. So the machines stream their notes of authors to each
+other, in time for the journal's recorder, which waits a second for them."""
 
 from __future__ import annotations
 

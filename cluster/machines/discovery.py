@@ -1,4 +1,4 @@
-"""Whom a joining machine trusts, by kubeadm's protocol.
+"""Establishes a joining machine's trust in the cluster, by kubeadm's token discovery.
 
 The cluster's public ConfigMap names its CA. The machine believes it if the token has signed it and the CA has the
 pinned hash. Only then does it send the token anywhere.

@@ -1,4 +1,4 @@
-"""A kubeconfig for another person, with a role and an end.
+"""Issues a kubeconfig for another person, with a role and an expiry time.
 
 Certificates cannot be revoked. So each gets a group of its own, and deleting that group's binding ends its rights.
 """

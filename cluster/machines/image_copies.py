@@ -1,4 +1,5 @@
-"""Every control-plane machine has every loaded and pushed image, so that images outlive the machine that got them.
+"""Copies every loaded and pushed image to all control-plane machines, so that images outlive the machine that got
+them.
 
 Each asks the others for their names, and copies the image of one that is newer than what it has seen.
 copied-images.json keeps those times, so an image that is removed here is not copied again, and a copy does not

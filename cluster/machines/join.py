@@ -1,4 +1,5 @@
-"""`balsa join`: trust the cluster, be admitted, try the way for pods, start the node. A failure undoes it all.
+"""`balsa join`: verify the cluster's CA, get admitted, test the path for pod traffic, and start the node. A failure
+undoes it all.
 
 With `--rejoin`, a machine that has joined follows its cluster to another address, or joins the cluster that has
 replaced it. Its node's directory is never removed then, since the volumes are in it.

@@ -1,4 +1,4 @@
-"""A machine that has joined: starting its node, asking how it stands, and leaving."""
+"""Starts the node of a machine that has joined a cluster, reports its status, and leaves the cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a command does to the control-plane machines: from what is known to steps, or a refusal. Pure.
+"""Plans a change of the control-plane machines: from the known facts to a list of steps, or to a refusal. Pure.
 
 `facts.gather` finds out what is known, `servers` and `recovery` carry out the steps, and tests/sim/membership runs
 these functions against lost machines and killed commands. Three rules hold for all plans:
@@ -85,7 +85,8 @@ class Facts:
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """What a line of `balsa token --control-plane` leads to."""
+    """What a joining machine has learned of the cluster from the line that
+    `balsa token --control-plane` printed."""
 
     roster: Roster
     address: str

@@ -1,4 +1,4 @@
-"""Control-plane machines show each other their rosters, which needs no majority.
+"""Detects a split cluster: control-plane machines compare their rosters, which needs no majority.
 
 So a machine learns that the cluster has gone on without it, and two clusters that resets have made of one learn of
 each other. Neither of those stops, since each may have writes that the other lacks: `balsa status` names them.

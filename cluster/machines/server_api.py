@@ -1,4 +1,4 @@
-"""What a control-plane machine serves to the others. Only the store's CA is trusted, whose key no node has.
+"""The API that a control-plane machine serves to the others. Only the store's CA is trusted, whose key no node has.
 
 GET  /status              the supervisor's status; see `other_servers.Report`
 GET  /roster              the machines as this one knows them

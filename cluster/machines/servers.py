@@ -1,4 +1,4 @@
-"""Control-plane machines come and go: `balsa token --control-plane`, `join --control-plane` and `leave`.
+"""Adds and removes control-plane machines: `balsa token --control-plane`, `join --control-plane` and `leave`.
 
 Such a machine is a joined node that has a `cluster.json` too, and a line in the store's record. `plan` decides what
 a command does, and `steps` has what the commands share.

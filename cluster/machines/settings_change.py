@@ -1,4 +1,5 @@
-"""A machine's part in a change of shared settings: it tries what is offered, says how that went, and goes back.
+"""One machine's part in a change of shared settings: it tries the offered settings, reports the result, and can
+roll them back.
 
 The decisions are the pure functions of `cluster.lifecycle.settings_trial`, which describes the whole change. Files
 are written on the event loop, as the agent's adoption of the record writes them, so that the two never interleave.

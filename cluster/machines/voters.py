@@ -1,4 +1,4 @@
-"""Which members of the store vote, when it has one on each control-plane machine.
+"""Decides which members of the store vote, when it has one on each control-plane machine.
 
 A new machine's member is a learner. Learners are promoted when that makes the number of voting machines odd: two
 voters tolerate no more loss than one, and have twice the chance of it. The first machine keeps all its members

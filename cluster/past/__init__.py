@@ -8,4 +8,5 @@ source                which state a command reads: the present, that of `balsa a
 change_filter         which changes `balsa history` shows (pure)
 history_text          a change as a person reads it
 revert                what to write so that an object is as it was (pure)
+contents              which objects of a namespace are reverted, and in which order (pure)
 """

@@ -1,4 +1,5 @@
-"""Runs the user's command, or a shell, where kubectl and its kin find another cluster than usual."""
+"""Runs the user's command, or a shell, in an environment that points kubectl and similar tools at another cluster
+than usual."""
 
 from __future__ import annotations
 

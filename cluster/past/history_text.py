@@ -1,4 +1,4 @@
-"""A change as a person reads it.
+"""Formats a change of the journal for `balsa history`.
 
 14:05:30  deployment controller: update status  (rev 8123)
           status.readyReplicas: 2 → 3

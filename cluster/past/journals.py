@@ -1,4 +1,4 @@
-"""The journal of a cluster, opened with the cluster's keys, and copied without them."""
+"""Opens the journal of a cluster with the cluster's keys, and copies it without them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which object is meant: every name of a kind that kubectl takes, custom resources included, without a server."""
+"""Resolves the names of kinds as kubectl does, custom resources included, but without an API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a person types for a moment: the one parser of times for all commands.
+"""Parses a point in time as a user types it. All commands use this one parser.
 
 -10m  -1h30m  -2d  1.5m  5min  "2 hours ago"  now     so long ago; the minus may be left out
 14:05  14:05:30  2:05pm           today, or yesterday where that is still to come

@@ -1,4 +1,4 @@
-"""What to write so that an object is as it was. Pure.
+"""Computes the write that restores an object to an earlier state. Pure.
 
 The whole object is replaced, so fields that were added since go away. Only what the cluster itself has assigned to
 the present object, and what would be refused or do harm with its old value, is kept or left to be assigned again.

@@ -1,4 +1,4 @@
-"""The process that serves states of the past (`control_plane.apiserver.past`), as a command sees it.
+"""The client of the process that serves past states (`control_plane.apiserver.past`).
 
 It is asked over a socket in its directory. Only the standard library is used to ask one that is there already.
 """

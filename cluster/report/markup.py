@@ -1,4 +1,4 @@
-"""HTML in which text stays text: whatever is not `Markup` already is escaped."""
+"""Builds HTML safely: every value that is not `Markup` already is escaped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an object of a saved file must be before it enters a store, since no API server has seen it. Pure.
+"""Validates the objects of a saved file before they enter a store, since no API server has seen them. Pure.
 
 It must have the types of its kind, lie at its own key, and have no name that leads out of a directory. The other
 rules of validation do not apply: an earlier release may have accepted what today's refuses, and that still opens.

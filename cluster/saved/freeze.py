@@ -1,4 +1,4 @@
-"""Hold pods and their nodes still, so that all volumes are copied as of one moment, as after a power failure."""
+"""Freezes pods and their nodes, so that all volumes are copied as of one moment, as after a power failure."""
 
 from __future__ import annotations
 

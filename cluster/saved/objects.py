@@ -1,8 +1,9 @@
 """Which objects go into a saved cluster, and what they become in a new one. Pure.
 
-Objects keep their UIDs. Left out is what is signed by the cluster's keys, opens the cluster, or tells of processes
-that the new one does not have: its controllers make all that again. Joined machines are left out too, and their
-pods are rescheduled. Their volumes' objects stay, so that a machine that joins the copy finds its data.
+Objects keep their UIDs. Left out is what is signed by the cluster's keys, grants access to the cluster, or
+describes processes that the new one does not have: its controllers make all that again. Joined machines are left
+out too, and their pods are rescheduled. Their volumes' objects stay, so that a machine that joins the copy finds
+its data.
 """
 
 from __future__ import annotations

@@ -1,8 +1,12 @@
-"""`balsa snapshot` and `balsa restore`: all objects of a cluster as they were, while it runs.
+"""`balsa snapshot` and `balsa restore`: record all objects of a running cluster, and bring them back later.
 
-They are read from the store and written there, past the API servers, so that they keep their uids and whatever else
-no client can write. `plan` decides, purely, what has to be written; `restore` writes it; `informers` knows when the
-cluster's own loops have seen it.
+The objects are read from the store and written to it directly, bypassing the API servers, so that they keep their
+UIDs and the other fields that no client can write.
+
+plan           decides what a restore has to write (pure)
+restore        reads the objects, and writes those that differ
+informers      finds out when the cluster's informers have seen these writes
+snapshot_file  the file format
 """
 
 from cluster.state.unfinished_restore import DEFAULT_SNAPSHOT

@@ -1,4 +1,5 @@
-"""Whether the cluster's own loops know of what was written: their processes say how far each informer has come.
+"""Finds out whether the cluster's informers have seen a restore's writes. Each process reports how far its
+informers have come.
 
 An informer hears of the objects that it has selected only. So what it must have reached is the last change of
 those. Reconciles that began before then are waited for too: they may create pods for an owner that is gone.

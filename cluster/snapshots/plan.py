@@ -1,9 +1,9 @@
-"""What has to be written so that the objects are again as they were. Pure.
+"""Computes the writes that restore the objects of a snapshot. Pure.
 
-What tells how the machine is, or was, is left alone (`KEPT`), and so is the status of a pod that still runs: its
-node knows better. A pod that runs no longer, or elsewhere, starts again: its object is deleted and comes back
-without a status, under its uid. Pods that end get no grace, which their nodes read from the object: so it is
-written into them first.
+Objects that describe the machine's present or past state are left alone (`KEPT`), and so is the status of a pod
+that still runs: its node knows better. A pod that runs no longer, or elsewhere, starts again: its object is deleted
+and comes back without a status, under its uid. Pods that end get no grace, which their nodes read from the object:
+so it is written into them first.
 """
 
 from __future__ import annotations

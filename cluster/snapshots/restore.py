@@ -1,8 +1,8 @@
 """Reads all objects of the store, and writes back those that differ.
 
-While that is written no API server runs, so that nobody writes against it: they are suspended for some
-milliseconds, and by the supervisor's word for no longer than `LONGEST_PAUSE_S`. A request that was under way may
-still be carried out; what it leaves is found afterwards, when the loops know the objects as they are.
+The API servers are suspended during these writes, so that no other write interferes. That takes some milliseconds,
+and the supervisor resumes them after `LONGEST_PAUSE_S` at the latest. A request that was under way may still be
+carried out; its effects are found afterwards, when the informers have caught up.
 """
 
 from __future__ import annotations

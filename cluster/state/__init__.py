@@ -2,6 +2,9 @@
 
 spec_file    cluster.json and components.json, with their formats
 roster       the control-plane machines; `store_record` has the original, with their `shared_settings`
+joined       the state of a machine that has joined a cluster
+set_aside    the store's data and the keys of an earlier membership
+urls         the URLs at which this machine reaches Ingresses and Services
 catalog      all clusters of this user
 project      the balsa.yaml that a cluster was made from
 git          the .gitignore that hides the directory
@@ -12,6 +15,6 @@ instances    which machines of the local cloud are stopped or deleted
 images       which images run this machine's programs
 pod_rights   work on files that belong to the users of pods
 intents      what a command was about to do, in case it is killed
-trial        the way back from shared settings that are on trial
+trial        what is needed to roll back shared settings that are on trial
 unfinished_restore  the mark of a `balsa restore` that was interrupted
 """

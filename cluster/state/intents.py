@@ -1,4 +1,5 @@
-"""What a command was about to do. It writes that first, so that the next command can finish or undo its work.
+"""Intent files, in which a command records what it is about to do, so that the next command can finish or undo its
+work if it is killed.
 
 Each kind is one file in the state directory, which is there from before the first step until after the last:
 

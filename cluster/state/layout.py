@@ -1,4 +1,4 @@
-"""What a state directory holds, so that `up` takes no directory that is used for something else, and
+"""Recognises what a state directory holds, so that `up` takes no directory that is used for something else, and
 `down --delete` removes nothing but what Balsa has made.
 
 A directory holds a cluster when its cluster.json is Balsa's, or, where that file is lost or damaged, when

@@ -1,4 +1,4 @@
-"""Which certificates a cluster needs, and their renewal.
+"""Issues and renews the certificates that a cluster needs.
 
 Three authorities (see `certs.ca`) sign leaves that live a week; `ensure` makes what is missing and renews
 what is not valid yet, or has less than half a week left. It runs at every start; in a running cluster,

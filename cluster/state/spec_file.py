@@ -1,5 +1,5 @@
-"""Writes and reads what a cluster is made of, at its first start, so that a cluster that is stopped and started
-again is the same cluster at the same addresses.
+"""Writes and reads the stored specification of a cluster. It is written at the first start, so that a cluster that
+is stopped and started again is the same cluster at the same addresses.
 
 The format of cluster.json is that of the whole state directory: a version of Balsa that is older than the data
 names the number and touches nothing.
@@ -8,11 +8,11 @@ names the number and touches nothing.
     2  members of the store have an identity, which is also in its log
     3  objects lie in the store where kube-apiserver keeps them; the first apiserver that starts moves them
 
-cluster.json has the settings of its first release, which calls others damaged. So what belongs to components that
-came later is in components.json, and a cluster that is older than a component starts with the default number of it.
-That file has format 2 only for a cluster on an existing etcd, which an older version would start on an empty store,
-and format 3 only on a control-plane machine that may be one of several.
-A change to both files is first written whole as an intent, so that a killed command leaves no half of it.
+cluster.json has only the settings of the first release, which would take a file with others for damaged. So what
+belongs to components that came later is in components.json, and a cluster that is older than a component starts
+with the default number of it. That file has format 2 only for a cluster on an existing etcd, which an older version
+would start on an empty store, and format 3 only on a control-plane machine that may be one of several. A change to
+both files is first written whole as an intent, so that a killed command leaves no half of it.
 """
 
 from __future__ import annotations

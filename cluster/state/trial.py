@@ -1,4 +1,4 @@
-"""The shared settings that a machine has on trial: its note of what it had before, and the way back.
+"""Records the shared settings that a machine had before a trial of new ones, so that it can roll back.
 
 `lifecycle.settings_trial` describes the change of which this is a part.
 """

@@ -1,4 +1,4 @@
-"""Where a browser on this machine reaches the Ingresses and Services of a cluster."""
+"""Finds the URLs at which a browser on this machine reaches the Ingresses and Services of a cluster."""
 
 from __future__ import annotations
 

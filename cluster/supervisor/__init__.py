@@ -1,6 +1,7 @@
 """The supervisor: the background process that starts, restarts and stops every other process of a cluster.
 
 main           its set-up and teardown: the systemd `scope`, the cluster's `network`, the listening sockets
+joined         the supervisor of a machine that has joined a cluster
 loop           its event loop, signals and shutdown
 restarts       its state; starts, and restarts with backoff
 replacements   replace the processes that differ from the plan

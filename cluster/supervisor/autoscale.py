@@ -1,4 +1,4 @@
-"""How many processes of a component the load needs, between the bounds that the user gave.
+"""Scales the number of a component's processes with their load, between the bounds that the user gave.
 
 What counts is the CPU time that they use. Each computes in one thread: one that uses most of a CPU lets
 requests wait. Where the machine has no more to give, they get less than that, and another process would only take

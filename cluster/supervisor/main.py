@@ -1,4 +1,5 @@
-"""What the supervisor's process does before and after supervising: network, sockets, imports; and the end."""
+"""The supervisor's entry point: sets up the network, the sockets and the imports before supervising, and tears down
+afterwards."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The cluster's own network, as the supervisor sees it: made before anything starts, gone when it ends.
 
-`netns` where the kernel allows it, as root or in a user namespace; `loopback` otherwise. Why it is not better is
-kept and shown by `balsa status` and `balsa doctor`.
+`netns` where the kernel allows it, as root or in a user namespace; `loopback` otherwise. The reason for a fallback
+is kept, and shown by `balsa status` and `balsa doctor`.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""A cluster that belongs to a process, such as a test session: when that has ended, in whatever way, the cluster is
-stopped and deleted.
+"""Ties a cluster to an owner process, such as a test session. When that process has ended, in whatever way, the
+cluster is stopped and deleted.
 
 `owner` in the state directory says whose it is. `balsa up` without an owner removes the file, and with it the
 cluster is there to stay, even while it runs.

@@ -1,4 +1,4 @@
-"""What /proc knows of the cluster's processes: memory, descendants."""
+"""Reads the memory usage and the descendants of the cluster's processes from /proc."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a supervisor leaves to the new code that it executes in an upgrade.
+"""The state that a supervisor hands to the new code that it executes in an upgrade.
 
 The process stays the same, with its children, namespaces and scope. The record names the descriptors that stay open
 across the exec, and comes in a memfd whose number is the last argument. If the new code fails before it has a
@@ -28,7 +28,7 @@ FORMAT = 1
 
 
 class Running(msgspec.Struct):
-    """A child. `handles`: its pidfd, lifeline and heartbeat."""
+    """A running child process. `handles` has its pidfd, lifeline and heartbeat descriptors."""
 
     name: str
     component: str

@@ -1,4 +1,5 @@
-"""What keeps the supervisor at work on a host that has run out of something, and keeps it from making that worse.
+"""Keeps the supervisor working on a host that has run out of a resource, and keeps it from making the shortage
+worse.
 
 Nothing here depends on a file that has to be written.
 """

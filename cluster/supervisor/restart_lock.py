@@ -1,7 +1,8 @@
-"""One control-plane machine at a time restarts a member of the store or an API server.
+"""A lock that lets only one control-plane machine at a time restart a member of the store or an API server.
 
 The lock is a key under a lease of the store, so it is free again soon after its holder has lost its power. A store
-without a leader has nothing left to protect, and the restart may be what repairs it; one that is only slow has.
+without a leader has nothing left to protect, and the restart may be what repairs it. A store that is only slow
+still needs the lock.
 """
 
 from __future__ import annotations

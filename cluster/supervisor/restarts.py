@@ -1,4 +1,4 @@
-"""What the supervisor knows, and how it starts processes and restarts those that die.
+"""The supervisor's state, and how it starts processes and restarts those that die.
 
 A process that dies is started again at once the first time, then after a delay that doubles from
 `RESTART_DELAY_S` to `RESTART_DELAY_LIMIT_S`; one that has run for `STABLE_S` starts with no delay again. One that

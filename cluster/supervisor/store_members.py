@@ -1,8 +1,8 @@
-"""The store's data, as the supervisor manages it.
+"""Keeps the supervisor from starting a store that has lost its data.
 
-A member whose directory is gone comes back as a new one by itself (`balsa store --rejoin`), as long as most have
-theirs: together they know everything that was ever acknowledged. Otherwise nobody does, and members that began
-again would be another cluster, an empty one. Then none of those is started, and nothing is changed.
+A member whose directory is gone comes back as a new one by itself (`balsa store --rejoin`), as long as a majority
+has its data: together they know everything that was ever acknowledged. Otherwise nobody does, and members that
+began again would be another cluster, an empty one. Then none of those is started, and nothing is changed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What `ps` shows of a process. A fork would keep the command line of the `balsa up` that it comes from."""
+"""Sets the command line that `ps` shows for a process. A fork would otherwise keep that of the `balsa up` that it
+comes from."""
 
 from __future__ import annotations
 

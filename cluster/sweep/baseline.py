@@ -1,4 +1,5 @@
-"""What the baseline runs have in common at one step of the scenario, and how another run differs. Pure."""
+"""Finds what the baseline runs have in common at one step of the scenario, and how another run differs from that.
+Pure."""
 
 from __future__ import annotations
 

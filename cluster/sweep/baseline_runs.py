@@ -1,4 +1,4 @@
-"""What the baseline runs have taught: the names, the writes, and the state after each step. Pure."""
+"""Collects the results of the baseline runs: the names, the writes, and the state after each step. Pure."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""What the cluster has chosen, and an operator may copy anywhere: nodes, volumes, addresses and node ports. Pure.
+"""Replaces the values that the cluster chooses (nodes, volumes, addresses and node ports) with placeholders, since
+an operator may copy them anywhere. Pure.
 
-Three baseline runs may agree on one by chance. So each stands as what it is, as long as an object has it; the
-address of a pod that is gone stays as it is, and differs.
+Three baseline runs may agree on such a value by chance. So it is always replaced, by a placeholder like `<a node>`,
+as long as some object has it. The address of a pod that is gone is not replaced, and shows as a difference.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""An object as the fields that can be compared between runs. Pure."""
+"""Reduces an object to the fields that can be compared between runs. Pure."""
 
 from __future__ import annotations
 

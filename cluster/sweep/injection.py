@@ -1,4 +1,5 @@
-"""The requests of one run as they pass the proxy: all are noted, and one fault strikes at its place."""
+"""Records the requests of one run as they pass the proxy, and injects the run's one fault at its
+planned point."""
 
 from __future__ import annotations
 

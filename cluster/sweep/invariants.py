@@ -1,4 +1,4 @@
-"""What the user says has to hold at every revision: `[KIND[/NAME]:] EXPRESSION`, in CEL. Pure."""
+"""The user's invariants, which must hold at every revision: `[KIND[/NAME]:] EXPRESSION`, in CEL. Pure."""
 
 from __future__ import annotations
 

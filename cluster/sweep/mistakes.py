@@ -1,4 +1,4 @@
-"""What the operator did wrong in a run that differs: the writes that it added or left out. Pure."""
+"""Explains why a run differs from the baseline, by the writes that the operator added or left out. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which reads of a restarted operator are answered as of an earlier revision. Pure.
+"""Simulates stale reads: decides which reads of a restarted operator are answered as of an earlier revision. Pure.
 
 Kubernetes does that in two ways. A list with resourceVersion=0 may come from the cache of an API server that lags.
 And a process may be suspended after its lists, while another one goes on. So the first read of each collection that

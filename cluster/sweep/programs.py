@@ -1,4 +1,5 @@
-"""The user's commands, each in a process group that ends with this process at the latest, be it by SIGKILL."""
+"""Runs the user's commands, each in a process group that ends at the latest with this process, even if that gets
+SIGKILL."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The listeners through which the operator and the scenario reach the API server, and the forwarding to it.
 
-Who shows the administrator's certificate is passed on as the administrator. All others are passed on without a
+A client with the administrator's certificate is passed on as the administrator. All others are passed on without a
 certificate, so that their own token counts.
 """
 

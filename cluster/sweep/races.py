@@ -1,4 +1,5 @@
-"""Another writer changes an object between the operator's read and its write; does that change survive? Pure.
+"""Tests for lost updates: another writer changes an object between the operator's read and its write, and that
+change must survive. Pure.
 
 The change is an annotation and a finalizer. An operator may own an object, and replace it or its annotations on
 purpose. So a loss counts only where the write shows that it was made from a copy which had been read before.

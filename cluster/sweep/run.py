@@ -1,4 +1,5 @@
-"""One run: from the restored cluster through the scenario's steps, each of which has to reach the baseline."""
+"""One run of a sweep: starts from the restored cluster, and carries out the scenario's steps, each of which has to
+reach the baseline's state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a sweep is asked to do."""
+"""The settings of a sweep."""
 
 from __future__ import annotations
 

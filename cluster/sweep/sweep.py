@@ -1,4 +1,5 @@
-"""All runs: the baseline runs, then each fault, then again whatever differed. Each stage takes the next one.
+"""Schedules all runs of a sweep: the baseline runs, then one for each fault, then a repetition of each that
+differed. Every test cluster (`stage`) takes the next run.
 
 A run that differs may only be slow: many operators retry after a minute. So its repetition waits that long, unless
 such a wait has confirmed the same differences. Once an operator has recovered late, such repetitions come last.

@@ -44,7 +44,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """A request as it happened. One that is not `effective` failed, or changed nothing."""
+    """One write request of the operator. It is not `effective` if it failed or changed nothing."""
 
     target: Target
     status: int

@@ -1,11 +1,18 @@
-"""`balsa why`: the chain of causes behind something that is not as it should be, and the next thing to do.
+"""`balsa why`: explain the chain of causes behind an unhealthy object, and suggest the next thing to do.
 
-fetch     fetches what may matter (the shell)
-lookup    finds an object of any other kind, and its owners (the shell too)
-world     those objects, with the questions that explanations ask of them
-pods, scheduling, workloads, claims, namespaces, services, nodes, machines    one explanation per kind (pure)
-store     the members of the store (pure)
-other_kinds    what conditions, events, finalizers and owners say of any other kind (pure)
-unsupported    the fields of an object that have no effect here (pure)
-render    text for people, JSON for programs
+target  parses the object's name, and calls the module that explains it
+fetch   fetches the objects that an explanation may need
+lookup  fetches an object of any other kind, and its owners
+world   holds the fetched objects, and answers queries about them
+cause   the result of an explanation
+render  formats it as text for people, or as JSON for programs
+
+The explanations are pure:
+
+pods         with scheduling and images
+services     with service_names (DNS), service_hops (ports and NetworkPolicies) and external_addresses
+store        the members of the store
+other_kinds  any other kind, by its conditions, events, finalizers and owners
+unsupported  the fields of an object that have no effect here
+the others   workloads, claims, ingresses, namespaces, quotas, nodes, machines
 """

@@ -1,4 +1,5 @@
-"""A cause: what is said about which object, the facts behind it, what it comes from, what to do about it."""
+"""The result of an explanation: a statement about an object, the facts behind it, its own causes, and what to do
+about it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Quotas that are used up. Pure."""
+"""Explains the ResourceQuotas that are used up. Pure."""
 
 from __future__ import annotations
 

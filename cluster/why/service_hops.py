@@ -1,4 +1,4 @@
-"""What lies between a service and a program in its pods, when there are pods: their ports and NetworkPolicies.
+"""Explains why the pods of a Service cannot be reached although they exist, by their ports and NetworkPolicies.
 Pure."""
 
 from __future__ import annotations

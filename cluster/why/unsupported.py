@@ -1,6 +1,7 @@
 """The fields of an object that have no effect here. Pure.
 
-They are read from the tables, since events expire after an hour. Only an event says that a node is rootless.
+They are looked up in the tables of supported fields, since events expire after an hour. Only an event says that a
+node is rootless.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Why a workload does not have the pods that it asks for. Pure.
 
 deployment → its newest replica set → that one's pods; statefulset, daemonset, job → their pods; cronjob → its
-latest jobs. Pods that cannot even be made are told by the owner's conditions and events: quota, admission.
+latest jobs. Pods that cannot even be made are explained by the owner's conditions and events: quota, admission.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What explanations look at: the objects of one namespace, those outside of namespaces, and the cluster's own
+"""The input of all explanations: the objects of one namespace, the cluster-scoped objects, and the cluster's own
 processes. Pure."""
 
 from __future__ import annotations

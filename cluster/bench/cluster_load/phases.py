@@ -1,6 +1,6 @@
 """The four phases of `cluster-load`. Each gives one result, checked against Kubernetes' published objectives.
 
-A phase ends when all its pods are done, or fails when none has got on for `STALL_S`.
+A phase ends when all its pods are done, or fails when none has made progress for `STALL_S`.
 """
 
 from __future__ import annotations

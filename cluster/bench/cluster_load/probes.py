@@ -1,4 +1,5 @@
-"""What is measured beside a phase: a small write five times a second, a list each second, and the processes."""
+"""Takes measurements while a phase runs: a small write five times a second, a list each second, and the resource
+usage of the cluster's processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The workloads that create a pod, wait until a watch shows it far enough, and delete it.
+"""The workloads that create a pod, wait until a watch shows it in the awaited state, and delete it.
 
 So there are never more pods than clients, and the cluster's own pods keep their room. The deletion is no part of
 the latency, but its client is busy meanwhile.

@@ -1,4 +1,4 @@
-"""`balsa bench`: measure the cluster, or any Kubernetes or etcd."""
+"""`balsa bench`: measure the cluster, or any Kubernetes or etcd. `session` carries out the command line."""
 
 from __future__ import annotations
 

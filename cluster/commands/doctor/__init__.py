@@ -1,4 +1,8 @@
-"""`balsa doctor`. Its checks import much of a node, which `balsa up` avoids when it looks for kubectl."""
+"""`balsa doctor`: check what this machine allows a cluster to do.
+
+The checks are in `checks` and `cgroups`, and each gives a `finding`. They import much of the node's code, so
+`kubectl_version`, which `balsa up` needs too, is a module of its own.
+"""
 
 from __future__ import annotations
 

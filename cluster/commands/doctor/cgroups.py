@@ -1,6 +1,7 @@
-"""What `balsa doctor` says about cgroups and about logging out.
+"""The checks of `balsa doctor` about cgroups and about logging out.
 
-A child does what a cluster does: it asks systemd for a scope, makes a container's cgroup with limits, and moves in.
+A child process does what a cluster does: it asks systemd for a scope, makes a container's cgroup with limits, and
+moves in.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""What this machine allows, found out by trying, and what follows where it allows less."""
+"""The checks of `balsa doctor`. They find out by trying what this machine allows, and explain the consequences of
+what it does not."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One line of `balsa doctor`."""
+"""The result of one check of `balsa doctor`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whether this machine has a kubectl that works with Balsa."""
+"""Checks whether this machine has a kubectl that works with Balsa."""
 
 from __future__ import annotations
 

@@ -4,6 +4,10 @@
 
 A name without a tag stands for all its tags. The node agents look at the directory whenever a container is made, so
 that a pod that waits for its image goes on by itself.
+
+store     `ls`, `pull`, `load` and `prune`
+wanted    provides the images that a cluster file lists
+progress  the progress bar
 """
 
 from __future__ import annotations
