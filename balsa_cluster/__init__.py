@@ -7,8 +7,18 @@
         cluster.wait("deployment/web", "Available", timeout_s=30)
 
 For pytest, the fixtures `balsa_cluster` and `balsa_namespace` are there without an import. What
-`__all__` names is the whole public face, with the store's client in `balsa_cluster.store`. The command and its
+`__all__` names is the whole public API, with the store's client in `balsa_cluster.store`. The command and its
 code, in `_lib`, are a private library; nothing of that is on the path of the Python that Balsa is installed in.
+
+command, __main__  the entry point of the `balsa` command
+cluster            `Cluster`; `balsa` runs its commands, `ambient` makes it the default, and `states` saves and
+                   restores it
+objects            `Namespace`: apply, get, list, delete and wait, with the help of `kinds` and `conditions`
+api                the HTTPS client of the API server
+manifests          reads what is to be applied; `yaml_documents` parses its YAML
+pytest_plugin      fixtures, markers and options; `pytest_session`, `pytest_store` and `pytest_sweep` implement them
+errors             the exceptions
+store/             the client of the store
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Make a cluster the one that programs find when they are told of none, so that no test reaches a real one."""
+"""Make a test cluster the default for programs that are not given one, so that no test reaches a
+real cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cluster's API over HTTPS, with nothing but the standard library, so that no kubectl is needed.
+"""A client of the cluster's API over HTTPS. It uses only the standard library, so that no kubectl is needed.
 
 Tests kill API servers: a request that gets no answer, or is told to come back, is repeated until `PATIENCE_S` has
 passed. So only requests are made here that may be repeated.

@@ -1,4 +1,4 @@
-"""The `balsa` command in a process of its own, for one cluster."""
+"""Runs the `balsa` command for one cluster, as a subprocess."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The entry point of the `balsa` command, which finds and runs the command's code.
 
-In a wheel that lies in `_lib`, in a checkout beside this folder. It comes first on the path, so that nobody's own
-`store`, `node` or `cluster`, be it in the working directory, in PYTHONPATH or in another distribution, is taken for
-the one of Balsa.
+In a wheel that code is in `_lib`, and in a checkout beside this folder. It is put first on `sys.path`, so that a
+user's own `store`, `node` or `cluster` package (in the working directory, in PYTHONPATH or in another distribution)
+is not taken for Balsa's.
 """
 
 from __future__ import annotations

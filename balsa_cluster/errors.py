@@ -1,4 +1,4 @@
-"""What can go wrong, for those who test with a cluster.
+"""The exceptions of the test kit.
 
 BalsaError
 ├── CommandFailed     a `balsa` command, in its own words

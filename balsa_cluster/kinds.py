@@ -1,4 +1,4 @@
-"""What the cluster serves: from `deploy`, `Deployment` or `deployments.apps` to the path of its objects."""
+"""API discovery: resolves `deploy`, `Deployment` or `deployments.apps` to the URL path of that resource."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What can be applied: files, directories of files, YAML text, or objects as dictionaries."""
+"""Reads the manifests that a test applies: files, directories of files, YAML text, or objects as
+dictionaries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pytest plugin: fixtures, markers and options. Projects whose tests use none of them pay for this file alone.
+"""The pytest plugin: fixtures, markers and options. A project whose tests use none of them loads only this file.
 
 def test_it(balsa_cluster): ...            a cluster for the session; what the test changes is undone after it
 def test_it(balsa_namespace): ...          a namespace of it for this test

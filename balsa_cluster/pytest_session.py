@@ -1,8 +1,8 @@
-"""What the pytest plugin does once a test has asked for a cluster.
+"""The part of the pytest plugin that manages the cluster. It is used once a test has asked for one.
 
-The cluster is as a test found it when the test ends: its state is noted before the first fixture of the test
-itself, and so after all fixtures of wider scope, and brought back after the last one has ended. What fixtures of a
-module or a session make stays until they delete it.
+After each test, the cluster is restored to the state in which the test found it. That state is recorded after all
+fixtures of wider scope and before the test's own first fixture, and is restored after the last one has ended. What
+fixtures of a module or a session make stays until they delete it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the pytest plugin does once a test has asked for a store."""
+"""The part of the pytest plugin that manages the store. It is used once a test has asked for one."""
 
 from __future__ import annotations
 

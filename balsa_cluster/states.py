@@ -1,5 +1,5 @@
-"""Notes states of a cluster and brings them back, through a `balsa` command that stays: it answers faster than one
-that has to start."""
+"""Records and restores states of a cluster through one long-running `balsa` command, which answers faster than a
+command that has to start each time."""
 
 from __future__ import annotations
 

@@ -4,14 +4,14 @@
         async with store.lock("report"):
             await store.put("a", "1")
 
-What `__all__` names is the whole public face. docs/guides/store-client.md is its guide.
+What `__all__` names is the whole public API. docs/guides/store-client.md is its guide.
 
 connection  finding the store, and `connect`
 client      keys, transactions and watches
 leases      leases, and the locks and elections that are built on them
 blocking    the same without asyncio
-messages    what goes in and what comes out
-errors      what can go wrong
+messages    the types of requests and responses
+errors      the exceptions
 _library    Balsa's own client, which does the work, under a name that no user's package has
 """
 

@@ -1,4 +1,4 @@
-"""Finding a store, and connecting to it with or without asyncio."""
+"""Finds a store and connects to it, with or without asyncio."""
 
 from __future__ import annotations
 
