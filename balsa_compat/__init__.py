@@ -1,10 +1,16 @@
-"""The names of earlier releases: what a program imported from a checkout then, it can import today.
+"""Keeps the Python names of earlier releases working: what a program imported from a checkout then, it still can.
 
-    table.py     which name has gone where
+    table.py     where each moved or removed name is today
     hook.py      decides whether a process gets the import hook; each of the five packages asks it
     serving.py   the import hook
-    adapters.py  how a function comes to take the arguments of then beside today's
-    the others   what today's code has no use for, written on top of it
+    adapters.py  lets a function accept its earlier arguments beside today's
+
+The other modules implement, on top of today's code, the released names that it no longer needs:
+
+    by package       api, apiserver, cluster, node, store, network_policy
+    CEL              cel, cel_costs, cel_trees
+    wire formats     wire, wire_http2
+    without callers  unused_control_plane, unused_node, dataclass_cache
 
 Today's code uses nothing from here but `hook`, and runs without the import hook.
 """

@@ -1,4 +1,4 @@
-"""What adapters are made with.
+"""Helpers for adapters, which let a function be called with the arguments of an earlier release.
 
 An adapter takes today's function and then the arguments of an earlier release. It gets the calls that fit its own
 parameters and not today's. A call that fits both is today's, unless the adapter claims it with `when`.

@@ -1,4 +1,4 @@
-"""What the API's validation, the controllers and the scheduler offered in c7c3ed4."""
+"""The names of release c7c3ed4 that API validation, the controllers and the scheduler no longer have."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the API server offered in c7c3ed4. Its expression language is in `cel.py`."""
+"""The names of release c7c3ed4 that the API server no longer has. Those of CEL are in `cel.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the expression language offered in c7c3ed4: its functions on values and types."""
+"""The functions on CEL values and types that release c7c3ed4 offered."""
 
 from __future__ import annotations
 

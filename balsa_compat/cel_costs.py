@@ -1,4 +1,5 @@
-"""The cost estimates of c7c3ed4's custom resources; also stands for its module `crd.call_costs`."""
+"""The CEL cost estimates for custom resources that release c7c3ed4 offered. This module also replaces that
+release's `crd.call_costs`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `cluster` offered in earlier releases."""
+"""The names of earlier releases that the package `cluster` no longer has."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The cache of the methods that `dataclasses` compiles. It only saved time, so these have nothing left to do."""
+"""Stubs for the removed cache of the methods that `dataclasses` compiles. The cache only saved time, so they have
+nothing left to do."""
 
 
 def begin() -> None: ...

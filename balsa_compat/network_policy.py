@@ -1,4 +1,4 @@
-"""What `node.network.policy` offered while its tables were made anew for each change."""
+"""The names that `node.network.policy` offered when it still rebuilt its tables for each change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What `node` offered in c7c3ed4; also stands for its module `node.agent.node_selector`."""
+"""The names of release c7c3ed4 that the package `node` no longer has. This module also replaces that release's
+`node.agent.node_selector`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `store` offered in c7c3ed4."""
+"""The names of release c7c3ed4 that the package `store` no longer has."""
 
 from __future__ import annotations
 
