@@ -1,7 +1,7 @@
-"""The annotations in which autoscaling/v1 carries what only autoscaling/v2 has fields for.
+"""The annotations in which autoscaling/v1 carries the fields that only autoscaling/v2 has.
 
-Their JSON is not that of v2. Metrics have the flat shape of v2beta1, and the behaviour has the names of Go's fields.
-Reading takes the shape of v2 too, which manifests that were exported from earlier releases of Balsa have.
+Their JSON differs from that of v2: metrics have the flat shape of v2beta1, and the behaviour uses Go's field names.
+The shape of v2 is accepted too, because manifests that were exported from earlier releases of Balsa have it.
 """
 
 from __future__ import annotations

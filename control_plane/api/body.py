@@ -1,8 +1,8 @@
-"""Request bodies in JSON and YAML, read with what the fast parsers hide: keys that occur twice.
+"""Parses request bodies in JSON and YAML, and finds the duplicate keys that fast parsers hide.
 
-`parse_json` and `parse_yaml` return the value and the duplicate fields found, worded as kube-apiserver's
-strict decoder words them. JSON's last duplicate wins, as in Go. Finding them must cost almost nothing on
-the usual path: what orjson read is written again, and only where it lost colons is the body read slowly.
+`parse_json` and `parse_yaml` return the value and the duplicate fields, worded as kube-apiserver's strict decoder
+words them. In JSON the last duplicate wins, as in Go. The check must cost almost nothing in the usual case: the
+value that orjson parsed is serialized again, and only if that has fewer colons is the body parsed the slow way.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def in_order(raw: bytes, problems: list[str]) -> list[str]:
 
 
 class _Pairs(list[tuple[str, Any]]):
-    """An object as its keys and values, some of them twice."""
+    """A JSON object as a list of key-value pairs, which keeps duplicate keys."""
 
 
 def _json_duplicates(raw: bytes) -> list[str]:

@@ -1,8 +1,8 @@
-"""Between the versions of one resource that are served at once: autoscaling v1 and v2, events in two groups.
+"""Converts between versions of one resource that are served together: autoscaling v1 and v2, and the two groups of
+events.
 
-`convert` returns a new object in the version asked for; everything else it leaves alone. The storage
-version is the richer one: what autoscaling/v1 cannot express travels in
-annotations, as upstream does.
+`convert` returns a new object in the requested version, and leaves everything else alone. The storage version is
+the richer one. What autoscaling/v1 cannot express is carried in annotations, as upstream does.
 """
 
 from __future__ import annotations

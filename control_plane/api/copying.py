@@ -1,4 +1,4 @@
-"""A copy of an object of the API that may be changed: by way of JSON, seven times as fast as copy.deepcopy."""
+"""Deep-copies an API object by way of JSON, which is seven times as fast as copy.deepcopy."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a custom resource brings along where a built-in kind has code and tables of its own.
+"""The interface through which a custom resource provides what a built-in kind has as code and tables.
 
-Built-ins are looked up by group, version and kind; a custom resource carries its behaviour with it, in
-`Resource.custom_kind`. The generic path asks one or the other and knows no more of custom resources.
+The behaviour of a built-in kind is looked up by group, version and kind. A custom resource carries its own, in
+`Resource.custom_kind`. The generic handlers use one or the other, and know nothing else about custom resources.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Discovery: what kubectl asks first. Legacy lists, and the aggregated form that answers in two requests.
+"""The discovery documents, which kubectl reads first: the legacy lists, and the aggregated form that takes two
+requests.
 
 Pure functions of the registry; `Discovery` keeps the rendered bytes with their ETag until the registry
 changes. Groups of aggregated API servers are given as items already in the aggregated form.
@@ -93,7 +94,9 @@ def render(document: Document) -> Rendered:
 
 
 class Discovery:
-    """Rendered documents, made again when the registry's generation moves. `minor` is the release to pass for."""
+    """Caches the rendered discovery documents until the registry's generation changes. `minor` is the emulated
+    release.
+    """
 
     def __init__(self, registry: Registry, minor: int = releases.NEWEST) -> None:
         self.minor = minor

@@ -1,5 +1,4 @@
-"""What can go wrong with an API request, as Kubernetes says it: `Status` objects and the field errors
-inside them.
+"""The errors of an API request, in Kubernetes' form: `Status` objects and the field errors inside them.
 
     ApiError
     └── StatusError        an answer with a code, a reason and kube-apiserver's wording

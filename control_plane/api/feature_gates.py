@@ -1,8 +1,8 @@
 """The feature gates of Kubernetes that Balsa knows, and the flag `--feature-gates` of its components.
 
-A gate is accepted at its default, where Balsa behaves as that says, and at the other value only if Balsa can switch
-it. Everything else is refused: no gate is accepted and then has no effect. The default of a gate in `ON_SINCE` follows
-the release that the process emulates.
+A gate may be set to its default value if Balsa behaves as that value says, and to the other value only if Balsa can
+switch the feature. Everything else is refused: no gate is accepted and then has no effect. The default of a gate in
+`ON_SINCE` follows the release that the process emulates.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The one order of the keys of `fieldsV1`: that in which structured-merge-diff writes a set.
+"""Sorts the keys of `fieldsV1` in the order in which structured-merge-diff writes a set.
 
 Go's clients keep `fieldsV1` as bytes and compare those, so another order is a change to them. First comes `.`, then
 fields by name, elements of keyed lists by their keys, values of sets, and indexes; numbers count as numbers.

@@ -1,6 +1,6 @@
-"""Priority and fairness: the levels and schemas that are there from the start, as kube-apiserver 1.36 makes them.
+"""The built-in FlowSchemas and PriorityLevelConfigurations, as kube-apiserver 1.36 creates them.
 
-Mandatory ones are kept as they are here; suggested ones are kept so unless their administrator says otherwise.
+Mandatory objects are always kept as they are here. Suggested ones are too, unless the administrator opts out.
 """
 
 from __future__ import annotations

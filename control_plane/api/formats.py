@@ -1,7 +1,7 @@
-"""The string formats that kube-apiserver validates; any other name says nothing.
+"""The string formats that kube-apiserver validates. Any other format name is ignored.
 
-Dashes in a name do not count (`date-time` is `datetime`). A format means what Go's parsers take for it: an address
-may have leading zeros, an e-mail address a name before it, a duration any words around it.
+Dashes in a name do not count (`date-time` is `datetime`). A format accepts what Go's parsers accept: an address may
+have leading zeros, an e-mail address may have a name before it, and a duration may have any words around it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Objects that a store may hold in versions that are not written any more, in the version that is kept today.
+"""Converts objects that a store holds in an obsolete API version to today's storage version.
 
-kube-apiserver leaves an object in the version in which it was last written, and keeps definitions of custom resources
-in v1beta1 to this day. Most versions differ in nothing but their name; `_CHANGED` has those that say the same in
-other words.
+kube-apiserver leaves an object in the version in which it was last written, and still stores
+CustomResourceDefinitions as v1beta1. Most versions differ only in their name; `_CHANGED` has those whose fields
+differ.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Which Ingresses are Balsa's own controller's: those whose class names it, by `ingressClassName` or the older
-annotation, and those without any class as long as its class is the default one. All others belong to whoever serves
-their class. On request it stands in for ingress-nginx, until an IngressClass `nginx` exists: it makes none itself,
-since the real one could not be installed over it."""
+"""Decides which Ingresses Balsa's own ingress controller serves.
+
+It serves those whose class names it, by `ingressClassName` or by the older annotation, and those without a class
+while its class is the default. All others belong to the controller of their class. On request it also stands in for
+ingress-nginx, until an IngressClass `nginx` exists. It does not create that class, because the real ingress-nginx
+could not be installed over it.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What Balsa's ingress controller says in an Ingress's status of where it serves it, for all who read that.
+"""The format in which Balsa's ingress controller publishes its addresses and ports in an Ingress's status.
 
-Each address has the ports 80 and 443; one that the machine does not give away is served at another number, as with
-load balancers.
+Each address has the ports 80 and 443. A port that is not available on the machine is served at another number, as
+with load balancers.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Object = dict[str, Any]
 
 
 class Point(NamedTuple):
-    """Where a port is: its address, the number that it should have, and the one that it has."""
+    """An endpoint of an Ingress: its address, the port that was requested, and the port that is served."""
 
     address: str
     port: int

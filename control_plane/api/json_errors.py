@@ -1,4 +1,4 @@
-"""What Go says of text that is not JSON: users search for those words."""
+"""Words JSON syntax errors as Go does, because users search for those messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How Secrets with tokens of service accounts say when those were used, and that they are no longer to be. Pure."""
+"""The labels that record when the legacy token in a Secret was last used, and since when it is invalid. Pure."""
 
 from __future__ import annotations
 

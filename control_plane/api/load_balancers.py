@@ -1,8 +1,8 @@
-"""What a load balancer of this machine says of itself in its service's status, for all who read it.
+"""The format in which a local load balancer publishes its address and ports in its Service's status.
 
-It has an address of the loopback interface, outside 127.0.0.0/16, and takes connections for the nodes
-(`ipMode: Proxy`). A port that the machine does not give away is served at another one, which the port's `error`
-names; with any other error it is not served.
+It has an address of the loopback interface, outside 127.0.0.0/16, and accepts connections on behalf of the nodes
+(`ipMode: Proxy`). A port that is not available on the machine is served at another number, which the port's `error`
+names. A port with any other error is not served.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _ELSEWHERE = re.compile(r"balsa\.dev/ServedAtPort(\d{1,5})")
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """A port of a service: the number that it should have, and the one that it has."""
+    """A port of a Service: the number that was requested, and the one that is served."""
 
     address: str
     port: int

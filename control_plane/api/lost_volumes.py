@@ -1,9 +1,9 @@
-"""How a volume of Balsa's whose data is gone is told from one that has had none yet.
+"""Tells a local volume whose data is lost from one that has never been mounted.
 
-A local volume gets its directory at its first mount, so a missing directory says nothing by itself. What says it
-is an annotation of the PersistentVolume, "false" at first and then "true". It outlives the node and its machine,
-and travels with every copy of the cluster's objects. A volume of an earlier release has none, and gets none: an
-upgrade leaves objects as they are.
+A local volume gets its directory at its first mount, so a missing directory proves nothing by itself. An annotation
+of the PersistentVolume makes the difference: it is "false" at first, and then "true". It outlives the node and its
+machine, and is part of every copy of the cluster's objects. A volume of an earlier release has no such annotation
+and gets none, because an upgrade leaves objects as they are.
 """
 
 from __future__ import annotations

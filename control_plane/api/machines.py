@@ -1,8 +1,8 @@
 """What the API holds about a machine that has joined the cluster. Pure.
 
-Its Node has the label `JOINED`, and annotations with its address. Its credential is a bearer token that does not
-expire, as certificates do while a laptop sleeps. A Secret has the token's hash and the Node's UID, so whoever
-deletes the Node locks the machine out.
+Its Node has the label `JOINED`, and annotations with its address. Its credential is a bearer token without expiry,
+because a certificate could expire while a laptop sleeps. A Secret has the token's hash and the Node's UID, so
+whoever deletes the Node locks the machine out.
 """
 
 from __future__ import annotations
@@ -43,8 +43,9 @@ SERVER_GATEWAYS = IPv4Network("172.30.0.232/29")  # a part of the API servers' r
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """A control-plane machine. The first machine has the `number` 0, and each other one is a joined node too.
-    `uid` tells it from a machine that has replaced it."""
+    """A control-plane machine. The first has the `number` 0, and each other one is also a joined node. `uid`
+    distinguishes it from a machine that has replaced it.
+    """
 
     name: str
     address: str

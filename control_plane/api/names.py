@@ -1,4 +1,4 @@
-"""The formats of names, in upstream's words: each function returns what is wrong, nothing when all is well.
+"""Validates the formats of names. Each function returns upstream's error messages, or none for a valid name.
 
 Patterns and sentences follow apimachinery's `util/validation` and `api/validate/content`; they are shown to
 users, who search for them.

@@ -1,7 +1,7 @@
-"""Decodes the schemas of a definition that stand where Go takes either a schema or something else.
+"""Decodes the nested schemas of a CustomResourceDefinition, in fields where Go accepts a schema or another type.
 
-To `decode`, `items` and its like are free-form JSON. Go reads them with a decoder of their own, which drops unknown
-fields without a word.
+`decode` treats `items` and similar fields as free-form JSON. Go reads them with a decoder of their own, which
+silently drops unknown fields.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""PEM blocks, as Go's decoder finds them: what stands between them is passed over."""
+"""Finds PEM blocks as Go's decoder does, skipping any text between them."""
 
 from __future__ import annotations
 

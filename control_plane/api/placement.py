@@ -1,8 +1,8 @@
 """Which nodes a pod may be on: nodeSelector, node affinity, taints and tolerations. Pure matching.
 
-The one place that decides: scheduler, taint-eviction, daemonset and the node's agent ask here, so that none of them
-turns away what another has sent. Rules as in component-helpers (`scheduling/corev1`): terms are alternatives, an empty
-one matches nothing, and so does one that cannot be understood.
+The scheduler, the taint-eviction and daemonset controllers and the node agent all use this module, so that none of
+them rejects a pod that another has placed. The rules are those of component-helpers (`scheduling/corev1`): terms
+are alternatives, and an empty or malformed term matches nothing.
 """
 
 from __future__ import annotations

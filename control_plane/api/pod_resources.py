@@ -1,8 +1,8 @@
-"""What the containers of a pod ask for together.
+"""Adds up the resources that the containers of a pod request.
 
-They run together, so they add up. Init containers run before, one at a time: the greatest counts, on top of the
-sidecars (init containers that restart always) started before it. What a pod asks for as a whole (`spec.resources`,
-KEP 2837) stands beside it: who counts decides what takes precedence.
+Regular containers run together, so their amounts add up. Init containers run before them, one at a time, so the
+largest counts, on top of the sidecars (init containers that always restart) that started before it. Pod-level
+resources (`spec.resources`, KEP 2837) are kept apart: the caller decides which takes precedence.
 """
 
 from __future__ import annotations

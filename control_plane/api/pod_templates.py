@@ -1,4 +1,4 @@
-"""Where the kinds that make pods say what these are like."""
+"""The path of the pod template in each kind that has one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Whole messages to bytes and back: by the C extension where it can, else by `protobuf_wire`.
+"""Encodes and decodes whole protobuf messages, with the C extension where it can, and otherwise with
+`protobuf_wire`.
 
 A plan describes a message type to the extension, as `native/plan.h` reads it. Messages whose JSON form is no object,
 such as times, stay with Python's functions.

@@ -1,4 +1,4 @@
-"""Messages on the wire, driven by the table of field numbers: bytes to JSON values and back.
+"""Converts between protobuf bytes and JSON values, driven by the table of field numbers.
 
 Message types are compiled when they are first used. Times, quantities and the like are remembered, because an
 object repeats few of them often.

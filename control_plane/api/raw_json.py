@@ -1,7 +1,7 @@
-"""JSON as Go writes it: `&`, `<` and `>` are escaped, in case somebody puts it into a page.
+"""Serializes JSON as Go does, which escapes `&`, `<` and `>` so that the text is safe inside HTML.
 
-Who keeps JSON inside objects compares its bytes (a DaemonSet's revisions), so those must come back as they were sent,
-and nearly all who do so write in Go.
+Clients that keep JSON inside objects, such as a DaemonSet's revisions, compare its bytes. So the bytes must come
+back as they were sent, and nearly all such clients are written in Go.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""What the API serves: resources by path and by kind, built-in and custom, with the facts the generic path
-needs.
+"""The registry of served resources, built-in and custom, by path and by kind, with what the generic handlers need
+to know of each.
 
 A `Resource` is one version of one resource; it is immutable. The `Registry` is the mutable index of those
 served now; custom resources come and go through `add` and `remove`, and `generation` changes with each, so

@@ -1,9 +1,10 @@
-"""Older releases of Kubernetes that a server can pass for, with `--emulated-version`; `balsa up` calls it
+"""Older releases of Kubernetes that a server can emulate, with `--emulated-version`; `balsa up` calls it
 `--kubernetes-version`.
 
 Clients learn the release from `/version`, and its kinds from discovery, so these two follow it. The paths of newer
 kinds stay, since the cluster's own loops use them; so do newer fields. The OpenAPI documents and the defaults of feature
-gates follow it back to `OLDEST_EMULATED`."""
+gates follow it back to `OLDEST_EMULATED`.
+"""
 
 from __future__ import annotations
 

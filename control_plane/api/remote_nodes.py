@@ -1,4 +1,4 @@
-"""Which addresses a node on another machine may call its own. Pure.
+"""Decides which addresses a node on another machine may report as its own. Pure.
 
 The API server, the service proxies and the ingress controller connect to the addresses in the status of nodes and
 pods. On the first machine, loopback and the fabric lead to the API itself and to the user's own servers.

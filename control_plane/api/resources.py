@@ -21,7 +21,9 @@ PROXY_VERBS = ("create", "delete", "get", "patch", "update")
 
 @dataclass(frozen=True, slots=True)
 class Subresource:
-    """`kind` is what requests and replies hold; it may belong to another group (scale, eviction, token)."""
+    """A subresource. `kind` is that of its requests and responses, and may belong to another group (scale,
+    eviction, token).
+    """
 
     name: str
     verbs: tuple[str, ...]

@@ -1,4 +1,4 @@
-"""What Kubernetes adds to OpenAPI: the keys of schemas that have a meaning of their own."""
+"""The names of Kubernetes' extensions to OpenAPI schemas."""
 
 PRESERVE = "x-kubernetes-preserve-unknown-fields"
 EMBEDDED = "x-kubernetes-embedded-resource"

@@ -1,7 +1,7 @@
-"""Many label selectors, filed so that those which match some labels are looked up and not searched. Pure.
+"""An index of label selectors, which finds those that match a set of labels without trying each one. Pure.
 
-A selector is filed under the keys and the values that it demands. A namespace has few different sets of keys, and
-each set is one lookup. Selectors that demand no single value share one place, and are tried one by one.
+A selector is indexed by the keys and the values that it requires. A namespace has few different sets of keys, and
+each set costs one lookup. Selectors that require no single value are kept together, and are tried one by one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Equal parts of objects, held once. The pods of one template differ in little but names, addresses and times.
+"""Saves memory by sharing the equal parts of objects. The pods of one template differ in little but names,
+addresses and times.
 
 Only the C extension does this, since Python would take longer over it than over decoding. Without the extension the
 objects are the same, and take about three times the memory.

@@ -1,4 +1,4 @@
-"""The published API as data, put back into its original form.
+"""Loads the published description of the Kubernetes API, and restores its original form.
 
 Three inputs describe the release that `version` names:
 

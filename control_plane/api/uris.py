@@ -1,4 +1,4 @@
-"""What Go's `url.ParseRequestURI` takes: an absolute URI, or an absolute path."""
+"""Parses what Go's `url.ParseRequestURI` accepts: an absolute URI, or an absolute path."""
 
 from __future__ import annotations
 

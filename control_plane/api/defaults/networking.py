@@ -1,4 +1,4 @@
-"""Services, endpoints, ingress and network policies."""
+"""Default values of Services, endpoints, Ingresses and NetworkPolicies."""
 
 from __future__ import annotations
 

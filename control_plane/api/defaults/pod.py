@@ -1,4 +1,4 @@
-"""Pods and pod templates."""
+"""Default values of pods and pod templates."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Namespaces, nodes, limits, access control, admission and extension of the API."""
+"""Default values of namespaces, nodes, limits, access control, admission and API extensions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which function defaults which kind, and the helpers they are written with."""
+"""The registry of each kind's defaulting function, and the helpers that these functions share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volumes, claims and classes; secrets."""
+"""Default values of volumes, claims, classes and Secrets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What makes pods: deployments, sets, jobs, and the autoscaler."""
+"""Default values of the workload kinds (Deployments, sets, Jobs) and of HorizontalPodAutoscalers."""
 
 from __future__ import annotations
 

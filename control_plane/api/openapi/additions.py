@@ -1,9 +1,9 @@
-"""What is served besides the built-in kinds, as pieces of the documents: one for each version of a custom resource,
-one for each other server.
+"""The pieces that are added to the built-in OpenAPI documents: one for each version of a custom resource, and one
+for each aggregated server.
 
-A piece is known by the digest of what it is made of, so that ETags and the index of v3 cost no rendering. It is
-rendered when a document that holds it is first asked for, in whatever thread that happens, and kept packed: thousands
-of large schemas are seldom asked for twice.
+A piece is identified by the digest of its inputs, so that ETags and the v3 index need no rendering. It is rendered
+when a document that contains it is first requested, in whichever thread that happens. It is then kept packed,
+because thousands of large schemas are seldom requested twice.
 """
 
 from __future__ import annotations

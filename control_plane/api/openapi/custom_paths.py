@@ -1,4 +1,5 @@
-"""The operations that a custom resource offers: what Kubernetes says of one, which is less than of a built-in kind.
+"""The OpenAPI operations of a custom resource, which Kubernetes describes in less detail than those of a built-in
+kind.
 
 kubectl reads here how an object may be patched. There is no strategic merge patch for custom resources.
 """

@@ -1,7 +1,8 @@
 """The schema of a custom resource as the OpenAPI documents show it.
 
-v3 shows what the user wrote; v2 what it can say of it, with less where kubectl would take what is named for all that
-there may be. Parts that need no change are shared with the given schema, which stays as it is.
+v3 shows what the user wrote. v2 shows as much of it as v2 can express, and less where kubectl would wrongly
+conclude that only the named fields are allowed. Parts that need no change are shared with the given schema, which
+stays as it is.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Operations as the v2 and the v3 documents write them."""
+"""Writes operations in the syntax of OpenAPI v2 and v3."""
 
 from __future__ import annotations
 

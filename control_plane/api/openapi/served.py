@@ -1,5 +1,5 @@
-"""What `/openapi/v2` and `/openapi/v3` answer: bytes from the built files, read when first asked for, and with
-them the documents of custom resources and of other servers.
+"""Serves `/openapi/v2` and `/openapi/v3`: the built files, which are read on first use, together with the documents
+of custom resources and aggregated servers.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PATHS, _DEFINITIONS = b'"paths":{', b'"definitions":{'
 
 @dataclass(frozen=True, slots=True)
 class Assembled:
-    """A document in pieces, each made when it is its turn: with many custom resources it is large."""
+    """A document that is produced piece by piece, because it is large when there are many custom resources."""
 
     etag: str
     pieces: Callable[[], Iterator[bytes]]
@@ -35,7 +35,7 @@ class Assembled:
 
 
 class _OffByDefault:
-    """Built-in groups and versions that are on here, beside what else is added (`inner`)."""
+    """Adds the enabled built-in group versions that are off by default to the other additions (`inner`)."""
 
     def __init__(self, directory: Path, wanted: Iterable[tuple[str, str]], inner: Additions) -> None:
         every = orjson.loads((directory / documents.OFF_BY_DEFAULT).read_bytes())

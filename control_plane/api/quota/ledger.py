@@ -1,4 +1,4 @@
-"""The books of one quota: what is used, whether more fits, and a count from scratch.
+"""The accounting of one ResourceQuota: what is used, whether a request fits, and a recount from scratch.
 
 `charge` is what admission does for one request; `recount` is what the quota controller does now and then, and
 what admission does for a quota whose status has not been filled in.

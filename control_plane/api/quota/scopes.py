@@ -1,4 +1,4 @@
-"""Which objects a quota is about: its scopes and scope selector."""
+"""Decides which objects a quota applies to, by its scopes and its scope selector."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """What one object uses of a quota, by resource name.
 
-Every object counts as `count/<resource>.<group>`; some have older names as well (`pods`, `configmaps`). Pods
-use what they request and limit, services ports and load balancers, claims storage or devices per class.
+Every object counts as `count/<resource>.<group>`; some have older names as well (`pods`, `configmaps`). Pods also
+use their requests and limits, Services their ports and load balancers, and claims their storage or devices per
+class.
 """
 
 from __future__ import annotations

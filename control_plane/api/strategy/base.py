@@ -1,4 +1,4 @@
-"""The generic write strategy, steered by a table, with hooks for what single kinds add.
+"""The generic write strategy, driven by a table, with hooks for what single kinds add.
 
 The order of a create: decode, default, system metadata (uid, creationTimestamp) → `prepare_for_create` →
 validation. Of an update: decode, default → `prepare_for_update(new, old)` → validation. All functions

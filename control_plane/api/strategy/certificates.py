@@ -1,7 +1,8 @@
-"""CertificateSigningRequest: who asks is who is logged in; the decision and the certificate come through subresources.
+"""The write strategy of CertificateSigningRequests: the requester is the authenticated user, and the decision and
+the certificate are written through subresources.
 
-Whether a decision may come or go through the subresource that is written is for validation to say; here it is only
-kept from being changed in passing.
+Validation decides whether the subresource that is written may add or remove a decision. This module only keeps
+other writes from changing it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Persistent volume claims: what a volume is filled from has two spellings, an older and a wider one (KEP 1495)."""
+"""The write strategy of PersistentVolumeClaims: keeps `dataSource` and the more general `dataSourceRef` in step
+(KEP 1495).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""resource.k8s.io: what the server adds to slices and taint rules, and takes from claims."""
+"""The write strategy of resource.k8s.io: sets `timeAdded` on device taints, and drops the status of deallocated
+devices from claims.
+"""
 
 from __future__ import annotations
 

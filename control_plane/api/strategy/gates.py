@@ -1,9 +1,11 @@
-"""Fields behind feature gates that are closed, in the newest release of Kubernetes or in an emulated one.
+"""Drops the fields of feature gates that are disabled, in the newest release of Kubernetes or in an emulated one.
 
-Whoever sends such a field gets an object without it. Where the object has it already, wherever in it, it is in use:
-then it stays, and may change. A path leads from the object through structs and, by `[]`, through the items of lists.
+Such a field is removed from the object that a client sends. If the stored object already has it anywhere, it counts
+as in use: then it stays, and may change. A path leads from the object through structs and, by `[]`, through the
+items of lists.
 
-A row goes when its gate is open in every emulated release; `feature_gates` says which are open in this process.
+Delete a row once its gate is enabled in every emulated release. `feature_gates` says which are enabled in this
+process.
 """
 
 from __future__ import annotations
@@ -23,9 +25,10 @@ _ITEMS = "[]"
 
 @dataclass(frozen=True, slots=True)
 class Gated:
-    """`with_field`: the field goes only where it has this one.
+    """A field behind a feature gate.
 
-    `prunes`: a struct that is left empty goes as well.
+    With `with_field`, it is dropped only if it contains that field. With `prunes`, a struct that is left empty is
+    dropped too.
     """
 
     gate: str

@@ -1,7 +1,8 @@
-"""`matchLabelKeys` and `mismatchLabelKeys` of a new pod become requirements of the selectors beside them.
+"""Merges `matchLabelKeys` and `mismatchLabelKeys` of a new pod into the label selectors beside them.
 
-So the values are those of the pod's creation, and whoever reads a selector reads all of it. A term without a
-selector matches nobody, and stays so."""
+The selectors thus have the label values from the pod's creation, and their readers need not look at the keys. A
+term without a selector matches no pod, and is left as it is.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A pod's quality of service, from the requests and limits of its containers."""
+"""Computes a pod's QoS class from the requests and limits of its containers."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Services: allocated values survive an update that leaves them out, and go when the type no longer has
-them.
+"""The write strategy of Services: allocated values survive an update that omits them, and are dropped when the new
+type does not have them.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""What becomes of each field of the kinds on which Balsa's own nodes, proxy, ingress controller, provisioners and
-cloud act. A field that is accepted and then ignored gives a test that passes here and a failure in production.
+"""Tables that say which API fields Balsa's own nodes, proxy, ingress controller, provisioners and cloud support. A
+field that is accepted and then ignored gives a test that passes here and a failure in production.
 
 table.py        what a table is made of, and how the unsupported fields of an object are found
 pods.py         Pod, and what a node's container runtime lacks
@@ -8,6 +8,6 @@ storage.py      PersistentVolume, its claim, StorageClass
 autoscaling.py  HorizontalPodAutoscaler
 gateway.py      the standard channel of the Gateway API
 
-Whoever would have acted on a field reports it, so nothing is said where another implementation serves the object.
-Tests compare the tables with the schemas, and with docs/compatibility.md.
+An unsupported field is reported by the component that would have acted on it, so there is no report where another
+implementation serves the object. Tests compare the tables with the schemas, and with docs/compatibility.md.
 """

@@ -1,4 +1,5 @@
-"""The fields of a HorizontalPodAutoscaler. One whose metrics API is missing says so in its own conditions."""
+"""The support table of HorizontalPodAutoscalers. An autoscaler reports a missing metrics API in its own
+conditions."""
 
 from __future__ import annotations
 

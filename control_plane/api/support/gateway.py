@@ -1,5 +1,6 @@
-"""The fields of the Gateway API's standard channel, in its release 1.6, for the objects that Balsa's controller
-serves. Users install the definitions, so an object may have fields that are not here."""
+"""The support tables of the Gateway API's standard channel, in its release 1.6, for the objects that Balsa's
+controller serves. Users install the definitions, so an object may have fields that are not here.
+"""
 
 from __future__ import annotations
 

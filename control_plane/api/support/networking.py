@@ -1,4 +1,4 @@
-"""The fields of Services, of the Ingresses that Balsa's controller serves, and of NetworkPolicies."""
+"""The support tables of Services, of the Ingresses that Balsa's controller serves, and of NetworkPolicies."""
 
 from __future__ import annotations
 

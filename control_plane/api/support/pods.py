@@ -1,4 +1,6 @@
-"""The fields of a Pod, on a node of Balsa. The scheduler and admission act on some of them."""
+"""The support table of a Pod on one of Balsa's nodes. Some of its fields are handled by the scheduler or by
+admission.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The fields of PersistentVolumes, claims and StorageClasses, and which of these objects are Balsa's to serve."""
+"""The support tables of PersistentVolumes, claims and StorageClasses, and which of these objects are Balsa's to
+serve.
+"""
 
 from __future__ import annotations
 

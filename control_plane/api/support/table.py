@@ -1,6 +1,7 @@
-"""A table says of every field of a kind: acted on, nothing to do in Kubernetes either, or not supported. Pure.
+"""The structure of a support table, which classifies every field of a kind: Balsa acts on it, Kubernetes does not
+act on it either, or it is unsupported. Pure.
 
-It has the shape of the object, without its lists. `Nothing` and `Unsupported` cover all that is below them.
+A table has the shape of the object, without its lists. `Nothing` and `Unsupported` cover all fields below them.
 """
 
 from __future__ import annotations
@@ -24,8 +25,9 @@ class Nothing:
 
 @dataclass(frozen=True, slots=True)
 class Only:
-    """The case in which a field is unsupported; in all others it is acted on. `holds` gets the struct that has the
-    field, and the whole object. Without it, whoever asks says that the case is given."""
+    """The case in which a field is unsupported; in all other cases it is supported. `holds` gets the struct that
+    has the field, and the whole object. Without `holds`, the caller says whether the case applies.
+    """
 
     text: str
     holds: Callable[[Object, Object], bool] | None = None
@@ -33,7 +35,9 @@ class Only:
 
 @dataclass(frozen=True, slots=True)
 class Unsupported:
-    """`protects`: nothing is served without it. `is_needed`: nothing can be served without it."""
+    """An unsupported field. `protects` marks one that protects something, so that nothing is served without it.
+    `is_needed` marks one without which nothing can be served.
+    """
 
     why: str
     protects: bool = False
@@ -43,8 +47,10 @@ class Unsupported:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Acted:
-    """`values`: those of an enumeration, or patterns for the items of a list or the keys of a map, where the first
-    that matches counts. `suspects`: the fields that lead to something unsupported; no other is ever looked at."""
+    """A field that Balsa acts on. `values` has the values of an enumeration, or patterns for the items of a list or
+    the keys of a map, of which the first match counts. `suspects` has the fields that lead to something
+    unsupported; no other field is examined.
+    """
 
     fields: Mapping[str, Entry] = field(default_factory=dict)
     values: Mapping[str, Entry] = field(default_factory=dict)
@@ -81,7 +87,7 @@ _UNKNOWN = Unsupported("this version of Balsa does not know it")
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One use of what is not supported. `value` is empty where the field counts, whatever it holds."""
+    """One use of an unsupported field. `value` is empty if the field is unsupported whatever its value."""
 
     path: str
     value: str

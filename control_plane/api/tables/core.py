@@ -1,4 +1,4 @@
-"""Nodes, namespaces, configuration, events and quotas."""
+"""The `kubectl get` tables of nodes, namespaces, configuration, events and quotas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Services, endpoints, ingress, policies and addresses."""
+"""The `kubectl get` tables of Services, endpoints, Ingresses, policies and addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods: the STATUS column tells the one thing a person wants to know, by rules of its own."""
+"""The `kubectl get` table of pods, including the rules that reduce a pod's state to the STATUS column."""
 
 from __future__ import annotations
 

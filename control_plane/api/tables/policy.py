@@ -1,4 +1,6 @@
-"""Budgets, access control, certificates, admission, priorities, extension of the API, devices."""
+"""The `kubectl get` tables of disruption budgets, access control, certificates, admission, priorities, API
+extensions and devices.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volumes, claims, classes and CSI."""
+"""The `kubectl get` tables of volumes, claims, classes and the CSI kinds."""
 
 from __future__ import annotations
 

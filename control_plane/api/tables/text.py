@@ -1,4 +1,4 @@
-"""Text for cells: ages as kubectl knows them, selectors, container lists."""
+"""Formats the cells of tables: ages as kubectl prints them, selectors, and lists of containers."""
 
 from __future__ import annotations
 

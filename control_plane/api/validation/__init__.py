@@ -1,10 +1,22 @@
 """Semantic validation, with kube-apiserver's findings and wording.
 
-`validate_create(resource, obj)` and `validate_update(resource, new, old)` return every finding, in the
-order of the object's fields, metadata first. They run after decoding, defaulting and the strategy's
-preparation, so that required structs are there and times and quantities are well formed. ObjectMeta is
-validated for every kind; the spec for the kinds that have rules here. A status update is validated by metadata
-and by the rules of `status.py`.
+`validate_create(resource, obj)` and `validate_update(resource, new, old)` return every finding, in the order of the
+object's fields, metadata first. They run after decoding, defaulting and the strategy's preparation, so that
+required structs are there and times and quantities are well formed. ObjectMeta is validated for every kind; the
+spec for the kinds that have rules here. A status update is validated by metadata and by the rules of `status.py`.
+
+shared       registry (which rules apply to which resource), metadata, status
+pods         pod, pod_annotations, pod_resize, pod_resources, pod_status, pod_steering, pod_update, placement,
+             security, windows, volumes; replicas skips checks that a pod's template has passed
+containers   containers, environment, handlers (probes and hooks), mounts, resources, restarts, stop_signals
+workloads    workloads, stateful_sets, batch, cron, job_policies, job_status, autoscaling
+networking   service, networking, ingress
+storage      storage, claims, csi, volume_sources, volume_specs
+devices      devices, device_parts, device_slices, device_status
+security     access (RBAC), reviews, certificates, pod_certificates, trust_bundles
+admission    admission_policies, webhooks, limit_ranges, quota
+the cluster  cluster, nodes, config, events, flowcontrol, migration, policy
+warnings     warnings, pod_warnings, path_warnings, tls_warnings, node_labels
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""RBAC."""
+"""Validates RBAC roles and bindings."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Admission policies in CEL, and what binds them to resources and parameters.
+"""Validates CEL admission policies and their bindings.
 
-That the expressions compile is seen to by admission (apiserver/admission/policies/checking.py)."""
+Admission checks that the expressions compile (apiserver/admission/policies/checking.py).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Autoscalers: what they scale, by which metrics, how fast."""
+"""Validates HorizontalPodAutoscalers: their target, their metrics and their scaling behaviour."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Jobs and cron jobs."""
+"""Validates Jobs and CronJobs."""
 
 from __future__ import annotations
 

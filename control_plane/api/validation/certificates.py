@@ -1,7 +1,7 @@
-"""Requests for certificates: what may be asked for, and what each subresource may decide.
+"""Validates CertificateSigningRequests, and what each of their subresources may change.
 
-The decision (conditions Approved and Denied) comes through `approval`, the certificate through `status`; neither
-takes back what is there. What was wrong before an update and stays may stay.
+The decision (the conditions Approved and Denied) is written through `approval`, and the certificate through
+`status`. Neither may remove what is there. An update may keep a value that was already invalid.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a claim for storage asks for: of persistent volume claims, and of the templates that become some."""
+"""Validates the spec of PersistentVolumeClaims, and of the templates from which claims are made."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Namespaces, nodes, events, leases, priority and runtime classes."""
+"""Validates namespaces, nodes, events, leases, PriorityClasses and RuntimeClasses."""
 
 from __future__ import annotations
 

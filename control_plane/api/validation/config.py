@@ -1,4 +1,4 @@
-"""ConfigMaps, Secrets, service accounts."""
+"""Validates ConfigMaps, Secrets and ServiceAccounts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Containers: names, images, ports, environment, resources, security."""
+"""Validates containers: their names, images, ports, environment, resources and security settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cron schedules: what is wrong with one, as the parser upstream says it."""
+"""Validates cron schedules, with the error messages of upstream's parser."""
 
 from __future__ import annotations
 

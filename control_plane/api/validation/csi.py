@@ -1,4 +1,4 @@
-"""CSI drivers, nodes and capacities, volume attachments, volume attributes classes."""
+"""Validates CSI drivers, nodes and capacities, VolumeAttachments and VolumeAttributesClasses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What claims, slices and taint rules of resource.k8s.io have in common."""
+"""Validates the parts that the claims, slices and taint rules of resource.k8s.io have in common."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a driver publishes in a ResourceSlice: its pool, where it is, its devices and their shared counters."""
+"""Validates a ResourceSlice: its pool, its nodes, its devices and their shared counters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the status of a ResourceClaim may say: its allocation, who it is reserved for, and the state of its devices."""
+"""Validates the status of a ResourceClaim: its allocation, its reservations, and the state of its devices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""resource.k8s.io: device classes, claims and their templates, resource slices, device taint rules."""
+"""Validates resource.k8s.io: device classes, claims and their templates, resource slices, and device taint
+rules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Environment variables of containers, and references to fields and resources of the pod."""
+"""Validates the environment variables of containers, and references to the pod's fields and resources."""
 
 from __future__ import annotations
 

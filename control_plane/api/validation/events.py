@@ -1,4 +1,6 @@
-"""Events. Both groups store the same object, but events.k8s.io asks more of it, and lets only its series change."""
+"""Validates events. Both API groups store the same object, but events.k8s.io is stricter, and lets only the series
+change.
+"""
 
 from __future__ import annotations
 

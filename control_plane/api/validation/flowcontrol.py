@@ -1,4 +1,6 @@
-"""FlowSchemas and PriorityLevelConfigurations; the mandatory ones are what they are."""
+"""Validates FlowSchemas and PriorityLevelConfigurations. The mandatory ones must keep their built-in spec, except
+for the shares of the exempt level.
+"""
 
 from __future__ import annotations
 

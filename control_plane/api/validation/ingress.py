@@ -1,4 +1,4 @@
-"""Ingresses and their classes."""
+"""Validates Ingresses and IngressClasses."""
 
 from __future__ import annotations
 

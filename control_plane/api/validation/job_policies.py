@@ -1,4 +1,4 @@
-"""What a job's policies may say: which failures of pods count how, which successes are enough."""
+"""Validates a Job's pod failure policy and success policy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the status of a job may say, whichever controller manages it (KEP 4368)."""
+"""Validates the status of a Job, whichever controller manages it (KEP 4368)."""
 
 from __future__ import annotations
 

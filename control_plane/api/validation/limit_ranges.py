@@ -1,4 +1,4 @@
-"""Limit ranges."""
+"""Validates LimitRanges."""
 
 from __future__ import annotations
 

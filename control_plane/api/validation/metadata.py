@@ -1,4 +1,4 @@
-"""ObjectMeta, alike for every kind but for the rule of its name."""
+"""Validates ObjectMeta. The rules are the same for every kind, except for the format of the name."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""storagemigration.k8s.io."""
+"""Validates the objects of storagemigration.k8s.io."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where a container sees the pod's volumes: as directories and as devices."""
+"""Validates a container's volume mounts and volume devices."""
 
 from __future__ import annotations
 

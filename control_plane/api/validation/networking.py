@@ -1,4 +1,4 @@
-"""Endpoints, slices, network policies, addresses."""
+"""Validates Endpoints, EndpointSlices, NetworkPolicies and addresses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Labels of nodes that were called otherwise once, where somebody still chooses nodes by them."""
+"""Warns about selectors and affinities that use deprecated node labels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parts of a node: taints, ranges of pods' addresses, and what its agent reports."""
+"""Validates parts of a node: its taints, its pod CIDRs, and what its agent reports."""
 
 from __future__ import annotations
 

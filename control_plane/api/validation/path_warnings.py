@@ -1,4 +1,4 @@
-"""Files of one volume that would lie on each other: the same path twice, or one below another."""
+"""Warns about files of one volume that overlap: the same path twice, or one path below another."""
 
 from __future__ import annotations
 

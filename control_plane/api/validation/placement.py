@@ -1,4 +1,4 @@
-"""Where a pod may go: tolerations, affinity, spread."""
+"""Validates a pod's tolerations, affinity and topology spread constraints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Annotations of pods that mean something, most of them from before there was a field for it."""
+"""Validates the pod annotations that Kubernetes interprets. Most are older than the field that replaced them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""PodCertificateRequests (KEP 4317), and the source of projected volumes for which nodes make them.
+"""Validates PodCertificateRequests (KEP 4317), and the projected volume source for which nodes create them.
 
 A request never changes. Its status is written once: issued for the requested key, denied, or failed.
 """

@@ -1,5 +1,6 @@
-"""`pods/resize`: amounts of processor time and memory may change in place, within the class of service (KEP 1287; those
-of the pod as a whole: KEP 5419)."""
+"""Validates `pods/resize`: CPU and memory may change in place, as long as the QoS class stays the same (KEP 1287,
+and KEP 5419 for pod-level resources).
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a pod asks for as a whole (`spec.resources`, KEP 2837)."""
+"""Validates pod-level resources (`spec.resources`, KEP 2837)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the status of a pod may say. Agents write it often, so only the fields that changed are looked at."""
+"""Validates the status of a pod. Node agents write it often, so only the fields that changed are checked."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Where a pod that the scheduler has not seen yet may still be sent: its choice of nodes may become narrower.
+"""Validates updates to the node selector and node affinity of a pod that has scheduling gates.
 
-While a pod has scheduling gates, whoever holds them may add to what nodes have to be like, and take nothing away (KEP
-3838)."""
+While the gates are there, an update may narrow the choice of nodes, but never widen it (KEP 3838).
+"""
 
 from __future__ import annotations
 

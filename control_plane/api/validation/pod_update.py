@@ -1,4 +1,4 @@
-"""What of a pod may change once it exists: little, because a kubelet has acted on the rest."""
+"""Validates the update of a pod. Few fields may change, because a kubelet has already acted on the others."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What of a pod's spec is accepted but worth a word."""
+"""Warnings about a pod's spec, for settings that are valid but questionable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Disruption budgets and API services."""
+"""Validates PodDisruptionBudgets and APIServices."""
 
 from __future__ import annotations
 

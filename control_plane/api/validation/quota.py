@@ -1,4 +1,4 @@
-"""Resource quotas."""
+"""Validates ResourceQuotas."""
 
 from __future__ import annotations
 

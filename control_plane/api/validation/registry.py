@@ -1,4 +1,4 @@
-"""Which rules validate which resource, and the vocabulary they are written in.
+"""The registry of each resource's validation rules, and the helpers that the rules share.
 
 A rule is a generator of FieldErrors. `@on_create` rules validate an object as such, on create and after every
 update; `@only_on_create` rules validate it when it is new and never again; `@on_update` rules compare it with what it

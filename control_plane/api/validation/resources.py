@@ -1,4 +1,4 @@
-"""Requests and limits."""
+"""Validates resource requests and limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""When a container starts again, other than its pod says (KEP 5307, 5532)."""
+"""Validates a container's own restart policy and restart rules, which override those of its pod (KEP 5307,
+5532)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reviews of access: what a question must say, and what it may not."""
+"""Validates access reviews: which attributes a review must have, and which it must not."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Security contexts of pods and containers, and what the operating system of a pod leaves of them."""
+"""Validates the security contexts of pods and containers, including which fields the pod's operating system
+allows."""
 
 from __future__ import annotations
 

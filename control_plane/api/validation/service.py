@@ -1,4 +1,4 @@
-"""Services."""
+"""Validates Services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stateful sets, with the templates of their pods' claims."""
+"""Validates StatefulSets and their volume claim templates."""
 
 from __future__ import annotations
 

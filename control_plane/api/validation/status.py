@@ -1,4 +1,4 @@
-"""What a status may say: counts are not negative, and none of a part is greater than that of the whole."""
+"""Validates status updates: no count is negative, and the count of a subset does not exceed that of the whole."""
 
 from __future__ import annotations
 

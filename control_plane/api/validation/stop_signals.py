@@ -1,4 +1,4 @@
-"""The signal that a container is asked to stop with depends on its pod's operating system (KEP-4960)."""
+"""Validates a container's stop signal. The allowed signals depend on the pod's operating system (KEP-4960)."""
 
 from __future__ import annotations
 

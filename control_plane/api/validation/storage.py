@@ -1,4 +1,4 @@
-"""Volumes, claims and storage classes."""
+"""Validates PersistentVolumes, their claims and StorageClasses."""
 
 from __future__ import annotations
 

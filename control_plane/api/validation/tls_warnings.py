@@ -1,4 +1,6 @@
-"""A secret of type kubernetes.io/tls whose halves no server could use, in the words of Go's `tls.X509KeyPair`."""
+"""Warns about a kubernetes.io/tls Secret whose certificate and key are unusable, in the words of Go's
+`tls.X509KeyPair`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Bundles of trust anchors: each once, of authorities only, in a bundle that is named after its signer.
+"""Validates ClusterTrustBundles: each trust anchor is a CA and occurs once, and the bundle is named after its
+signer.
 
 A bundle that an update leaves alone is not validated again.
 """

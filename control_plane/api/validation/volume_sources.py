@@ -1,7 +1,7 @@
-"""Where a volume's data is: what pods (inline) and persistent volumes have in common.
+"""Validates the volume sources that inline volumes of pods and PersistentVolumes have in common.
 
-Follows Kubernetes' validation of each source, kinds that no node can mount any more included: objects that name
-them are still kept.
+It follows Kubernetes' validation of each source. That includes the types that no node can mount any more, because
+objects that name them are still stored.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""What persistent volumes share with the inline volumes of attachments: their source, and its attributes."""
+"""Validates what PersistentVolumes share with the inline volumes of VolumeAttachments: the source and its
+attributes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Volumes of a pod."""
+"""Validates the volumes of a pod."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What is accepted but worth a word: the `Warning` headers that kubectl prints.
+"""The `Warning` headers that kubectl prints, for requests that are valid but questionable.
 
-`for_read(resource)` holds for every request. `warnings(resource, obj, old)` is asked after validation; a kind that
-makes pods warns of its template again with each new generation.
+`for_read(resource)` applies to every request. `warnings(resource, obj, old)` is called after validation. A workload
+kind repeats the warnings about its pod template with each new generation.
 """
 
 from __future__ import annotations

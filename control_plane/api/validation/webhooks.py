@@ -1,4 +1,4 @@
-"""What webhooks and admission policies are asked about, and where the webhooks are."""
+"""Validates webhook configurations, and the matching rules that they share with admission policies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What security contexts say to nodes with Windows."""
+"""Validates the Windows options of security contexts."""
 
 from __future__ import annotations
 

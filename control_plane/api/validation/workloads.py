@@ -1,4 +1,4 @@
-"""Deployments, sets and their revisions."""
+"""Validates Deployments, ReplicaSets, ReplicationControllers, DaemonSets and ControllerRevisions."""
 
 from __future__ import annotations
 
