@@ -1,7 +1,7 @@
 """The control plane: Kubernetes' API server, scheduler and controller managers, and what they share.
 
 api/          what the Kubernetes API is, as data: resources, schemas, defaults, validation
-apiserver/    how it is served; the only part that speaks to the store
+apiserver/    the API server, which is the only part that talks to the store
 cel/          the expression language of policies, custom resources and device classes
 journal/      every change of every object, with author and cause
 client/       the API client, informers, work queues, leader election

@@ -1,4 +1,4 @@
-"""The API server: how the Kubernetes API is served. What the API is lies in `control_plane.api`.
+"""The API server: it serves the Kubernetes API, which `control_plane.api` defines.
 
 the process        main, config and config_access (flags), wiring, bootstrap, founding, reloading, siblings,
                    serving_certificate

@@ -1,4 +1,4 @@
-"""What must be there before a cluster is one: post-start hooks, each named, each idempotent.
+"""The post-start hooks, which create the objects that every cluster needs. Each has a name and is idempotent.
 
 A hook writes what is missing and leaves alone what is there; several apiservers may run the same one at once.
 `/readyz` fails until all hooks have succeeded once. A hook that fails is tried again.

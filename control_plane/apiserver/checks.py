@@ -1,4 +1,4 @@
-"""What `/healthz`, `/livez` and `/readyz` check, under the names that kube-apiserver has for the same."""
+"""The checks behind `/healthz`, `/livez` and `/readyz`, named as in kube-apiserver."""
 
 from __future__ import annotations
 

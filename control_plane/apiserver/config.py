@@ -1,4 +1,4 @@
-"""The apiserver's flags, named as kube-apiserver's, and what they come to."""
+"""The apiserver's flags, named as kube-apiserver's, and the configuration that results from them."""
 
 from __future__ import annotations
 

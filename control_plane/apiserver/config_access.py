@@ -1,4 +1,4 @@
-"""The apiserver's flags of authentication and authorization, and what they come to."""
+"""The apiserver's flags for authentication and authorization, and the options that result from them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Between the version an object is stored in and the version a client asked for.
+"""Converts between the version an object is stored in and the version a client asked for.
 
 Built-ins are worked on in their storage version and converted (`to_version`, `to_storage`) where a client asked
 for another. Custom resources are worked on in the version of the request; they are converted at the border to

@@ -1,4 +1,4 @@
-"""What every handler works with: the parts of one apiserver, and one request on its way through them."""
+"""The state that every handler uses: the parts of one apiserver (`Core`), and one request (`Context`)."""
 
 from __future__ import annotations
 

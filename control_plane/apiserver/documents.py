@@ -1,4 +1,5 @@
-"""Paths of no resource: discovery, OpenAPI, version, health, metrics, service-account issuer discovery.
+"""Serves the non-resource paths: discovery, OpenAPI, version, health, metrics, and service account issuer
+discovery.
 
 Documents carry an ETag; a client that has one already is answered 304.
 """

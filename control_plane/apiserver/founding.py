@@ -1,8 +1,8 @@
-"""The first start on an empty store, when some 200 built-in objects are created.
+"""Speeds up the first start on an empty store, when some 200 built-in objects are created.
 
-One server creates them: the one that creates the first. The others wait for them to appear in their caches, but
-only for a moment, after which they create what is missing as on any other start. Nobody asks the store for an
-object that is certainly new; a wrong guess fails its transaction, and is then read.
+The server that creates the first object creates them all. The others wait briefly for the objects to appear in
+their caches, and then create what is missing, as on any other start. An object that is expected to be new is not
+read first; if it exists after all, the transaction fails and it is read then.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What few kinds do besides: work that must be settled in the same transaction as the write of the object.
+"""Hooks for the few kinds that need extra work in the same transaction as the write of the object.
 
-Services take and release addresses and ports; a definition of custom resources is held until their instances
-are gone. Everything else has no hook. A hook may complete the object; what it
-returns is added to the transaction, which fails as a whole when it does not hold.
+Services allocate and release addresses and ports, and a CustomResourceDefinition is held until its instances are
+gone. No other kind has a hook. A hook may complete the object. What it returns is added to the transaction, which
+fails as a whole if one of its conditions does not hold.
 """
 
 from __future__ import annotations

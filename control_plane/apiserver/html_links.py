@@ -1,8 +1,7 @@
-"""Links of an HTML page, changed in place: everything else of the page stays as it was written, byte for byte.
-Pure.
+"""Rewrites the links of an HTML page, and leaves the rest of the page unchanged, byte for byte. Pure.
 
-Pages come from whoever runs something in the cluster, so they are read in one pass that never goes back, whatever
-they hold. What would take an HTML parser to understand (links in scripts, styles and `srcset`) is left alone, as
+Pages come from any workload in the cluster, so they are read in one pass that never goes back, whatever they hold.
+What would take an HTML parser to understand (links in scripts, styles and `srcset`) is left alone, as
 kube-apiserver does.
 """
 

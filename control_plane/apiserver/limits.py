@@ -1,7 +1,8 @@
-"""How many requests may be under way at once.
+"""Limits the number of requests in flight.
 
-`Limits` is what there is with `--enable-priority-and-fairness=false`: one bound for reads and one for writes; who
-comes too late is told to come again in a second. Long-running requests and the administrators' group take no seat.
+`Limits` is used with `--enable-priority-and-fairness=false`. It has one limit for reads and one for writes, and a
+request beyond the limit is told to retry in a second. Long-running requests and the administrators' group are
+exempt.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """`balsa apiserver`: starts one apiserver and stops it without hurting its clients.
 
-It listens before the store answers, so that no connection is refused; until the caches are filled requests wait.
-On a stop: not ready, then no new connection, watches ended, requests under way finished. One that leaves others
-behind on the same sockets is told so some seconds before, by SIGUSR1, and sends its clients to them.
+It listens before the store answers, so that no connection is refused; until the caches are filled requests wait. To
+stop, it reports not ready, stops accepting connections, ends the watches, and finishes the requests in flight. If
+other servers remain on the same sockets, it gets SIGUSR1 some seconds earlier, and sends its clients to them.
 """
 
 from __future__ import annotations

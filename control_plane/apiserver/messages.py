@@ -1,4 +1,4 @@
-"""The seam between the handlers and the HTTP library: what a request is, what a response is.
+"""The request and response types, which separate the handlers from the HTTP library.
 
 Handlers know these types and nothing of the library below, so that the library can be replaced (by a leaner
 protocol, by HTTP/2) without touching them. A response is either a body in memory or a stream: a coroutine that
@@ -38,7 +38,7 @@ class BodyTooLarge(Exception):
 
 @dataclass(slots=True)
 class Connection:
-    """What is known of the client's connection. `memo` lives as long as it: for what is worth computing once."""
+    """What is known of the client's connection. `memo` caches values for the lifetime of the connection."""
 
     remote: str = ""
     tls: ssl.SSLObject | None = None

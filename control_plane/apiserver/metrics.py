@@ -95,7 +95,7 @@ CONTENT_TYPE = CONTENT_TYPE_LATEST
 
 
 class _Request:
-    """What is counted of requests of one kind."""
+    """The metrics of one kind of request."""
 
     __slots__ = ("codes", "durations", "labels", "sizes", "sli")
 

@@ -1,4 +1,4 @@
-"""What nodes and their pods use, asked of the node agents (/stats/summary) and kept for a while.
+"""Fetches the resource usage of nodes and their pods from the node agents (/stats/summary), and caches it briefly.
 
 CPU is the difference of two readings of the time used so far: a node that is asked for the first time is read
 twice, a container that was not there the last time has no usage yet, and its pod is left out until it has (as

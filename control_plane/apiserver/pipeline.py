@@ -72,7 +72,7 @@ log = logs.get("apiserver")
 
 
 class Pipeline:
-    """Called by the HTTP shell with each request; never raises but for cancellation."""
+    """Handles each request that the HTTP server receives. It raises only on cancellation."""
 
     def __init__(
         self,

@@ -1,6 +1,7 @@
-"""HTML pages that come through a proxy subresource: their links lead through it again, compressed or not. Pure.
+"""Rewrites the links of HTML pages that pass through a proxy subresource, so that they lead through the proxy too.
+It handles compressed pages as well. Pure.
 
-A page that is longer than MAX_PAGE_BYTES, or is not what it says, stays as it is.
+A page that is longer than MAX_PAGE_BYTES, or is not encoded as its headers say, is left unchanged.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Requests handed on to what runs in the cluster (the proxy subresources), and the answers back as they come.
+"""Proxies requests to backends in the cluster, for the proxy subresources, and streams the responses back.
 
-The backend sees neither the client's credentials nor its connection. Redirects to itself, and links inside of its
-pages, are rewritten, so that they lead through the proxy again. It cannot open our address to the pages of others:
-its CORS headers stay here.
+The backend sees neither the client's credentials nor its connection. Redirects to the backend itself and links in
+its pages are rewritten to lead through the proxy. Its CORS headers are dropped, so that it cannot open the API
+server's origin to other sites.
 """
 
 from __future__ import annotations
@@ -43,7 +43,9 @@ class Backend:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where a request goes: `path` (encoded, with its query) of the backend is `prefix` + path of ours."""
+    """The destination of a proxied request. The backend's `path` (encoded, with its query) is `prefix` + path on
+    this server.
+    """
 
     backend: Backend
     path: str

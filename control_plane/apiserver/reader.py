@@ -21,8 +21,10 @@ Object = dict[str, Any]
 
 
 class CacheReader:
-    """`get` and `list` return shared objects, which must not be changed. The list of a whole resource is the same
-    tuple until something in it changes, so that who derives an index from it can tell by identity."""
+    """Reads objects from the watch cache. `get` and `list` return shared objects, which must not be changed. The
+    list of a whole resource is the same tuple until something in it changes, so a caller that derives an index from
+    it can detect changes by identity.
+    """
 
     def __init__(self, feed: Feed, objects: Objects, registry: Registry, freshness: Freshness) -> None:
         self._feed = feed

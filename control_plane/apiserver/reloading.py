@@ -1,6 +1,6 @@
 """A configuration file that is read again when it has changed, without a restart.
 
-What cannot be used changes nothing: the configuration that was good stays, the failure is logged and counted.
+An invalid file changes nothing: the last valid configuration stays, and the failure is logged and counted.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Asking a server outside who somebody is or what they may: TokenReview and SubjectAccessReview over HTTPS, or over
-HTTP to a neighbour.
+"""The client for authentication and authorization webhooks. It sends TokenReviews and SubjectAccessReviews over
+HTTPS or plain HTTP.
 
-Where it is and how it is trusted stands in a kubeconfig file, whose server is the whole URL. What cannot be
-asked is asked again a few times, with growing pauses; a refusal by the server itself is final.
+A kubeconfig file gives the webhook's whole URL as its server, and says how it is verified. A call that fails is
+retried a few times with backoff, but a rejection by the webhook itself is final.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""What is answered at once and never stored: questions about users and rights, and the state of components."""
+"""The resources that are answered at once and never stored: reviews of users and permissions, and component
+statuses.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From what a request is about to the handler that answers it: verbs, subresources, and paths of no resource."""
+"""Routes a parsed request to its handler: that of a verb, of a subresource, or of a non-resource path."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""What a request is about, read from its method, path and query exactly as kube-apiserver's RequestInfo does.
+"""Parses a request's method, path and query into its resource and verb, exactly as kube-apiserver's RequestInfo
+does.
 
     /api/v1/namespaces/ns/pods/web/log        core v1, pods "web" in "ns", subresource log
     /apis/apps/v1/deployments                 apps v1, deployments of all namespaces

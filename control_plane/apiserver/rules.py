@@ -1,7 +1,7 @@
-"""What the API says of a kind: defaults, what its strategy prepares, what its validation finds.
+"""Applies a kind's defaults, write strategy and validation.
 
-The one place where the generic path asks `control_plane.api` about a kind. Objects here are in the storage version,
-but for `default`, which works on what the client sent.
+This is the only place where the generic handlers ask `control_plane.api` about a kind. Objects are in the storage
+version here, except in `default`, which works on what the client sent.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Which objects of a collection a request means: namespace, name, label and field selectors.
 
-Which fields can be selected by is the strategy's to say. A selection of one name in one namespace is recognised, so
+The kind's strategy says which fields are selectable. A selection of one name in one namespace is recognised, so
 that it is a lookup and no scan.
 """
 

@@ -1,4 +1,6 @@
-"""The API server's own certificate: that of the flags, or as for kube-apiserver the one in `--cert-dir`."""
+"""The API server's serving certificate: the one that the flags name or, as with kube-apiserver, the one in
+`--cert-dir`.
+"""
 
 from __future__ import annotations
 

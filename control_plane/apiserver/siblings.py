@@ -1,8 +1,9 @@
-"""API servers that accept on one socket: one that has lost the store leaves its clients to one that has not.
+"""Lets an API server that has lost the store leave new clients to another server on the same listening socket.
 
-Elsewhere a load balancer would take a server out that is not ready; a shared socket does not. A server that reaches
-the store says so by a POSIX lock on the socket, on the byte at its own PID. The kernel takes the lock away when the
-process ends. So the only server never stands back, and neither do all of them when the store is slow for all.
+A load balancer would take a server that is not ready out of rotation, but a shared socket does not. A server that
+reaches the store shows this by a POSIX lock on the socket, on the byte at its own PID. The kernel releases the lock
+when the process ends. A server stands back only for one that holds such a lock, so a lone server never does, and
+neither do all of them when the store is slow for all.
 """
 
 from __future__ import annotations

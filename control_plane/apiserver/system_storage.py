@@ -1,5 +1,6 @@
-"""Writes of the apiserver itself (bootstrap, default roles): defaulted and compared-and-swapped like any other, but
-neither authorized nor admitted."""
+"""The apiserver's own writes (bootstrap, default roles). They are defaulted and use compare-and-swap like any
+other, but skip authorization and admission.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
 """Upgraded connections passed through: the client's request is sent on to a backend, and when that answers 101 the
 two connections are joined byte for byte, whatever they speak (WebSocket, SPDY/3.1, anything else).
 
-Before the 101 everything is HTTP: a backend's refusal is handed to the client as it is, so that what a person reads
-are the backend's words. Credentials of the client stay here. Tunnels are bounded in number and in idle time; when
-the server stops they get DRAIN_S to finish.
+Before the 101 everything is HTTP: a backend's refusal is handed to the client as it is, so that the user reads the
+backend's own message. Credentials of the client stay here. Tunnels are bounded in number and in idle time; when the
+server stops they get DRAIN_S to finish.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _BEARER_PREFIX = "base64url.bearer.authorization.k8s.io."
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The beginning of a backend's answer."""
+    """The status line and headers of a backend's response."""
 
     raw: bytes
     status: int

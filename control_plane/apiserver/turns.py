@@ -1,4 +1,4 @@
-"""Work on many objects in one go, and still nobody else waits for long."""
+"""Yields to the event loop during work on many objects, so that other requests do not wait long."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""An answer as the messages of a WebSocket, for clients that cannot read a body as it comes (RFC 6455).
+"""Sends a streaming response as WebSocket messages (RFC 6455), for clients that cannot read a streamed body.
 
-Only what flows to the client is of use; what it sends is read for pings and for its end. The subprotocol says
-whether messages are binary or base64 in text.
+Data flows only to the client; what it sends is read only for pings and for the close. The subprotocol says whether
+messages are binary or base64 text.
 """
 
 from __future__ import annotations

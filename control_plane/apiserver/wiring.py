@@ -1,4 +1,6 @@
-"""Puts one apiserver together from its configuration: every part is made here, once, and handed to who needs it."""
+"""Puts one apiserver together from its configuration: every part is made here, once, and passed to the parts that
+need it.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""The chain: every plugin, in kube-apiserver's order, switched on or off by name.
+"""The admission chain: every plugin in kube-apiserver's order, enabled or disabled by name.
 
-First all `mutate` in order, then (after validation) all `validate`. When a webhook or policy has changed the
-object, all `mutate` once more. Quota comes last, since it charges what all others have let through.
+First every plugin's `mutate` runs, then the object is validated, then every `validate` runs. If a webhook or a
+policy has changed the object, every `mutate` runs once more. Quota comes last, because it must charge only what all
+other plugins have admitted.
 """
 
 from __future__ import annotations

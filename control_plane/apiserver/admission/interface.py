@@ -1,4 +1,4 @@
-"""What an admission plugin is: one file, one object, registered in one list.
+"""The interface of an admission plugin. Each plugin is one object in one file, and is registered in one list.
 
 The chain calls every plugin's `mutate` in order, then the object is validated, then every plugin's
 `validate`. A plugin refuses by raising `control_plane.api.errors.StatusError` (mostly `forbidden`).
@@ -26,8 +26,9 @@ class Operation(StrEnum):
 
 @dataclass(slots=True)
 class Reinvocation:
-    """A webhook or policy that changes the object wants the other plugins to see it: the chain runs once more.
-    `memo` is what plugins keep between the two runs."""
+    """Records that a webhook or a policy has changed the object, so that the chain runs once more. `memo` is what
+    plugins keep between the two runs.
+    """
 
     wanted: bool = False
     running: bool = False

@@ -1,7 +1,7 @@
-"""How long admission takes: each plugin, and each of its two steps as a whole.
+"""Measures the latency of admission, for each plugin and for each of the two steps as a whole.
 
-There are thirty plugins. Those that say which kinds they concern are asked about no others; most of the rest look
-at the request and let it be, so one observation must cost no more than a few additions.
+There are some thirty plugins. Those that declare their kinds are not called for others. Most of the rest return at
+once, so one observation must cost no more than a few additions.
 """
 
 from __future__ import annotations

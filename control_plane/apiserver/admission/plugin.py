@@ -1,4 +1,4 @@
-"""What most plugins are made of: a base that does nothing, what they may use, and how they refuse."""
+"""The base class of admission plugins, their dependencies, and how they reject a request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The two priority classes that every cluster has, and what brings them up at start."""
+"""The two built-in PriorityClasses, and the code that creates them at start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules about resources, as webhooks and admission policies have them: operations, resources, scope.
+"""Matches requests against the rules of webhooks and admission policies: operations, resources and scope.
 
 Pure. A rule that names another version of the resource matches too when `equivalent` resources are given
 (matchPolicy Equivalent); the answer then says in which version the object is wanted.

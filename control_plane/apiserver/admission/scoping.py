@@ -1,4 +1,4 @@
-"""Whose request it is by labels: the selectors that webhooks and admission policies share."""
+"""Matches requests against the label selectors of webhooks and admission policies."""
 
 from __future__ import annotations
 

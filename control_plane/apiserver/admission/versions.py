@@ -1,8 +1,8 @@
-"""The object of a request as others want to see it, and back: the version that a rule names, a Scale for `scale`.
+"""Converts a request's object to the version that a webhook or a policy asks for (a Scale for `scale`), and back.
 
-Admission carries objects in the version in which they are stored. A webhook or policy is shown them in the version
-that its rules name; what a webhook changes is decoded and defaulted like a client's own object, since it may hold
-anything, and then put where the old one was, so that everyone who holds the object sees the new one.
+Admission carries objects in their storage version. A webhook or policy sees them in the version that its rules
+name. An object that a webhook has changed may contain anything, so it is decoded and defaulted like one from a
+client. It then replaces the old one in place, so that every holder of the object sees the change.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Whether an APIService can be served: first what the API says of its Service, then what the server itself answers.
+"""Computes the condition Available of an APIService: first from the state of its Service, then from the server's
+own response.
 
 The condition has kube-aggregator's reasons and words, which people search for.
 """

@@ -1,4 +1,4 @@
-"""What keeps aggregation current: local APIServices registered, remote ones checked, their documents fetched.
+"""The aggregator's controller: it registers local APIServices, checks remote ones, and fetches their documents.
 
 Every apiserver runs it; several do no harm, since a condition is written only where it differs, by
 compare-and-swap. It wakes when an APIService changes, or a Service or endpoint while there are remote ones, and
@@ -52,7 +52,7 @@ log = logs.get("apiserver.aggregator")
 
 @dataclass(slots=True)
 class _State:
-    """What is remembered of one remote between looks."""
+    """What the controller remembers of one remote APIService between checks."""
 
     seen: bytes = b""  # what the last check was based on
     due_s: float = 0.0

@@ -1,7 +1,7 @@
-"""Discovery and OpenAPI of other servers, kept beside ours.
+"""Keeps the discovery and OpenAPI documents of aggregated servers, beside our own.
 
-What a server has told stays known while it cannot be reached (marked stale), so that clients can tell a group
-that is gone from one that is down.
+While a server is unreachable, its last documents are kept and marked stale, so that clients can tell a group that
+was removed from one that is down.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class NoDocument(Exception):
 
 @dataclass(slots=True)
 class Known:
-    """What one group version's server has told."""
+    """The documents that the server of one group version has returned."""
 
     resources: list[Object] = field(default_factory=list)  # in the form of aggregated discovery
     openapi_v3: Rendered | None = None

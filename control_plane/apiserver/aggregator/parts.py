@@ -1,4 +1,5 @@
-"""Puts the parts of aggregation together, and answers the one question of the request's way: is it another's?"""
+"""Puts the aggregator together. It decides whether a request belongs to an aggregated server, and proxies it if
+so."""
 
 from __future__ import annotations
 

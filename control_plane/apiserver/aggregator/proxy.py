@@ -1,8 +1,8 @@
-"""Handing a request on to the server of its APIService, and the answer back as it comes.
+"""Proxies a request to the server of its APIService, and streams the response back.
 
-The user was authenticated and authorized here; the other server learns who it is from headers that it believes
-because of our client certificate. What the client itself sent under those names is dropped, and so are its
-credentials, which are nobody else's business.
+The user was authenticated and authorized here. The other server learns the user from headers, which it trusts
+because of our client certificate. Headers of those names from the client are dropped, and so are the client's
+credentials.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A local APIService for every group version served here, so that `kubectl get apiservices` shows the whole API.
 
-Those of built-in groups are made at start; those of custom resources come and go with their definitions. What a
-person has made under the same name is left alone: only what carries the label is ours.
+Those of built-in groups are made at start; those of custom resources come and go with their definitions. Only
+APIServices with our label are managed, so one that a user has created under the same name is left alone.
 """
 
 from __future__ import annotations

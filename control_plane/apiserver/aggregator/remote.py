@@ -1,4 +1,4 @@
-"""An APIService that another server serves: where it is, how it is trusted, and who we are to it.
+"""The connection to an aggregated server: its address, the CA that verifies it, and our client certificate.
 
 Every connection carries the front proxy's client certificate; by it the other server believes what the headers say
 of the user. Connections are pooled; the certificate is read again when its file changes.

@@ -1,9 +1,11 @@
-"""Audit: who asked what, when, and what became of it, as far as a policy wants it recorded.
+"""Audit logging: records who made which request, when and with what result, as far as the audit policy asks for it.
 
-policy.py    which requests, and how much of them (audit.k8s.io/v1 Policy)
-event.py     one request's record, from stage to stage
-auditor.py   between the pipeline and the sinks
-log_file.py  events as lines of a file that is rotated
-webhook.py   events posted to a server
-buffer.py    batches of them, in the background
+policy.py    which requests are recorded, and at which level (audit.k8s.io/v1 Policy)
+event.py     the audit event of one request
+auditor.py   passes events from the request pipeline to the sinks
+log_file.py  the sink that writes a rotated log file
+webhook.py   the sink that posts events to a server
+buffer.py    batches events in the background
+options.py   the flags
+errors.py    the error tree
 """

@@ -1,8 +1,8 @@
-"""Between the pipeline and the sinks: opens a request's event, and writes it down at each of its stages.
+"""Connects the request pipeline to the audit sinks: creates a request's event, and records it at each stage.
 
 A sink in blocking mode has the event before the client has its answer, however long it takes; `blocking-strict`
-refuses a request whose arrival cannot be recorded; in batch mode events go through a buffer. Where there is no
-answer to hold back (a watch that ends, a client that went away), the event is written aside.
+refuses a request whose arrival cannot be recorded; in batch mode events go through a buffer. If there is no
+response to hold back (a watch that ends, a client that has disconnected), the event is written in the background.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Events in batches, in the background: a bounded buffer, emptied in pieces neither too large nor too late.
+"""A bounded buffer that sends audit events in the background, in batches of limited size and delay.
 
-When the buffer is full an event is dropped and counted: a server that is slow to take events must not be what slows
-this one down.
+When the buffer is full, an event is dropped and counted, so that a slow sink cannot slow down the API server.
 """
 
 from __future__ import annotations

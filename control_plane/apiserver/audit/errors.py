@@ -1,4 +1,4 @@
-"""What can be wrong with the configuration of the audit."""
+"""The errors of the audit configuration."""
 
 from __future__ import annotations
 

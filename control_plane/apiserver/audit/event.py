@@ -1,4 +1,4 @@
-"""One request's record: what is known of it when it comes, and what is added on its way.
+"""The audit event of one request. It is created when the request arrives, and completed while it is handled.
 
 An Event is written down once for each stage that the policy does not omit. Bodies are taken as they passed through
 the server (JSON as it is, YAML and protobuf as JSON); what cannot be read is left out.

@@ -1,5 +1,5 @@
-"""Audit events as lines of a file. A file that has grown too large is put aside under the time of day, old ones are
-removed by number and by age; compressed if wanted. `-` is standard output.
+"""Writes audit events as lines of a file. A file that has grown too large is rotated to a name with a timestamp,
+and optionally compressed. Old files are removed by number and by age. `-` is standard output.
 
 Names are those that kube-apiserver gives: `audit-2026-01-31T08-15-00.123.log`, with `.gz` once compressed.
 """

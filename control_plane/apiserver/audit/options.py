@@ -1,4 +1,4 @@
-"""The audit's flags, named as kube-apiserver's, and the parts that they come to."""
+"""The audit flags, named as kube-apiserver's, and the code that builds the audit's parts from them."""
 
 from __future__ import annotations
 

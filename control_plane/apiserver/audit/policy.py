@@ -1,4 +1,6 @@
-"""Which requests are recorded, and how much of them (audit.k8s.io/v1). The first rule that matches decides."""
+"""The audit policy, which says which requests are recorded, and at which level (audit.k8s.io/v1). The first rule
+that matches decides.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Audit events posted to a server as an EventList; what fails is tried again with growing pauses, a few times."""
+"""Posts audit events to a server as an EventList. A failed request is retried a few times, with backoff."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ BACKOFF_FACTOR, BACKOFF_JITTER = 1.5, 0.2
 
 
 class NotDelivered(Exception):
-    """The server has not taken the events, for all attempts."""
+    """Every attempt to deliver the events has failed."""
 
 
 class Webhook:

@@ -1,4 +1,6 @@
-"""Requests without any credential: `system:anonymous` in `system:unauthenticated`, where they are let in."""
+"""Authenticates requests without a credential as `system:anonymous` in `system:unauthenticated`, where that is
+allowed.
+"""
 
 from __future__ import annotations
 

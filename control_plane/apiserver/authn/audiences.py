@@ -1,8 +1,8 @@
-"""For whom a token is good, where its kind does not say: for the API itself, and for nobody else.
+"""Restricts tokens that have no audience of their own to the audiences of the API server.
 
-A service that takes bound tokens asks with a TokenReview for its own audience. A static token, a bootstrap token or
-one of an OpenID issuer was made for this API; confirming it there would let any service that has seen such a token
-use it elsewhere.
+A service that accepts bound tokens sends a TokenReview for its own audience. A static token, a bootstrap token or
+an OpenID token was issued for this API. Confirming it for another audience would let any service that has seen the
+token use it elsewhere.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Bearer tokens: taken from the request, shown to each token authenticator in turn.
+"""Extracts the bearer token from a request, and passes it to each token authenticator in turn.
 
 Browsers cannot set a header on a WebSocket; they send the token as a subprotocol instead.
 """

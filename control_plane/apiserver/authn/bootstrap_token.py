@@ -1,7 +1,7 @@
 """Bootstrap tokens: `<id>.<secret>`, kept in Secrets `bootstrap-token-<id>` of kube-system.
 
-They let a new node ask for its first certificate. The Secret says until when it is good, for what, and which
-further groups (below `system:bootstrappers:`) its bearer is in.
+They let a new node ask for its first certificate. The Secret says when the token expires, what it may be used for,
+and which further groups (below `system:bootstrappers:`) its bearer is in.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""From the claims of a token to the user: by the name of a claim, or by a CEL expression over all of them.
+"""Maps the claims of a token to a user, by the name of a claim or by a CEL expression over all claims.
 
 `claims` is a map; `user` has username, uid, groups and extra. Expressions are compiled when the configuration is
 read, so that what cannot be compiled is refused there.

@@ -1,6 +1,6 @@
 """The AuthenticationConfiguration file (`--authentication-config`): issuers of tokens, and who may be anonymous.
 
-Everything that is wrong with it is named at once, in kube-apiserver's words; no certificate or key is shown.
+All its errors are reported at once, in kube-apiserver's words; no certificate or key is shown.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def load(raw: bytes, disallowed_issuers: Sequence[str] = ()) -> AuthenticationCo
 
 
 class _Reading:
-    """One pass over the document: what it comes to, and what is wrong with it."""
+    """One pass over the configuration, which collects the result and the errors."""
 
     def __init__(self, disallowed_issuers: Sequence[str]) -> None:
         self._disallowed = disallowed_issuers

@@ -1,8 +1,8 @@
-"""Groups that a token does not hold, but says where to find (OpenID Connect Core 1.0 §5.6.2): Entra ID's answer to
-users of very many groups.
+"""Resolves distributed claims (OpenID Connect Core 1.0 §5.6.2): a token does not list its groups, but says where to
+fetch them. Entra ID does this for users with very many groups.
 
-The source answers with a token of its own, whose issuer is found and whose signature, audience and time are checked
-as for any token. Whatever else that token says is not taken over.
+The source responds with a token of its own. Its issuer is discovered, and its signature, audience and validity are
+checked as for any token. Its other claims are ignored.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Tokens of an issuer outside: who has signed them, and whether they are for us and good now.
+"""Verifies the tokens of an external issuer: their signature, their audience and their validity period.
 
-What a token says of itself is looked at first, so that only one that could be good may cost the issuer a look-up of
-its keys. The issuer's clock need not be ours: when a token was issued does not matter, and it may be used a little
-before it is valid, but never after its end.
+The claims are checked first, so that only a plausible token can cause a fetch of the issuer's keys. The issuer's
+clock may differ from ours: the time of issue is ignored, and a token is accepted shortly before it becomes valid,
+but never after it has expired.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Users named by a trusted front proxy in headers (`X-Remote-User` and its kin).
+"""Authenticates the user that a trusted front proxy names in `X-Remote-User` and the related headers.
 
 The headers count only when the connection's certificate comes from the front proxy's own authority and, if
 names are configured, carries one of them. Otherwise they are ignored as if absent: anyone can send a header.

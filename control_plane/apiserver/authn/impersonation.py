@@ -1,10 +1,12 @@
-"""Acting as someone else (`kubectl --as`): the headers, what they need permission for, and who results.
+"""Impersonation (`kubectl --as`): reads the headers, checks the permissions that they need, and builds the
+resulting user.
 
-Each thing that is put on (the user, every group, the uid, every value of every extra) is a question to the
-authorizer with the verb `impersonate`; one refusal refuses the request.
+Each impersonated attribute (the user, every group, the uid, every value of every extra) is authorized with the verb
+`impersonate`. One denial rejects the request.
 
-Constrained impersonation (KEP-5284) is tried first. Its verb `impersonate:MODE` says whom the requestor may be, and
-`impersonate-on:MODE:VERB` what it may then do. A refusal names the plain verb, which most requestors mean.
+Constrained impersonation (KEP-5284) is tried first. Its verb `impersonate:MODE` says whom the requestor may
+impersonate, and `impersonate-on:MODE:VERB` what it may then do. A denial names the plain verb, which most
+requestors mean.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What an authenticator is, and what can go wrong.
+"""The interface of an authenticator, and its error.
 
 An authenticator answers None when the request carries nothing that it knows, so that the next one is asked,
 and raises Unauthenticated when it carries a credential of its kind that is bad: such a request is answered

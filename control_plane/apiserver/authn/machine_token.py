@@ -1,4 +1,4 @@
-"""The tokens of machines that have joined, which `control_plane.api.machines` describes."""
+"""Authenticates the tokens of machines that have joined, which `control_plane.api.machines` describes."""
 
 from __future__ import annotations
 

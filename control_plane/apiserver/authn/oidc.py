@@ -1,7 +1,8 @@
-"""OpenID Connect by flags: tokens that one issuer outside has signed (`--oidc-issuer-url` and its kin).
+"""OpenID Connect configured by flags: authenticates the tokens of one external issuer (`--oidc-issuer-url` and the
+related flags).
 
-Claims become the user: by default `sub` with the issuer before it, so that nobody outside can call themselves by a
-name of the cluster's own. Several issuers, and more of what becomes of claims: `--authentication-config`.
+The user name is by default the claim `sub` prefixed with the issuer, so that no external user can take a name of
+the cluster's own. For several issuers, or richer claim mappings, use `--authentication-config`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""The keys of an issuer outside: fetched when the first token comes, and again whenever none of them has signed
-one.
+"""Caches the signing keys of an external issuer. They are fetched for the first token, and again whenever none of
+them verifies a token.
 
-An issuer may change a key and keep its id, or give no ids at all, so only a signature says whether the keys are
-still right. Who sends forged tokens could have them fetched without end: only a few look-ups may follow each other.
+An issuer may change a key and keep its id, or give no ids at all, so only a signature shows whether the keys are
+still current. Forged tokens could cause endless fetches, so only a few fetches may follow each other.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Authenticates service accounts by their tokens, bound or legacy.
 
 Every request checks the token against the objects as they are now, so deleting a pod, a secret or the account
-revokes its tokens at once (bound to what the watch cache has seen). What the cache does not hold is asked of
-the store before a token is refused: a new account must be able to speak on the replica that has not seen it
-yet.
+revokes its tokens at once (bound to what the watch cache has seen). An object that is not in the cache is read from
+the store before a token is refused, so that a new account works on a replica that has not seen it yet.
 """
 
 from __future__ import annotations

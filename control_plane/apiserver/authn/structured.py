@@ -1,5 +1,6 @@
-"""What `--authentication-config` adds: token authenticators and the rule for anonymous requests, replaced together
-when the file has changed."""
+"""The token authenticators and the rule for anonymous requests from `--authentication-config`. They are replaced
+together when the file changes.
+"""
 
 from __future__ import annotations
 

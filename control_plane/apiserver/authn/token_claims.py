@@ -1,4 +1,4 @@
-"""What a service-account token says, and whether it still holds: pure functions over claims and objects.
+"""The claims of a service account token, and the checks of whether it is still valid. Pure.
 
 A bound token names its service account and, optionally, the Pod, Secret or Node that it was issued for, each
 by name and uid. It ends with its time or with any of these objects, whichever comes first; an object that is

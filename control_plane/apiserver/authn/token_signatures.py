@@ -1,8 +1,8 @@
-"""Signatures of service-account tokens: which key made one, and a bounded memory of those found good.
+"""Verifies the signatures of service account tokens, with a bounded cache of those that were valid.
 
-Verifying an ES256 signature takes 0.1 ms, and a client sends the same token with every request. A signature
-that was good stays good while the keys do, so it is remembered; what can change (time, the objects a token
-is bound to) is checked on every request by the caller. Only a digest of the token is kept.
+Verifying an ES256 signature takes 0.1 ms, and a client sends the same token with every request. A valid signature
+stays valid while the keys do, so it is remembered; what can change (time, the objects a token is bound to) is
+checked on every request by the caller. Only a digest of the token is kept.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
-"""On which day a token of a Secret was last used: a label of the Secret, for the loop that deletes unused ones.
+"""Records the day on which a legacy token was last used as a label of its Secret, for the controller that deletes
+unused ones.
 
-Written at most once a day and Secret, behind the request's back; what fails is tried at the next use.
+The label is written in the background, at most once a day for each Secret. A failed write is retried at the token's
+next use.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""All authenticators as one: the first that knows the request answers.
+"""Combines authenticators: the first that recognizes the request's credential decides.
 
 Everyone but the anonymous user is in `system:authenticated`. A bad credential ends in Unauthenticated even
 if a later authenticator would let anyone in.

@@ -1,4 +1,4 @@
-"""Who asks: the result of authentication, the subject of authorization."""
+"""The identity of a user, which authentication produces and authorization checks."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Tokens that another server knows (`--authentication-token-webhook-config-file`): one TokenReview per token and
-audiences, its answer remembered for a while, good or bad. An error is no answer: it is asked again.
+"""Webhook token authentication (`--authentication-token-webhook-config-file`). It sends one TokenReview for each
+token and set of audiences, and caches the result for a while, whether positive or negative. Errors are not cached.
 
-A server that names no audiences knows none; what it confirms is good for the API's own only."""
+If the webhook's response names no audiences, the token is valid only for those of the API server.
+"""
 
 from __future__ import annotations
 

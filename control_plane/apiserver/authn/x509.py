@@ -1,8 +1,8 @@
 """Client certificates: the common name is the user, the organizations are the groups.
 
-TLS proves no more than that the client has the certificate's key. Which authority it comes from decides what it is
-good for, so each authenticator verifies it against authorities of its own: those that sign users, or the front
-proxy's, which never names a user. The answer is kept with the connection for as long as the certificate is good,
+TLS proves no more than that the client has the certificate's key. The issuing CA decides what the certificate may
+be used for, so each authenticator verifies it against its own CAs: those that sign users, or that of the front
+proxy, which never names a user. The result is cached with the connection for as long as the certificate is valid,
 and for a while for the next connection that shows the same certificates.
 """
 

@@ -1,1 +1,10 @@
-"""May they: RBAC, the Node authorizer and the fixed ones, put together by `build_authorizer`."""
+"""Authorization: RBAC, the Node authorizer, webhooks and the static authorizers. `build_authorizer` puts them
+together.
+
+shared       interface, union, build, forbidden (the message of a refusal), rules_review
+RBAC         rbac, rules, escalation; bootstrap/ has the default roles
+Node         node, pod_references
+webhooks     webhook, conditions, selector_attributes
+static       static (always allow, always deny, `system:masters`)
+from a file  configuration, structured
+"""

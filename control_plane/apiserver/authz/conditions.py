@@ -1,4 +1,6 @@
-"""matchConditions of an authorization webhook: CEL over the SubjectAccessReview (`request`) says if it is asked."""
+"""The `matchConditions` of an authorization webhook: CEL expressions over the SubjectAccessReview (`request`) that
+decide whether the webhook is called.
+"""
 
 from __future__ import annotations
 

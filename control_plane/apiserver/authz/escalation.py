@@ -1,4 +1,4 @@
-"""Nobody hands out what they do not have.
+"""Prevents privilege escalation: a user can grant only the permissions that they hold.
 
 Whoever writes a role must hold all of its rules, or be allowed to `escalate` it; whoever writes a binding
 must hold the rules of its role, or be allowed to `bind` it. An aggregation rule can gather anything, so it

@@ -1,4 +1,4 @@
-"""The words of a refusal, as kube-apiserver says them and as people search for them."""
+"""Words the message of a 403 response exactly as kube-apiserver does, because users search for it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""May they: one question, one answer."""
+"""The interface of an authorizer, which decides whether a user may make a request."""
 
 from __future__ import annotations
 

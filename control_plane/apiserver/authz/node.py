@@ -1,9 +1,9 @@
-"""The Node authorizer: a kubelet reads what the pods bound to its node need, and writes its own things.
+"""The Node authorizer: a kubelet reads what the pods bound to its node need, and writes its own objects.
 
-Whose node it is comes from the user name `system:node:<name>` in group `system:nodes`. For secrets, config
-maps, claims, volumes and tokens the question is whether a pod on that node refers to the object; it is
-answered from that node's pods, which the watch cache looks up, with no graph to keep. The rest
-is the fixed rules of `system:node`. Admission (NodeRestriction) checks what only the object tells.
+The node's name comes from the user name `system:node:<name>` in group `system:nodes`. For secrets, config maps,
+claims, volumes and tokens the question is whether a pod on that node refers to the object; it is answered from that
+node's pods, which the watch cache looks up, with no graph to keep. The rest is the fixed rules of `system:node`.
+Admission (NodeRestriction) checks what only the object tells.
 """
 
 from __future__ import annotations

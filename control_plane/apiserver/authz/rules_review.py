@@ -17,7 +17,9 @@ _ALL: tuple[Rule, ...] = (
 
 
 class RulesResolver:
-    """Knows the modes that are in force: what AlwaysAllow adds, what Node cannot list."""
+    """Lists a user's rules for the authorization modes in use. AlwaysAllow adds rules, and those of Node cannot be
+    listed.
+    """
 
     def __init__(self, rbac: RBACAuthorizer | None, modes: Sequence[str]) -> None:
         self._rbac = rbac

@@ -1,6 +1,7 @@
-"""Selectors of a request as an authorization webhook is told of them: parsed, since a webhook that parsed them
-differently could be deceived. What cannot be parsed, and what has no operator there (`>`, `<`), is left out: the
-webhook then decides about more than was asked for."""
+"""Converts a request's selectors for an authorization webhook. They are sent parsed, because a webhook that parsed
+them differently could be deceived. Requirements that cannot be parsed, or whose operator (`>`, `<`) has no
+equivalent, are left out, so the webhook decides about a wider request.
+"""
 
 from __future__ import annotations
 

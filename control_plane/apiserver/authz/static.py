@@ -1,4 +1,4 @@
-"""Authorizers that ask nobody: everyone, nobody, and the group that may do all."""
+"""The static authorizers: allow everyone, deny everyone, and allow the privileged group."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Rights that another server knows (`--authorization-mode=Webhook`): one SubjectAccessReview per question, its
-answer remembered for a while. A server that cannot be asked has no opinion: the authorizers after it decide."""
+"""Webhook authorization (`--authorization-mode=Webhook`). It sends one SubjectAccessReview for each check, and
+caches the result for a while. An unreachable webhook has no opinion, so the authorizers after it decide.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Groups of the Kubernetes community need a link to the approval of the API, or a word that there is none: in an
-annotation of the definition, of which a condition tells. Pure."""
+"""Checks the approval annotation that a CRD in a group of the Kubernetes community needs: a link to the API's
+approval, or a statement that it has none. A condition reports the result. Pure.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""The CEL rules of a definition's schema: they compile, know their oldSelf, and cannot cost too much.
+"""Validates the CEL rules of a CRD's schema: they must compile, use `oldSelf` only where it is known, and stay
+within the cost limit.
 
-A rule costs what it costs for one value, times the values that there may be. Where every list and map around it
-has a limit that is the product of the limits; where one has none it is what fits into one request.
+A rule's cost is its cost for one value, times the number of values that there may be. If every list and map around
+it has a limit, that number is the product of the limits. Otherwise it is as many as fit into one request.
 """
 
 from __future__ import annotations

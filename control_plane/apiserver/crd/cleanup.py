@@ -1,4 +1,4 @@
-"""What a definition goes through when it is deleted: its instances go first. Pure.
+"""The steps of deleting a CustomResourceDefinition, whose instances are deleted first. Pure.
 
 deletion asked   finalizer set, Terminating: InstanceDeletionPending      (nothing new can be created)
 deleting         Terminating: InstanceDeletionInProgress

@@ -1,6 +1,6 @@
 """Tables of custom resources: NAME, and the columns that the definition adds (AGE, when it adds none).
 
-A definition may have columns whose path is none. Such a column and those after it are not shown.
+A definition may have a column with an invalid path. Such a column and those after it are not shown.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Writes the status of CustomResourceDefinitions, and deletes the instances of those that are deleted.
 
 It runs in every replica. Each decides by the same rules from the same cache, in the order in which definitions were
-created, and writes by compare-and-swap: who comes second finds nothing left to do. Only what has changed is looked
-at, and what waits for a name: a definition costs the same however many there are.
+created, and writes by compare-and-swap: the second replica finds nothing left to do. Only changed definitions and
+those that wait for a name are examined, so a definition costs the same however many there are.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Between the versions of one custom resource.
+"""Converts objects between the versions of one custom resource.
 
 Objects lie in the store in the version that was the storage version when they were written. With strategy None
 versions differ in name only; with a webhook its answer is checked for what it must not change. An object gets

@@ -1,4 +1,4 @@
-"""What `spec.conversion` of a definition may say."""
+"""Validates `spec.conversion` of a CustomResourceDefinition."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""How large what a schema describes may be: what the cost of a rule is estimated from.
+"""Estimates the largest size of the values that a schema allows. The cost of a CEL rule is estimated from these
+sizes.
 
 What has no limit in the schema is bounded by what fits into one request, at the smallest size of its elements. The
 numbers decide which rules are accepted, so they are Kubernetes'.

@@ -1,4 +1,4 @@
-"""Filling in what a structural schema has defaults for, and dropping nulls that mean nothing."""
+"""Applies the defaults of a structural schema, and drops nulls that have no meaning."""
 
 from __future__ import annotations
 

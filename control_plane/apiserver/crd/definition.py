@@ -1,4 +1,4 @@
-"""What a CustomResourceDefinition may say, worded as kube-apiserver words it. Its schemas: see `schema_rules`."""
+"""Validates a CustomResourceDefinition, with kube-apiserver's messages. `schema_rules` validates its schemas."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Keeps the registry of this replica in line with the CustomResourceDefinitions in the watch cache.
 
-A definition is served once its Established condition is true. `sync` is cheap when nothing has changed; who meets a
-path that is not served asks `refresh` before saying so, so that a definition that was established through another
+A definition is served once its Established condition is true. `sync` is cheap when nothing has changed; a request
+for an unknown path calls `refresh` before it fails, so that a definition that was established through another
 replica is never missed.
 """
 

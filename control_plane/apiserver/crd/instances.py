@@ -1,5 +1,6 @@
-"""Deleting instances from within the server, the way a request would, but that admission is not asked: a webhook
-that refuses must not keep a definition for ever."""
+"""Deletes the instances of a CRD from within the server. It works like a delete request but skips admission, so
+that a webhook cannot block the CRD's deletion for ever.
+"""
 
 from __future__ import annotations
 

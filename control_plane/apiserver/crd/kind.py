@@ -1,4 +1,4 @@
-"""One version of a custom resource, as the generic path asks for it (`control_plane.api.custom.CustomKind`)."""
+"""One version of a custom resource, as the generic handlers use it (`control_plane.api.custom.CustomKind`)."""
 
 from __future__ import annotations
 

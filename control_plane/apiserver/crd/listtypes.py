@@ -1,6 +1,6 @@
-"""Lists that are sets, or maps by keys: no element twice.
+"""Checks that lists of the types `set` and `map` have no duplicate elements or keys.
 
-A list of these types is merged by its elements, so that one with doubles cannot be merged at all.
+Such lists are merged element by element, so one with duplicates cannot be merged at all.
 """
 
 from __future__ import annotations

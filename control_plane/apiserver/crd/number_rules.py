@@ -1,5 +1,6 @@
-"""The limits of numbers, as kube-apiserver compares them: it keeps every limit as a float64, and a whole number is
-compared with the whole part of it. A limit that does not fit the type is an error of the value."""
+"""Checks the limits of numbers as kube-apiserver does. It keeps every limit as a float64, and compares an integer
+with the limit's whole part. A limit that does not fit the type is reported as an error of the value.
+"""
 
 from __future__ import annotations
 

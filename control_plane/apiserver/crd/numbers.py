@@ -1,4 +1,4 @@
-"""Numbers as Go's JSON writes them: a whole one has no fraction, however it was sent."""
+"""Normalizes numbers as Go's JSON encoder does: a whole number has no fraction, however it was sent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where in an object a rule stands."""
+"""The position in an object at which a rule is checked: the value, the old value and their schema."""
 
 from __future__ import annotations
 

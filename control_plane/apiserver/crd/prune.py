@@ -1,4 +1,4 @@
-"""Dropping what a structural schema does not know.
+"""Prunes the fields that a structural schema does not declare.
 
 `x-kubernetes-preserve-unknown-fields` keeps unknown fields where it stands; what is specified below is pruned
 again. The metadata, apiVersion and kind of the object itself and of embedded resources are not the schema's.

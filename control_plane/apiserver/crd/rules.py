@@ -1,4 +1,4 @@
-"""x-kubernetes-validations: the CEL rules of a schema, and what they find in an object.
+"""x-kubernetes-validations: evaluates the CEL rules of a schema on an object.
 
 Rules are compiled when an object is first validated by them, each once for all objects. `self` is the value where
 the rule stands, `oldSelf` what it was: a rule that uses it is skipped where there is nothing to compare with. All

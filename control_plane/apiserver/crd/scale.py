@@ -1,4 +1,4 @@
-"""The scale subresource of a custom resource: replicas and selector stand where the definition says."""
+"""The scale subresource of a custom resource. The definition gives the paths of the replicas and the selector."""
 
 from __future__ import annotations
 

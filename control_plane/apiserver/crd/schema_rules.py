@@ -1,4 +1,4 @@
-"""What the schemas of a definition may say, besides being structural: keywords, list types, defaults, CEL rules."""
+"""Validates the schemas of a CRD beyond being structural: their keywords, list types, defaults and CEL rules."""
 
 from __future__ import annotations
 

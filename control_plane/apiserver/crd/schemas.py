@@ -1,8 +1,8 @@
 """The schemas of custom resources, parsed while they are in use.
 
-A schema as Python objects takes ten times the memory of its JSON, which the watch cache holds anyway, and of many
-definitions few are used at a time. So each version knows the bytes of its definition, and what is made of them is
-kept for the versions that were used last.
+A schema as Python objects takes ten times the memory of its JSON, which the watch cache holds anyway, and few
+definitions are in use at a time. So each version refers to the bytes of its definition, and parsed schemas are kept
+only for the most recently used versions.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ IN_USE_BYTES = 32 * 1024 * 1024  # of JSON of the definitions whose schemas are 
 
 @dataclass(slots=True)
 class Source:
-    """The definition as the watch cache holds it: the newest one that serves the same."""
+    """The cached bytes of a definition: its newest version that serves the same resources."""
 
     raw: bytes
 

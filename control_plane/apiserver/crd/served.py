@@ -1,4 +1,4 @@
-"""From a CustomResourceDefinition to what the registry serves."""
+"""Turns a CustomResourceDefinition into the resources that the registry serves."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ WITHOUT_CREATE = tuple(verb for verb in ALL_VERBS if verb != "create")
 
 @dataclass(frozen=True, slots=True)
 class Served:
-    """What one definition brings: a Resource for each served version, and the one objects are stored in."""
+    """The resources of one definition: a Resource for each served version, and the one for the storage version."""
 
     name: str
     serves: str  # the digest of what decided all of it

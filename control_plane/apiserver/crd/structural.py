@@ -1,4 +1,5 @@
-"""What makes a schema structural: the shape of objects is said once, outside of allOf, anyOf, oneOf and not.
+"""Checks that a schema is structural: it declares the shape of objects once, outside of allOf, anyOf, oneOf and
+not.
 
 Pruning and defaulting need to know for each place of an object which schema is its own. The findings are worded as
 kube-apiserver's, and sorted as there.

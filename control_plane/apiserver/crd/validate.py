@@ -1,7 +1,7 @@
-"""Values against a schema, with the findings and the wording of kube-apiserver's validator.
+"""Validates values against a schema, with the errors and the wording of kube-apiserver's validator.
 
-Each keyword that a schema has is one check. On an update a value that is what it was may stay as wrong as it
-was (ratcheting): `old` is the value that corresponds, or NEW.
+Each keyword of a schema is one check. On an update, an unchanged value may stay invalid (ratcheting). `old` is the
+corresponding value of the old object, or NEW.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Conversion by a webhook: a ConversionReview with all objects of one request, and what its answer may not change.
+"""Converts custom resources through a webhook: sends one ConversionReview with all objects of a request, and checks
+the response.
 
-Of the answer the objects are taken, with their labels and annotations; the rest of the metadata stays what it was.
+The converted objects are taken with their labels and annotations. The rest of their metadata stays as it was.
 """
 
 from __future__ import annotations

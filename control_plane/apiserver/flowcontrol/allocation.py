@@ -1,4 +1,6 @@
-"""Dividing the server's seats: each level gets the same proportion of what it wants, within its own bounds."""
+"""Divides the server's seats among the priority levels: each gets the same proportion of its demand, within its own
+bounds.
+"""
 
 from __future__ import annotations
 

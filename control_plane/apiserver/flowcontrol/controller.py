@@ -1,5 +1,6 @@
-"""What runs besides the requests: seats are lent again every period, bootstrap objects maintained, and each schema
-says in its status whether its level is there."""
+"""The background work of flow control: it redistributes the seats every period, maintains the built-in objects, and
+reports in each FlowSchema's status whether its priority level exists.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""How many seats a priority level could use: the maximum and the moments over a period, smoothed over periods.
+"""Measures a priority level's demand for seats: its maximum, mean and standard deviation over a period, smoothed
+over periods.
 
 The smoothed demand follows a rise at once and forgets it slowly; it is what decides who may borrow how much.
 """

@@ -1,4 +1,6 @@
-"""How many seats a request takes: a list by what it holds in memory, a write by the watches that it wakes."""
+"""Estimates how many seats a request takes: a list by the memory that it holds, and a write by the watches that it
+wakes.
+"""
 
 from __future__ import annotations
 

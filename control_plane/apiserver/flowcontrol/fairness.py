@@ -1,8 +1,9 @@
-"""Lets requests in, one `admit` each: classifies, finds a seat or a place in a queue, or says when to come again.
+"""Admits requests. `admit` classifies a request, and then gives it a seat, queues it, or rejects it with a time to
+retry.
 
-The configuration is looked at again when a revision of the two caches has moved, so that a schema counts from the
-moment this server knows it. What a request comes to (schema, level, hand of queues) is remembered for the next like
-it; on the way of an ordinary request there is one look-up, and a few additions.
+The configuration is read again when the revision of either cache has changed, so that a FlowSchema applies as soon
+as this server knows it. A request's classification (schema, level, hand of queues) is cached for similar requests,
+so an ordinary request costs one lookup and a few additions.
 """
 
 from __future__ import annotations
@@ -229,7 +230,7 @@ class Fairness:
 
 
 class Waiting(NamedTuple):
-    """A ticket in a queue: whom to wake, and what the debug pages say of it."""
+    """A queued request: what to wake when it is dispatched, and what the debug pages show of it."""
 
     future: asyncio.Future[None]
     info: RequestInfo

@@ -1,4 +1,4 @@
-"""Priority levels as they stand: seats that are each one's own, what it lends, what it has borrowed.
+"""The current state of the priority levels: the seats that each owns, lends and borrows.
 
     nominal = ceil(seats of the server * shares / all shares)
     lower   = nominal - lendable        never lent
@@ -27,7 +27,7 @@ Object = dict[str, Any]
 
 
 class Broken(ValueError):
-    """The object describes no priority level."""
+    """The object is not a valid priority level."""
 
 
 class Level:

@@ -1,4 +1,4 @@
-"""Which requests a FlowSchema is about, and which flow of it one belongs to."""
+"""Matches requests against FlowSchemas, and finds the flow that a request belongs to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`apiserver_flowcontrol_*`, made from the numbers as they are when somebody reads them."""
+"""The metrics `apiserver_flowcontrol_*`, which are computed from the current counters when they are scraped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Priority and fairness of one server, put together."""
+"""Puts the parts of API Priority and Fairness together for one server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""When to come again: the more requests a level has refused of late, the later, up to MAX_RETRY_AFTER_S."""
+"""Computes Retry-After. It grows with the number of requests that a level has recently rejected, up to
+MAX_RETRY_AFTER_S.
+"""
 
 from __future__ import annotations
 

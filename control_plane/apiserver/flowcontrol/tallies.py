@@ -1,5 +1,6 @@
-"""Counters of one flow schema at one priority level: plain numbers on the way of every request, turned into metrics
-only when somebody reads them."""
+"""The counters of one FlowSchema at one priority level. Requests update plain numbers, which become metrics only
+when they are scraped.
+"""
 
 from __future__ import annotations
 

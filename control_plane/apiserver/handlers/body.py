@@ -1,5 +1,5 @@
-"""From a request's body to an object in the version of the request: JSON, YAML or protobuf, checked against
-the schema.
+"""Decodes a request's body (JSON, YAML or protobuf) into an object of the request's version, checked against the
+schema.
 
 A missing Content-Type is JSON, and a missing apiVersion or kind is the one the URL names (the official Python
 client sends neither). Unknown and duplicate fields are refused, warned of or ignored as `fieldValidation` says;

@@ -1,4 +1,4 @@
-"""POST: a new object, admitted, named, validated, written where nothing was."""
+"""Handles POST: admits, names and validates a new object, and stores it if its key is free."""
 
 from __future__ import annotations
 

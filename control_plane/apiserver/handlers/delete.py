@@ -1,6 +1,7 @@
 """DELETE of one object, and of a collection.
 
-An answer is the object itself where Kubernetes returns it (or where it stays, marked), else a Status that names it.
+The response is the object itself if Kubernetes returns it for this kind, or if it is only marked for deletion.
+Otherwise it is a Status that names the object.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""GET of one object: as new as the client asked for, from the cache whenever it is.
+"""Handles the GET of one object, from the watch cache whenever that is fresh enough.
 
-resourceVersion unset: nothing older than the moment of the request; 0: whatever the cache has; N: not older
-than N.
+Without a resourceVersion, the result is no older than the request. With 0, it is whatever the cache has. With N, it
+is no older than N.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""An object's life in its metadata: what the server sets at birth, keeps through updates, and marks for deletion.
+"""The system metadata of an object: what the server sets on create, preserves on update, and marks on delete.
 
 Pure functions of the object, the options and the time. Deletion is a decision:
 

@@ -8,8 +8,8 @@
 | N               | Exact, or unset with limit           | at N                                    |
 | continue        |                        | at the revision of the first page                     |
 
-The cache answers whenever it can say what the collection was at that revision: it is current, or it has not changed
-since. Else the store reads at the revision. What the store was compacted past is gone for both.
+The cache answers whenever it knows the collection at that revision, because it is current or the collection has not
+changed since. Otherwise the store is read at that revision. Neither serves a compacted revision.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Who manages which fields after a write that was no apply: the client's `fieldManager`, or its User-Agent."""
+"""Updates managedFields after a write other than an apply. The manager is the client's `fieldManager`, or its
+User-Agent.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""PATCH: the patch is applied to the object in the version of the request; the result goes the way of an update.
+"""PATCH: the patch is applied to the object in the version of the request; the result is then handled like an
+update.
 
 A patch names no resourceVersion as a rule, so a lost race is tried again on the winner's object.
 """

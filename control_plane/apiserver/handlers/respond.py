@@ -1,4 +1,4 @@
-"""From objects to answers: the form that the client negotiated, in the version it asked for.
+"""Builds responses from objects, in the format that the client negotiated and the version that it asked for.
 
 The common cases (JSON and protobuf, in the version of the store) send the cache's bytes as they are; everything
 else is decoded, converted, transformed and encoded.

@@ -1,8 +1,8 @@
 """What all writes share: checking names and namespaces, admission, and the loop of compare-and-swap.
 
 A change is first tried on the cached object. The cache may be behind: when the store says so, or when the change is
-refused on what may be old data, it is tried again on what the store has. Whoever loses a race against another
-writer starts over from the winner's object, a bounded number of times.
+refused on what may be old data, it is tried again on what the store has. A write that loses a race against another
+starts over from the winner's object, a bounded number of times.
 """
 
 from __future__ import annotations

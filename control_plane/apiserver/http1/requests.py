@@ -1,4 +1,4 @@
-"""Bytes in, requests out; no sockets here.
+"""Parses bytes into HTTP requests, without any I/O.
 
 A request is handed out as soon as its head is complete, so that it can be refused before its body is read. What
 cannot be parsed becomes the `fault` of the request that it belongs to, and nothing behind it is looked at.
@@ -17,7 +17,9 @@ MAX_LINE_BYTES = MAX_HEAD_BYTES  # the command of `kubectl exec` is part of the 
 
 
 class Incoming:
-    """One request, as far as it has come. After a request to upgrade, `pieces` is all that follows its head."""
+    """A request, as far as it has been received. After an upgrade request, `pieces` has all bytes that follow its
+    headers.
+    """
 
     method = ""
     target = b""

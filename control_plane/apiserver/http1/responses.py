@@ -1,4 +1,4 @@
-"""The head of an answer, as bytes."""
+"""Encodes the status line and the headers of a response."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""A client's socket with flow control in both directions: what has come of a request is read from here, and the
-answer is written here. After an upgrade it is the `Duplex` of the tunnel."""
+"""A client's socket, with flow control in both directions. Requests are read from it and responses are written to
+it. After an upgrade it is the `Duplex` of the tunnel.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a state of the past refuses, before anything else looks at the request.
+"""Rejects the requests that a past state cannot serve, before any other handling.
 
-Reads pass, and so does what only computes: questions about rights, and changes as a dry run, by which `kubectl
-diff` works. Changes are answered 405. So is what needs the cluster to run: logs, `exec`, `port-forward`, proxies.
+Reads are allowed, and so are requests that only compute: access reviews, and dry runs, which `kubectl diff` uses.
+Writes get 405, and so do requests that need a running cluster: logs, `exec`, `port-forward` and proxies.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
-"""The process that shows states of the past: `balsa open` and `balsa at` start it, ask it for a state, and are
-told of a kubeconfig that leads to it.
+"""The process that serves past states. `balsa open` and `balsa at` start it and ask it for a state, and it replies
+with a kubeconfig for that state.
 
     control.sock   {"revision": 8123, "pid": 42, "kubeconfig": "/…"} → {"kubeconfig": "/…", …} or {"error": "…"}
                    {"end": true} → {}, and the process ends
 
 Everything that it writes is in `--directory`, which only its user can enter: the socket, certificates of an
 authority that lives as long as the process, and the kubeconfig files. It ends when nobody has asked for anything
-for a while and no command (`pid`) runs any more, and when its directory is gone."""
+for a while and no command (`pid`) runs any more, and when its directory is gone.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
-"""Who reads the past: the user of the reader's own kubeconfig, with the rights that RBAC gave that user then.
+"""Identifies who reads a past state: the user of the reader's own kubeconfig, with the RBAC permissions that the
+user had then.
 
-Credentials are not verified here. Only the owner of the cluster's files can ask, and the owner may be anybody."""
+Credentials are not verified, because only the owner of the cluster's files can connect, and the owner may act as
+any user.
+"""
 
 from __future__ import annotations
 

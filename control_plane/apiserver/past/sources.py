@@ -1,4 +1,4 @@
-"""What there is to be seen: the last state of a snapshot, or every moment of a journal."""
+"""The sources of past states: a snapshot has its last state, and a journal has one for every moment."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A state that does not change any more, as the apiserver's parts see it."""
+"""The interface of an immutable past state, as the apiserver's parts use it."""
 
 from __future__ import annotations
 

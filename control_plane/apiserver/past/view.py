@@ -1,5 +1,6 @@
-"""One apiserver over one state: the same handlers, tables, schemas and rights as everywhere, and nothing that
-acts by itself. No webhook is called, no other server is asked, no controller runs."""
+"""An apiserver over one past state. It has the usual handlers, tables, schemas and authorization, but no background
+activity: it calls no webhook or other server, and runs no controller.
+"""
 
 from __future__ import annotations
 

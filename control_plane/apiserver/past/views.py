@@ -1,4 +1,4 @@
-"""Which view answers a request: the first two parts of its path name it, and the kubeconfig of the view has them.
+"""Routes a request to its view by the first two segments of its path, which the view's kubeconfig contains.
 
 https://127.0.0.1:PORT/TOKEN/NAME/api/v1/pods        TOKEN is of this process, so that no client mistakes what it
                                                      has cached of another one for what is here

@@ -1,7 +1,7 @@
-"""The words for a strategic merge patch whose result does not decode.
+"""The error messages for a strategic merge patch whose result does not decode.
 
-Kubernetes converts that result from a map, not from JSON, and so has other words than for any other request. Users
-meet them through `kubectl apply`, and search for them.
+Kubernetes converts that result from a map and not from JSON, so its messages differ from those of other requests.
+Users see them in `kubectl apply`, and search for them.
 """
 
 from __future__ import annotations

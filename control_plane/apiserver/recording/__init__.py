@@ -1,7 +1,9 @@
 """What an apiserver contributes to the journal (`control_plane.journal`).
 
-authors     who makes the change that a request is about, written down when the store has taken it
-follower    what the watch cache sees, as the journal wants it
-backlog     the changes that are not written yet, joined with the notes of their authors
-recorder    the one of all apiservers that writes the journal, in the pauses between requests
+authors   notes who made a change, once the store has committed it
+follower  turns the watch cache's events into the journal's changes
+history   the changes that the watch cache remembers, in order
+backlog   the changes that are not written yet, joined with the notes of their authors
+recorder  writes the journal between requests, in one of the apiservers
+options   the flags
 """

@@ -1,7 +1,8 @@
-"""Notes who makes which change.
+"""Notes the author of each change, for the journal.
 
-The pipeline says who is at work (`WORKING`), since the request's own task makes the write. The store's answer has
-the revision, by which the recorder finds the note."""
+A write is made in its request's own task, so the pipeline names the author in `WORKING`. The store's response has
+the revision, by which the recorder finds the note.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From events of the store to changes of objects, and which of them say nothing new."""
+"""Turns the store's events into changes of objects, and recognizes the changes that carry no news."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the watch cache remembers, in the order in which it happened, across all resources."""
+"""Lists the changes that the watch cache remembers, across all resources, in the order in which they happened."""
 
 from __future__ import annotations
 

@@ -1,11 +1,12 @@
-"""Writes the journal: one of a cluster's apiservers, whoever has the lock, from what its watch cache sees anyway.
+"""Writes the journal from the changes that the watch cache sees anyway. Only the apiserver that holds the lock does
+so.
 
-What it has not written yet is still in the store's history. So nothing is lost when it is killed: the next one
-reads where the journal ends, and goes on there with what its own cache remembers. Where that does not reach back
-so far, a new file begins with everything that is there.
+Changes that are not written yet are still in the store's history, so nothing is lost when the recorder is killed.
+The next one reads where the journal ends, and continues from its own cache's history. If that does not reach back
+far enough, it begins a new file with all current objects.
 
-Changes wait a second, so that their authors' notes arrive, and many are packed at once. A reader that needs
-them sooner asks for it (`journal.catch_up`).
+Changes wait a second, so that their authors' notes can arrive and many are compressed together. A reader that needs
+them sooner asks for that (`journal.catch_up`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The Service `kube-system/kube-dns`: where charts, policies and tools look for the cluster's DNS.
 
-It has no pods: each node answers at its address, until a DNS server of the user has the label that it selects.
-It is made when a server starts and there is none, as the add-on manager does in the mode EnsureExists: what a user
-has changed stays. If a DNS Service of another name has its address by then, that one is the cluster's.
+It has no pods: each node answers at its address, until a DNS server of the user has the label that it selects. A
+server creates it at start if it is missing, as the add-on manager does in the mode EnsureExists, so a user's
+changes stay. If a DNS Service of another name has its address by then, that one is the cluster's.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""What a Service's type means for its addresses and ports. Pure functions on the object, after kube-apiserver's
-service storage. (What an update keeps and drops of them is the strategy's.)
+"""Which addresses and ports a Service of each type has. These are pure functions, after kube-apiserver's service
+storage. The write strategy decides which of the values an update keeps.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The `kubernetes` Service in `default`: the first address of the service range, with the apiservers as endpoints.
 
 Each apiserver holds a key of its own, which names its address, under a short lease; the endpoints are the addresses
-of all keys, so that the address of one that died goes, unless another serves there too.
+of all keys, so the address of a dead apiserver is removed, unless another one serves there too.
 """
 
 from __future__ import annotations

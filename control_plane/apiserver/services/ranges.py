@@ -1,7 +1,7 @@
-"""Choosing a free address or port. Pure: the taken ones and the source of chance are handed in.
+"""Chooses a free address or port. Pure: the caller passes those in use and the source of randomness.
 
-The lower part of a range is left to those who name their address or port themselves, as long as the upper part
-has room (KEP-3070, KEP-3668).
+The lower part of a range is kept for Services that name their own address or port, as long as the upper part has
+room (KEP-3070, KEP-3668).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Brings what is noted down of addresses and node ports in line with the services that there are.
+"""Brings the recorded allocations of addresses and node ports in line with the existing Services.
 
-Our own servers do not need this: they write a service and what it takes in one transaction. A kube-apiserver on the
-same store notes ports elsewhere, as the bits of one number, and may leave addresses behind when it is killed. So
-every server looks when it starts, and soon after services have changed.
+Our own servers do not need this, because they write a Service and its allocations in one transaction. A
+kube-apiserver on the same store records ports elsewhere, in a bitmap, and may leak addresses when it is killed. So
+every server checks at start, and soon after Services have changed.
 """
 
 from __future__ import annotations

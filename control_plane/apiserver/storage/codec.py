@@ -27,7 +27,7 @@ _HEAD_SIZE_BYTES = 512  # apiVersion and kind fit well before it
 
 
 class Undecodable(ValueError):
-    """The stored bytes are no object."""
+    """The stored bytes cannot be decoded as an object."""
 
 
 def encode(obj: Object) -> bytes:

@@ -1,9 +1,9 @@
-"""Forgetting old revisions: every interval the store is compacted to where it stood one interval before, so that
-lists can be continued and watches resumed for that long.
+"""Compacts the store. At every interval it is compacted to the revision of one interval ago, so that lists can be
+continued and watches resumed for that long.
 
-All apiservers of a store share the work as kube-apiserver's do (they may be mixed): whoever first moves the key
-`compact_rev_key` on from the version that it saw last compacts to the revision that it saw then; the others find
-the key moved, and only remember where things stand.
+The apiservers of a store share this work as kube-apiservers do, and the two may be mixed. The first to advance the
+key `compact_rev_key` from the version that it last saw compacts to the revision that it saw then. The others find
+that the key has changed, and only note the new state.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Horizon:
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """How often the key was written, and the store's revision, at the last look."""
+    """The version of the compaction key, and the store's revision, when they were last read."""
 
     version: int = 0
     revision: int = 0

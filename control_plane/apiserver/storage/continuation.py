@@ -61,7 +61,7 @@ def parse(token: str) -> Continuation:
 
 
 class ContinueExpired(StatusError):
-    """410, with a token that goes on without consistency."""
+    """The continue token has expired (410). The error carries a token that continues the list inconsistently."""
 
     def __init__(self, start: str) -> None:
         super().__init__(410, "Expired", _TOO_OLD)

@@ -1,4 +1,5 @@
-"""Where an object lies in the store: where kube-apiserver keeps it, so that either can take over the other's data.
+"""The key of each object in the store. The keys are kube-apiserver's, so that either server can take over the
+other's data.
 
     /registry/<resource>/<namespace>/<name>             built-in kinds; without a namespace where they have none
     /registry/<group>/<resource>/<namespace>/<name>     custom resources, and the kinds of `_GROUPED`

@@ -1,4 +1,5 @@
-"""How long the store takes, by operation and resource: `etcd_request_duration_seconds` and its kin."""
+"""Measures the store's latency by operation and resource: `etcd_request_duration_seconds` and the related
+metrics."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Objects in the store: read live, created, swapped and removed, each by one transaction.
 
-Every write compares the object's own key (absent, or at the revision that was read); `Also` adds what must
-hold and happen in the same transaction (a service's addresses). The store's client sees to it that a write whose
-answer was lost is applied once; it needs that first comparison for it on an etcd (`store.client.fence`).
+Every write compares the object's own key (absent, or at the revision that was read); `Also` adds what must hold and
+happen in the same transaction (a service's addresses). The store's client ensures that a write whose response was
+lost is applied only once. On etcd it needs that first comparison to do so (`store.client.fence`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""Subresources, one file each; which handler answers which request is this table."""
+"""The subresources, one file each, and the table that says which handler answers which request.
+
+pods              binding, eviction, log, tunnels (exec, attach, portforward)
+several kinds     part (status, approval, ephemeralcontainers, resize), scale, proxy
+namespaces        finalize
+service accounts  token
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`pods/binding`: the scheduler's word that a pod runs on a node. A pod is bound once."""
+"""`pods/binding`: assigns a pod to the node that the scheduler has chosen. A pod can be bound only once."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
 """`pods/eviction`: a deletion that a PodDisruptionBudget may refuse (policy/v1).
 
 The budget's status is the ledger: an eviction takes one of `disruptionsAllowed` and notes the pod in
-`disruptedPods`, by compare-and-swap, before the pod is deleted. What the disruption controller has not observed
-yet cannot be spent. A pod that goes without that, because it is pending or not ready, goes only in the version that
-was checked.
+`disruptedPods`, by compare-and-swap, before the pod is deleted. What the disruption controller has not observed yet
+cannot be spent. A pod that is evicted without using the budget, because it is pending or not ready, is deleted only
+at the resourceVersion that was checked.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`pods/log`: a container's log, handed on from the agent of the pod's node as it comes."""
+"""`pods/log`: streams a container's log from the agent of the pod's node."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Subresources that are a part of the object: status, approval, ephemeralcontainers, resize.
 
-They are read, replaced and patched like the object; what they may change is the strategy's to say, which knows
-the subresource by its name.
+They are read, replaced and patched like the object; the kind's strategy decides, by the subresource's name, what
+they may change.
 """
 
 from __future__ import annotations

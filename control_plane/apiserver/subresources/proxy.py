@@ -1,4 +1,5 @@
-"""pods/proxy, services/proxy and nodes/proxy: HTTP, and whatever it is upgraded to, to what runs in the cluster.
+"""pods/proxy, services/proxy and nodes/proxy: proxy HTTP requests, including upgraded ones, to backends in the
+cluster.
 
     /api/v1/namespaces/ns/pods/[scheme:]name[:port]/proxy/path       the pod's address; its first port, else 80
     /api/v1/namespaces/ns/services/[scheme:]name[:port]/proxy/path   a ready endpoint of the port, by name or number

@@ -1,8 +1,8 @@
 """pods/exec, pods/attach and pods/portforward: a tunnel from the client to the agent of the pod's node.
 
-Both verbs that a client may use for them mean the same, and a WebSocket can only begin with a GET: who may only
-`get` the subresource must not get in that way, so `create` is always asked for as well (as kube-apiserver does
-since 1.35). Admission is asked with the operation CONNECT and the options.
+GET and POST do the same here, and a WebSocket can only begin with a GET. A user who may only `get` the subresource
+must not get in that way, so `create` is always authorized as well (as kube-apiserver does since 1.35). Admission
+runs with the operation CONNECT and the options.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""The TracingConfiguration file: where spans go, and how many requests are traced that nobody asked to trace."""
+"""The TracingConfiguration file: where spans are sent, and the sampling rate for requests that do not ask for a
+trace.
+"""
 
 from __future__ import annotations
 

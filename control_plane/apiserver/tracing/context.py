@@ -1,6 +1,6 @@
-"""The present span of a request. Without tracing there is none, and every call here is one look at a variable.
+"""The current span of a request. Without tracing there is none, and every call here only reads one variable.
 
-A span is what the exporter makes of it; the rest of the server knows `child` and `outgoing` alone.
+The exporter defines what a span is. The rest of the server uses only `child` and `outgoing`.
 """
 
 from __future__ import annotations

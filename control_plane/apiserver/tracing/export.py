@@ -1,7 +1,7 @@
 """Spans of the server, made and sent by OpenTelemetry's SDK (`pip install balsa[tracing]`), in batches, by gRPC.
 
-A trace that the client has begun is gone on with for administrators and monitoring only: anybody else could make
-the server trace as much as they like. Their requests begin a trace of their own, sampled at the configured rate.
+A client's trace is continued only for administrators and monitoring, because anyone else could make the server
+trace without limit. Other requests begin a new trace, sampled at the configured rate.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""What somebody makes of each object of a cache, recreated only for those that have changed: for who looks at all
-objects whenever one of them changes."""
+"""Caches a value that is derived from each object of a resource, and recomputes it only for changed objects. It
+serves callers that go through all objects whenever one changes.
+"""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ class _PackedEntry(Entry):
 
 
 class Normal:
-    """How objects of one custom resource are shown today, whatever they were when they were written."""
+    """Normalizes the stored objects of one custom resource by its current definition."""
 
     __slots__ = ("normalize",)
 

@@ -1,9 +1,9 @@
 """Fills the caches: one consistent read of `/registry/`, then one watch from the revision after it.
 
-The first read is of some revisions ago, where the store still has them: so a server that was just started has a
-history, and clients whose watches a restart has ended go on where they were instead of listing all again.
+The first read is at a somewhat older revision, if the store still has it. So a server that has just started has a
+history, and clients whose watches a restart has ended can resume them without a relist.
 
-`revision` says how far *every* cache is, because all of them are fed by the same watch; a list that must be
+`revision` is the revision of *every* cache, because all of them are fed by the same watch; a list that must be
 consistent asks the store for its revision and waits here until the feed has it. When the store has compacted what
 the watch still needs, all is read again and the watchers are cut.
 """

@@ -1,4 +1,4 @@
-"""What selectors look at in an object, read from its JSON without decoding the rest."""
+"""Extracts the fields that selectors need from an object's JSON, without decoding the rest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How new a read must be: the store's current revision, asked once for all requests that wait for it.
+"""Fetches the store's current revision for consistent reads, with one request for all reads that are waiting.
 
 A linearizable read of no keys says the revision that the store had at some moment after it was sent. A request may
 share the answer of a read that was *sent* after the request arrived, never of one that was already under way.

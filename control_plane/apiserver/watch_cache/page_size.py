@@ -1,8 +1,8 @@
-"""How many objects a page of the first read holds. Pure.
+"""Chooses how many objects each page of the watch cache's initial list holds. Pure.
 
-The store counts objects, while time goes by bytes: a page of a thousand large definitions takes a busy machine
-longer than anybody waits for an answer, at each try again, and the server would never start. So the next page is as
-long as the last one's objects suggest, and after a page that did not come none is as long again.
+The store limits a page by objects, but its time depends on bytes. On a busy machine a page of a thousand large CRDs
+would time out at every attempt, and the server would never start. So each page is sized by the objects of the
+previous one, and after a timeout no page is that large again.
 """
 
 from __future__ import annotations

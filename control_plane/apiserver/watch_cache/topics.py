@@ -1,4 +1,4 @@
-"""Which watchers a change concerns, and which objects are on a node, both without asking each of them. Pure.
+"""Indexes that find the watchers that a change concerns, and the objects on a node, without a scan. Pure.
 
 A topic is an item, a prefix, everything, a node, or the values of some labels. It may be wider than a selection.
 """

@@ -1,12 +1,11 @@
-"""Who waits for the next change of one cache, and when they are woken.
+"""Keeps the watchers that wait for the next change of one cache, and decides when to wake them.
 
 A watcher waits for a topic: see `topics`. Other changes cost it nothing, and when it is woken it is told the
 position of the first change that concerns it.
 
-Waking a watcher costs a TLS record and a system call, however many events it gets. So a crowd that has just been
-served rests for a multiple of the time that serving it took, and then gets all that has happened meanwhile in one
-piece. Writes keep more than half of the CPU that way. A few watchers, and the first change after a quiet time,
-never wait.
+Waking a watcher costs a TLS record and a system call, however many events it gets. So after many watchers have been
+served, they wait for a multiple of the time that this took, and then get all new events in one batch. Writes keep
+more than half of the CPU that way. A few watchers, and the first change after a quiet time, never wait.
 """
 
 from __future__ import annotations

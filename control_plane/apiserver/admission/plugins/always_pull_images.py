@@ -1,4 +1,6 @@
-"""AlwaysPullImages (off by default): nobody uses an image that only another tenant may pull."""
+"""AlwaysPullImages (off by default): forces image pulls, so that no pod uses an image that only another tenant may
+pull.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""AppArmorProfiles: what pods say of AppArmor by annotation, as they did before there was a field, stands in the
-field too."""
+"""AppArmorProfiles: copies a pod's legacy AppArmor annotations into the field that has replaced them."""
 
 from __future__ import annotations
 

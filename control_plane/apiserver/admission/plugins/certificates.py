@@ -1,5 +1,5 @@
-"""CertificateApproval, CertificateSigning, ClusterTrustBundleAttest, CertificateSubjectRestriction: who may do what
-with a signer.
+"""CertificateApproval, CertificateSigning, ClusterTrustBundleAttest and CertificateSubjectRestriction: restrict who
+may use a signer, and for what.
 
 Being allowed to write the object is not enough: one must also be allowed the verb `approve`, `sign` or `attest` for
 the signer's name or its whole domain.

@@ -1,4 +1,4 @@
-"""DefaultStorageClass and DefaultIngressClass: what names no class gets the one that is marked as default.
+"""DefaultStorageClass and DefaultIngressClass: a claim or an Ingress that names no class gets the default class.
 
 When several are marked the newest wins, so that a new default takes over without a gap.
 """

@@ -1,7 +1,9 @@
-"""DeviceAdminAccess: devices in use by others are given only within a namespace that is labelled for it (KEP 5018).
+"""DeviceAdminAccess: allows admin access to devices that others use only in a namespace that is labelled for it
+(KEP 5018).
 
-Always in the chain; kube-apiserver has the same check in the strategies of claims and their templates. A spec does
-not change, so that only its creation is checked; of an allocation, only the write that first grants the access.
+It is always in the chain; kube-apiserver has the same check in the strategies of claims and their templates. A spec
+is immutable, so only its creation is checked. For an allocation, only the write that first grants the access is
+checked.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""ExtendedResourceToleration (off by default): who asks for a device tolerates the nodes kept for it."""
+"""ExtendedResourceToleration (off by default): a pod that requests an extended resource gets a toleration for the
+nodes that are reserved for it.
+"""
 
 from __future__ import annotations
 

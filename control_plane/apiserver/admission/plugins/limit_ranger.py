@@ -1,5 +1,4 @@
-"""LimitRanger: the LimitRanges of a namespace give defaults to containers, and bounds to what is asked
-for."""
+"""LimitRanger: applies the defaults of a namespace's LimitRanges to containers, and enforces their bounds."""
 
 from __future__ import annotations
 

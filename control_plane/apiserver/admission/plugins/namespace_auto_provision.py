@@ -1,4 +1,4 @@
-"""NamespaceAutoProvision (off by default): a namespace that is missing is made."""
+"""NamespaceAutoProvision (off by default): creates a request's namespace if it is missing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""NamespaceLifecycle: nothing is created in a namespace that is not there or is going; three never go."""
+"""NamespaceLifecycle: rejects new objects in a missing or terminating namespace, and protects three system
+namespaces from deletion.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""NodeDeclaredFeatureValidator: a change of a pod is refused if its node does not declare that it can follow
-(KEP-5328). The scheduler's plugin NodeDeclaredFeatures does the same for new pods."""
+"""NodeDeclaredFeatureValidator: a change of a pod is refused if its node does not declare the feature that the
+change needs (KEP-5328). The scheduler's plugin NodeDeclaredFeatures does the same for new pods.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""NodeRestriction: a kubelet changes its own node, its own pods, and nothing by which it could draw work to
-itself.
+"""NodeRestriction: a kubelet may change only its own node and its own pods, and nothing by which it could attract
+workloads.
 
-The Node authorizer has let the request through by its name; here the object is looked at. Labels below
-node-restriction.kubernetes.io belong to the administrator; of Kubernetes' own a kubelet sets a known few.
-`remote_node_restriction` has further rules for nodes on other machines.
+The Node authorizer has allowed the request by the object's name; this plugin checks the object itself. Labels below
+node-restriction.kubernetes.io belong to the administrator, and a kubelet may set only a known few of Kubernetes'
+own labels. `remote_node_restriction` has further rules for nodes on other machines.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """OwnerReferencesPermissionEnforcement (off by default).
 
-Who sets an owner decides when the object is deleted, so needs the right to delete it; who blocks the owner's
-deletion needs the right to update the owner's finalizers.
+Setting an owner decides when the object is deleted, so it needs the permission to delete the object. Blocking the
+owner's deletion needs the permission to update the owner's finalizers.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""PodSecurity: a namespace's labels say which pods it takes.
+"""PodSecurity: enforces the Pod Security Standards that a namespace's labels select.
 
-`pod-security.kubernetes.io/enforce` refuses, `warn` tells the user, `audit` notes; each has a level and a
-version. What makes pods (a Deployment, a Job) is only warned about: its pods will be refused. A namespace
-whose enforced level is raised is told which of its pods break it.
+`pod-security.kubernetes.io/enforce` rejects a pod, `warn` warns the user, and `audit` records the violation. Each
+has a level and a version. A workload such as a Deployment or a Job only gets a warning, and its pods are rejected
+later. Raising the enforced level of a namespace returns warnings about the existing pods that violate it.
 """
 
 from __future__ import annotations

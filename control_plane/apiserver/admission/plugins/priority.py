@@ -1,4 +1,4 @@
-"""Priority: turns a pod's priority class into its priority, and keeps default classes to one."""
+"""Priority: resolves a pod's PriorityClass to its priority, and allows only one default class."""
 
 from __future__ import annotations
 

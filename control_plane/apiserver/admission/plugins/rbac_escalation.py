@@ -1,4 +1,4 @@
-"""RBACEscalation: roles and bindings are written only by who holds what they give.
+"""RBACEscalation: a user may write a role or a binding only if they already hold the permissions that it grants.
 
 Always in the chain; kube-apiserver has the same check in the storage of these resources.
 """

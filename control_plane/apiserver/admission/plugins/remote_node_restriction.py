@@ -1,6 +1,6 @@
-"""What NodeRestriction also refuses to nodes on other machines, and to holders of bootstrap tokens.
+"""NodeRestriction's further rules for nodes on other machines, and for holders of bootstrap tokens.
 
-Such a node names only addresses of its own, leaves alone what the first machine has decided about it, and gets no
+Such a node may report only its own addresses, may not change what the first machine has set on it, and gets no
 certificate for a node that Balsa runs.
 """
 

@@ -1,10 +1,10 @@
 """ResourceQuota: a request is charged to every quota that it counts in before it goes on, or refused.
 
-The charge is a compare-and-swap on the quota's status in the store, so that two requests on two replicas
-never both get the last place. Within a replica the charges of a namespace queue up behind one lock instead of
-competing. When a swap loses the quota is read again, a bounded number of times. A request that is charged
-and then fails leaves the charge; the quota controller's recount corrects it, as it does deletions. What a claim's
-status reports has happened already, so it is charged even beyond the limit.
+The charge is a compare-and-swap on the quota's status in the store, so that two requests on two replicas never both
+take the last of the quota. Within a replica the charges of a namespace queue up behind one lock instead of
+competing. When a swap loses the quota is read again, a bounded number of times. A request that is charged and then
+fails leaves the charge; the quota controller's recount corrects it, as it does deletions. What a claim's status
+reports has happened already, so it is charged even beyond the limit.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""ServiceAccount: every pod runs as one, and has its token unless it says otherwise.
+"""ServiceAccount: gives every pod a service account, and mounts its token unless the pod opts out.
 
 The token comes as a projected volume `kube-api-access-<random>` with the token, the cluster's CA and the
 namespace, mounted where client libraries look for it.

@@ -1,4 +1,4 @@
-"""TaintNodesByCondition: a new node takes no pods until its controller has seen it ready."""
+"""TaintNodesByCondition: taints a new node, so that it gets no pods until the node controller has seen it ready."""
 
 from __future__ import annotations
 

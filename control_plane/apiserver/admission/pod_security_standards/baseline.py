@@ -1,4 +1,4 @@
-"""The checks of the level `baseline`: nothing that is known to give a pod power over its node."""
+"""The checks of the level `baseline`, which forbids the known ways for a pod to gain power over its node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which checks make up a level in a version, and what they find.
+"""Lists the checks that make up each level in each version, and runs them on a pod.
 
 A table says from which minor version on a check counts in which form, and which weaker check of the baseline
 it stands in for. Words and rules are those of k8s.io/pod-security-admission.

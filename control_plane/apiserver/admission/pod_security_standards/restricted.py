@@ -1,4 +1,5 @@
-"""The checks that the level `restricted` adds: a pod says that it gives up what it does not need."""
+"""The checks that the level `restricted` adds: a pod must explicitly give up the privileges that it does not
+need."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What every check needs: the containers of a pod, and the words in which findings name them."""
+"""Helpers that all checks share: they list a pod's containers, and word the violations."""
 
 from __future__ import annotations
 

@@ -2,8 +2,8 @@
 
 The expressions themselves are in `control_plane.cel.policies`.
 
-environment.py     the values of what expressions may speak of, for a request
-authorizer.py      `authorizer` among them: answers about what the user may do
+environment.py     the values of the CEL variables for one request
+authorizer.py      answers the checks that expressions make through the variable `authorizer`
 conditions.py      matchConditions, which webhooks have too
 configuration.py   policies and their bindings, compiled once per change
 matching.py        which requests a policy and a binding are about

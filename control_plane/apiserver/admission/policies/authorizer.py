@@ -1,8 +1,8 @@
-"""Answers to the questions that expressions ask of `authorizer`.
+"""Answers the authorization checks that CEL expressions make through `authorizer`.
 
-Expressions run to their end without waiting, so the authorizers must answer without waiting too: RBAC and the node
-authorizer do. One that has to ask over the network cannot be asked from here; its decision is an error, which
-`errored()` shows.
+Expressions are evaluated synchronously, so an authorizer must answer without awaiting, as RBAC and the Node
+authorizer do. One that needs the network cannot be used from here: its decision is an error, which `errored()`
+shows.
 """
 
 from __future__ import annotations

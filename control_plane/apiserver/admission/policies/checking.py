@@ -1,4 +1,4 @@
-"""Expressions that do not compile are refused when they are written, and not met in a denial later."""
+"""Rejects CEL expressions that do not compile when they are written, so that they do not cause denials later."""
 
 from __future__ import annotations
 

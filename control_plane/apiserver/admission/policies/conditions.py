@@ -1,4 +1,4 @@
-"""matchConditions by CEL, for policies and for webhooks."""
+"""Evaluates the CEL `matchConditions` of policies and webhooks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Policies and their bindings from the watch cache, compiled once per change; in the order of their names."""
+"""Reads policies and their bindings from the watch cache, in the order of their names, and compiles them once per
+change.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""What stands in the chain for policies and matchConditions until a cluster has any: they bring the CEL compiler,
-which costs every start a twentieth of its time and some memory."""
+"""Placeholders for policies and matchConditions, which import the real code when a cluster first has one. That code
+needs the CEL compiler, which would add a twentieth to every start, and some memory.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The values of what expressions of admission may speak of (names.py), for one request."""
+"""The values of the CEL variables (names.py) for one admission request."""
 
 from __future__ import annotations
 

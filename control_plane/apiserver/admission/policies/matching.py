@@ -1,5 +1,6 @@
-"""Which requests a policy is about, and a binding of it, with which parameters; and in which version it sees the
-object."""
+"""Decides which requests a policy and its bindings match, with which parameters, and in which version the policy
+sees the object.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +21,7 @@ Object = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
-    """The policy is to evaluate the request, as this binding says, with this parameter."""
+    """One evaluation of a policy for a request, with one binding and one parameter object."""
 
     binding: Binding
     view: View

@@ -1,7 +1,7 @@
-"""MutatingAdmissionPolicy: each mutation of each policy in turn, on what the last one left.
+"""MutatingAdmissionPolicy: applies the mutations of all policies in turn, each to the result of the previous one.
 
-Reinvocation is as with webhooks: what is changed makes the chain run once more, and then those policies that ask
-for it are evaluated again if something has changed since.
+Reinvocation works as with webhooks. A change makes the chain run once more, and the policies that ask for
+reinvocation are then evaluated again if the object has changed since their last run.
 """
 
 from __future__ import annotations

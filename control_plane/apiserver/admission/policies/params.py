@@ -1,4 +1,4 @@
-"""The objects that parametrise a policy: of its paramKind, chosen by the binding's paramRef."""
+"""Finds the parameter objects of a policy: those of its paramKind that the binding's paramRef selects."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ MAX_CONVERTED = 100  # parameters kept of one version
 
 
 class BadParams(Exception):
-    """The binding's parameters cannot be had; failurePolicy decides."""
+    """The binding's parameter objects cannot be found or used. The failurePolicy decides what follows."""
 
 
 async def collect(

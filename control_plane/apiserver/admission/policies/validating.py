@@ -1,4 +1,5 @@
-"""ValidatingAdmissionPolicy: validations that must all be true, with what a binding makes of one that is not.
+"""ValidatingAdmissionPolicy: all validations must be true, and the binding's actions say what happens if one is
+not.
 
 All policies are evaluated, so that every warning and audit annotation is given; the first denial is the answer.
 """

@@ -1,10 +1,12 @@
 """Admission webhooks: MutatingAdmissionWebhook and ValidatingAdmissionWebhook.
 
-configuration.py   what the configurations say, in the order in which it applies
-matching.py        whether a webhook is asked about a request, and in which version
-review.py          the AdmissionReview that is sent, and what an answer must be
-client.py          asking: pooled connections, by URL or by service
-asking.py          one call, from request to verdict
-mutating.py        one after the other, each on what the last one left
-validating.py      all at once
+configuration.py  the configured webhooks, in the order in which they apply
+matching.py       whether a webhook matches a request, and in which version
+review.py         the AdmissionReview that is sent, and the checks of the response
+client.py         the HTTP client: pooled connections, by URL or by Service
+asking.py         one call, from request to verdict
+mutating.py       calls mutating webhooks one after the other
+validating.py     calls validating webhooks in parallel
+errors.py         the error tree
+measuring.py      metrics
 """

@@ -1,4 +1,4 @@
-"""One call of a webhook, from the request to its verdict: what mutating and validating share."""
+"""Makes one call to a webhook and interprets the response, for both mutating and validating webhooks."""
 
 from __future__ import annotations
 

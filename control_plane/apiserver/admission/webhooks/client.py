@@ -1,4 +1,5 @@
-"""Asking a webhook: one POST over a pooled connection, at most so long and for an answer of at most such a size.
+"""The HTTP client for admission webhooks: one POST over a pooled connection, with a timeout and a limit on the
+response's size.
 
 One client per process; its sessions are made when first needed. The certificate of a service is for
 `name.namespace.svc`; which authority may have signed it is the configuration's caBundle alone, or the host's

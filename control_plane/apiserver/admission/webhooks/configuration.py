@@ -1,4 +1,6 @@
-"""Webhooks as they are configured: read from the watch cache, sorted by configuration, made once per change."""
+"""Reads the configured webhooks from the watch cache, sorted by their configuration, and parses them once per
+change.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """What can go wrong with a webhook.
 
     WebhookError
-    └── CallFailed     it could not be asked, or its answer is none: failurePolicy decides
+    └── CallFailed     the call failed, or the response is invalid: failurePolicy decides
 
 A refusal is no error of the webhook's: it becomes a StatusError (`denied`), whatever the failurePolicy.
 """

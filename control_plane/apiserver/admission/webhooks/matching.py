@@ -1,4 +1,4 @@
-"""Whether a webhook is asked about a request, and in which version it is shown the object."""
+"""Decides whether a webhook matches a request, and in which version it gets the object."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How long webhooks take, how often they refuse, and how often they cannot be asked."""
+"""Metrics of admission webhooks: their latency, their rejections and their failed calls."""
 
 from __future__ import annotations
 

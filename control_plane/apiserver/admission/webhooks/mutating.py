@@ -1,8 +1,8 @@
-"""MutatingAdmissionWebhook: every webhook in turn, each shown what the last one left.
+"""MutatingAdmissionWebhook: calls the webhooks in turn, each with the result of the previous one.
 
 When one changes the object, the whole chain of mutating plugins runs a second time (`request.reinvocation`); then
 those webhooks that ask for it are called again, if anything has changed since they were called: another webhook's
-change after theirs, or a plugin's in the second run. There is no third.
+change after theirs, or a plugin's in the second run. There is no third run.
 """
 
 from __future__ import annotations

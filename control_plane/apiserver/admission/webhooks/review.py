@@ -1,4 +1,4 @@
-"""The AdmissionReview: what a webhook is sent, and what its answer must be."""
+"""Builds the AdmissionReview that a webhook is sent, and validates its response."""
 
 from __future__ import annotations
 

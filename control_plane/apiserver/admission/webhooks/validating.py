@@ -1,4 +1,6 @@
-"""ValidatingAdmissionWebhook: all webhooks that match at once; the first one configured that refuses is heard."""
+"""ValidatingAdmissionWebhook: calls all matching webhooks in parallel. The first rejection in the configured order
+is returned.
+"""
 
 from __future__ import annotations
 

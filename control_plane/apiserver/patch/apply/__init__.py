@@ -1,6 +1,11 @@
 """Server-side apply: `apply` for an apply patch, `track_create` and `track` for other writes.
 
-Nothing here waits, but for conversions to other versions, which the caller makes (`Show`).
+This package awaits only conversions to other versions, which the caller provides (`Show`).
+
+an apply       manager runs it; declared checks the configuration; merge and prune make the new object
+other writes   tracking
+managedFields  owners, fields, trees, versions
+special cases  last_applied (kubectl's annotation), scale
 """
 
 from control_plane.apiserver.patch.apply.manager import apply

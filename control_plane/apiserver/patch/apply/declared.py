@@ -1,5 +1,6 @@
-"""What is wrong with an applied configuration before it is merged: fields that its schema does not declare, values
-of another type, and keys that are there twice. The words are those of structured-merge-diff."""
+"""Checks an applied configuration before it is merged, for undeclared fields, values of the wrong type and
+duplicate keys. The messages are those of structured-merge-diff.
+"""
 
 from __future__ import annotations
 

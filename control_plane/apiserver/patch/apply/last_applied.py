@@ -1,7 +1,7 @@
-"""From `kubectl apply` to `kubectl apply --server-side` without conflicts, and back.
+"""Lets users move from `kubectl apply` to `kubectl apply --server-side` without conflicts, and back.
 
-Client-side apply keeps its configuration in an annotation. What that names kubectl has applied before, so
-kubectl's own server-side apply may change it; and it keeps the annotation up to date, for whoever goes back.
+Client-side apply keeps its configuration in an annotation. kubectl has applied the fields in it before, so
+kubectl's server-side apply may change them. It also keeps the annotation up to date, for users who go back.
 """
 
 from __future__ import annotations

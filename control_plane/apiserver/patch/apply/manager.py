@@ -1,4 +1,4 @@
-"""Who manages which fields: server-side apply. (`tracking` keeps the books of all other writes.)
+"""Server-side apply and its field ownership. `tracking` records the ownership for all other writes.
 
 An applier owns exactly what its configuration says. Changing what another manager owns is a conflict unless
 forced, which takes it over; what an applier no longer mentions and nobody else owns is removed. What an object

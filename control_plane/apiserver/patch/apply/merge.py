@@ -1,4 +1,4 @@
-"""Merging an applied configuration into the live object, and taking out what nobody applies any more.
+"""Merges an applied configuration into the live object, and removes the fields that no manager applies any more.
 
 Nothing is changed in place.
 """

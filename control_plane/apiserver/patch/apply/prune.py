@@ -1,7 +1,8 @@
-"""What was applied and is not any more goes, if nobody owns it or, unless it is an item of a list, anything in it.
+"""Removes the fields that a manager no longer applies. A field stays if someone owns it or, unless it is a list
+item, anything inside it.
 
-That is decided in the version of the last configuration, and in each version that an owner used: what only
-they can name comes back.
+This is decided in the version of the last configuration, and in each version that an owner used, so that fields
+which only those versions can name are restored.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Server-side apply of a Scale: the replicas of the object it stands for have managers, and the Scale shows them as
 its own.
 
-The pure counterpart of kube-apiserver's ScaleHandler: whoever manages the replicas of the object manages those of
-the Scale; who applies them there manages them on the object, through the subresource `scale`.
+The pure counterpart of kube-apiserver's ScaleHandler: the manager of the object's replicas also manages those of
+the Scale, and a client that applies them to the Scale manages them on the object, through the subresource `scale`.
 """
 
 from __future__ import annotations

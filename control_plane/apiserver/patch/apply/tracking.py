@@ -1,4 +1,4 @@
-"""The bookkeeping of every write but apply: who created or changed which fields, and when.
+"""Updates managedFields for every write other than an apply: who created or changed which fields, and when.
 
 A new object's fields belong to its creator. Later a writer comes to own what it changes, the other managers
 lose it, and what is gone nobody owns. An object without managedFields (a client has reset them with an empty

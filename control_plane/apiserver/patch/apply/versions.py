@@ -1,8 +1,8 @@
-"""An object in the versions that its managers wrote it through.
+"""Converts an object to the API versions that its field managers used.
 
-What a manager owns is said in the words of the version that it used. A write is therefore compared, for each
-manager, in that manager's version. Conversion may take a call to a webhook, so it is asked for (`Show`) and only
-where versions differ; who wrote through a version that is gone owns nothing any more.
+A manager's fields are recorded as paths of the version that it used, so a write is compared in each manager's own
+version. Conversion may call a webhook, so the caller provides it (`Show`), and it is used only where versions
+differ. A manager whose version no longer exists owns nothing.
 """
 
 from __future__ import annotations

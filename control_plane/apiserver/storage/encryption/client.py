@@ -1,7 +1,7 @@
 """A store client that encrypts what it writes and decrypts what it reads, so that nobody else has to know.
 
-A value that no key reads is handed on as it is stored: whoever decodes it says that it is no object. `unreadable`
-counts them, and the server is not ready while there are any.
+A value that no key can decrypt is passed on as it is stored, and then fails to decode. `unreadable` counts them,
+and the server is not ready while there are any.
 """
 
 from __future__ import annotations

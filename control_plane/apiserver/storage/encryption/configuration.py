@@ -1,4 +1,4 @@
-"""The EncryptionConfiguration file: checked as kube-apiserver checks it, and what it comes to."""
+"""Parses the EncryptionConfiguration file, and validates it as kube-apiserver does."""
 
 from __future__ import annotations
 

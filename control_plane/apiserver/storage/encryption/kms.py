@@ -3,9 +3,9 @@
     value     EncryptedObject{data, keyID, seed as the service encrypted it, annotations}
     data      info (32 random bytes), nonce (12), ciphertext, tag; AES-GCM under HKDF-Expand(seed, info)
 
-The service is asked for its status every STATUS_S; when it names another key, there is a new seed, and what older
-ones have written is stale. Without an answer for SEED_TTL_S nothing is written any more. Seeds that have been
-decrypted are kept, so that reading asks the service once for each.
+The service's status is polled every STATUS_S. When it names another key, a new seed is made, and values that were
+written with older seeds are stale. Without an answer for SEED_TTL_S nothing is written any more. Seeds that have
+been decrypted are kept, so that reading asks the service once for each.
 """
 
 from __future__ import annotations

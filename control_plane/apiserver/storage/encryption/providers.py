@@ -1,4 +1,5 @@
-"""One key of one kind. Values have kube-apiserver's form: the prefix `k8s:enc:<kind>:v1:<name>:`, and then
+"""The encryption providers, each with one key. Values have kube-apiserver's form: the prefix
+`k8s:enc:<kind>:v1:<name>:`, and then
 
     aesgcm      nonce (12), ciphertext, tag (16); the path of the key is authenticated, so that a value that
                 somebody has copied to another key is refused
@@ -6,7 +7,8 @@
     secretbox   nonce (24), tag (16), ciphertext: XSalsa20 and Poly1305
     identity    the value as it is
 
-AES is of `cryptography`, which is there anyway; no OpenSSL has XSalsa20, so secretbox is of PyNaCl (libsodium).
+AES comes from `cryptography`, which is installed anyway. OpenSSL has no XSalsa20, so secretbox comes from PyNaCl
+(libsodium).
 """
 
 from __future__ import annotations

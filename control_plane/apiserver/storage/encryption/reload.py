@@ -1,5 +1,6 @@
-"""Encryption at rest as a whole: the file, the keys that it names or that a key management service has, and
-(`--encryption-provider-config-automatic-reload`) the same again when the file has changed."""
+"""Sets up encryption at rest from the configuration file, with its own keys or those of a KMS. With
+`--encryption-provider-config-automatic-reload` it does so again when the file changes.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Several keys for one resource: the first writes, all read; what another than the first has written is stale.
+"""Chooses among the keys of a resource: the first encrypts, and all decrypt. A value that another key has encrypted
+is stale.
 
-Which resource a value is of follows from its key. The first entry of the configuration that names the resource
-counts, and all entries that name it in the same words count together.
+A value's resource follows from its key in the store. The first entry of the configuration that matches the resource
+applies, together with all entries that spell the resource the same way.
 """
 
 from __future__ import annotations
