@@ -28,15 +28,19 @@ cidr, quantity, semver, format, sets, strings, optional types, two-variable comp
 which belongs to admission policies. Importing this package loads the compiler: import it where the first expression
 is met.
 
-    lexer.py  reader.py  parser.py      from text to a tree (ast.py); macros.py unfolds
-                                        calls that stand for more
-    checker.py  unification.py          types, and which functions are meant (checked.py);
-                                        literal_checks.py
-    compiler.py                         from the tree to closures: attributes.py, calls.py, folds.py;
-                                        depth.py has room for those that are nested deeply
-    values.py  operators.py             what values are, and what operators do with them
-    functions.py                        how functions are declared; library/ has them all
-    budget.py  call_costs.py            what running costs; estimates.py, call_estimates.py: at most
+    lexer.py  reader.py  parser.py  parse text into a tree (ast.py); macros.py expands macros, and literals.py reads
+                                    literals
+    checker.py  unification.py      infer types and resolve overloads (types.py, checked.py); literal_checks.py
+                                    checks literals
+    compiler.py                     compiles the tree to closures, with attributes.py, calls.py, folds.py and
+                                    frame.py; depth.py raises the recursion limit for deep ones
+    values.py  operators.py         the values at run time, and the operators on them
+    functions.py                    declares functions; library/ has them all, and formatting.py has `format`
+    budget.py  call_costs.py        count the cost at run time
+    estimates.py                    estimates the highest cost, with call_estimates.py and ranges.py
+    schemas.py  escaping.py         the types and field names of a structural schema
+    policies/  devices.py           the environments of admission policies and of device selectors
+    errors.py                       the error tree
 """
 
 from control_plane.cel.budget import PER_CALL_LIMIT, Budget

@@ -1,6 +1,6 @@
-"""The tree of an expression. `at` is the offset of the token that names the node: of a selection its dot, of a
-call its parenthesis, of an operator the operator. A node is itself only: two that look alike are not equal, so that
-what is known of a node can be kept beside the tree.
+"""The syntax tree of an expression. `at` is the offset of the token that names the node: the dot of a selection,
+the parenthesis of a call, or the operator. Nodes compare by identity, so that facts about a node can be kept in
+tables beside the tree.
 
 Macros are unfolded: `list.all(x, p)` is a Fold, `has(a.b)` a Select that tests, `a.?b` a call of `_?._`.
 """

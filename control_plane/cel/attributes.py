@@ -1,4 +1,4 @@
-"""Attributes: `a.b[c].?d`, a variable or a value with the way into it.
+"""Compiles attributes such as `a.b[c].?d`: a variable or a value, followed by field selections and indexes.
 
 After a step that is optional, or in what is an optional value, the result is optional: what is not there is
 optional.none() instead of an error. Each step costs one, if it leads somewhere, and the attribute one.

@@ -1,7 +1,7 @@
-"""What evaluations may cost. One unit is about one step of the evaluation, counted as Kubernetes counts it.
+"""The cost budget of evaluations. One unit is about one step, counted as Kubernetes counts it.
 
-What is one step there may be many here: adding two lists copies them. Such work is bounded by itself, far above
-what any expression needs.
+A single step in Kubernetes may be much work here: adding two lists copies them. Such work has a limit of its own,
+far above what any expression needs.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ OUT_OF_BUDGET = "validation failed due to running out of cost budget, no further
 
 
 class Budget:
-    """Counts down; shared by evaluations that must not cost more than so much together."""
+    """A cost budget that counts down. Evaluations that have a common limit share one."""
 
     __slots__ = ("labour_left", "left")
 

@@ -1,7 +1,7 @@
 """What a call may cost, and how large its result may be, from the sizes of its arguments: Kubernetes' estimates.
 
-They decide which rules a definition may have, so each is as Kubernetes has it, odd ones included. As in
-call_costs.py some go with the function's name and some with one overload.
+They decide which rules a CRD may have, so each matches Kubernetes, even where that is odd. As in call_costs.py some
+go with the function's name and some with one overload.
 """
 
 from __future__ import annotations

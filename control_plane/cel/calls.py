@@ -1,7 +1,7 @@
-"""Calls of functions and operators, as closures.
+"""Compiles calls of functions and operators to closures.
 
-A call that fails for an argument costs something all the same. Of two arguments both are computed and paid for
-before the first failure is the call's own; more are computed up to the failure.
+A call is charged even if an argument fails. With two arguments, both are evaluated and charged before the first
+failure is raised. With more, evaluation stops at the first failure.
 """
 
 from __future__ import annotations

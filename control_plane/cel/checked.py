@@ -1,4 +1,4 @@
-"""What the checker found out about a tree."""
+"""The results of type checking a syntax tree."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from control_plane.cel.types import Type
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """What a call means; of a method the target is the first argument."""
+    """A resolved call. For a method, the target is the first argument."""
 
     name: str
     arguments: tuple[Node, ...]

@@ -1,7 +1,7 @@
-"""Types of everything in a tree, and which functions its calls mean.
+"""The type checker: infers the type of every node, and resolves each call to its overloads.
 
-The rules are those of Kubernetes' checker, because what it accepts, and how it says what it does not, is what users
-know. What does not check gets the type ERROR, which fits everywhere: each mistake is told once.
+The rules are those of Kubernetes' checker, because users know what it accepts and how it words errors. An invalid
+node gets the type ERROR, which is compatible with everything, so that each mistake is reported once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""From a checked tree to closures.
+"""Compiles a type-checked tree to closures.
 
 A closure takes a Frame (the variables and the budget) and returns the value. Each charges what Kubernetes'
 interpreter charges for the same node, which is not one for everything:

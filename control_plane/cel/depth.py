@@ -1,4 +1,4 @@
-"""Room on the stack for expressions that are nested deeply."""
+"""Raises Python's recursion limit for deeply nested expressions."""
 
 from __future__ import annotations
 

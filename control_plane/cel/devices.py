@@ -1,4 +1,4 @@
-"""Selectors of devices: what their expressions see, and what may come out (resource.k8s.io, DRA).
+"""The CEL environment of device selectors: their variables and their result type (resource.k8s.io, DRA).
 
 `includes` asks an attribute for a value, whether it is a list or not (KEP 5491).
 """

@@ -1,4 +1,4 @@
-"""Names of properties as identifiers: what CEL cannot spell is spelled otherwise (`x-y` is `x__dash__y`)."""
+"""Escapes property names that are not valid CEL identifiers: `x-y` becomes `x__dash__y`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What an expression may cost at most, before it runs.
+"""Estimates the highest cost of an expression before it runs.
 
-Sizes come from what is written out, from the functions that make a value, and from the caller, who knows how large
-the variables may be: `size_at(path)` is asked for `("self", "items", "@items", "name")` and so on. Where nothing is
+Sizes come from literals, from the functions that make a value, and from the caller, who knows how large the
+variables may be: `size_at(path)` is asked for `("self", "items", "@items", "name")` and so on. Where nothing is
 known, nothing bounds the cost. Upper bounds matter; lower ones are kept because some functions need them.
 """
 

@@ -1,4 +1,4 @@
-"""Folds: macros that go through a list or a map, and names for values.
+"""Compiles folds: the macros that iterate over a list or a map, and those that bind a name to a value.
 
 Going through the accumulator's steps one by one would be slow, so each form of fold is a loop of its own, with the
 same result. What the steps would have cost is charged all the same:

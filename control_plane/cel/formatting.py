@@ -1,6 +1,7 @@
-"""`'%s has %d'.format([name, count])`: its clauses, what each takes, and how values look.
+"""Implements `'%s has %d'.format([name, count])`: the clauses, the types that each accepts, and how values are
+printed.
 
-A template and a list that are both written out are checked when the expression is compiled.
+If the template and the list are both literals, they are checked at compile time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What runs: code is a function of a frame."""
+"""The types of compiled code, which is a function of a frame: the variables and the budget of one evaluation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Code = Callable[[Frame], Any]
 
 @dataclass(frozen=True, slots=True)
 class Constant:
-    """What is known before anything runs; it costs nothing."""
+    """A value that is known at compile time, and costs nothing at run time."""
 
     value: Any
 

@@ -6,8 +6,8 @@
     @declare("function size(list(<A>)) -> int", "method size(list(<A>)) -> int")
     def size(items): return len(items)
 
-A method's target is its first argument. `<A>` stands for any type, the same each time. Of what is known when the
-expression is compiled the overload is chosen then, of what is dynamic when it runs.
+A method's target is its first argument. `<A>` stands for any type, the same each time. The overload is chosen at
+compile time if the types are known, and otherwise at run time.
 """
 
 from __future__ import annotations

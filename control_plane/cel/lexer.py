@@ -1,4 +1,5 @@
-"""Tokens of CEL. What is no token is told and left out, so that the parser can say more."""
+"""Splits CEL source into tokens. Invalid text is reported and skipped, so that the parser can find further
+errors."""
 
 from __future__ import annotations
 
@@ -37,7 +38,7 @@ Told = Callable[[int, str], None]
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """`kind` is op, end, name, escaped, or that of a literal; the words of the language are ops."""
+    """A token. `kind` is op, end, name, escaped, or the kind of a literal. Keywords are ops."""
 
     kind: str
     text: str

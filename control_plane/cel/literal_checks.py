@@ -1,7 +1,7 @@
-"""What can be said of literals once the types are known.
+"""Checks literals after type checking.
 
-The items of a list are of one type, and so are the keys and the values of a map; only what is formatted may be
-mixed. A duration, a timestamp, a pattern or a format that is written out has to be one.
+The items of a list must have one type, and so must the keys and the values of a map; only the arguments of `format`
+may be mixed. A literal duration, timestamp, pattern or format string must be valid.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is written out: numbers, strings and bytes, from their tokens."""
+"""Converts the tokens of number, string and bytes literals to values."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SURROGATES = range(0xD800, 0xE000)
 
 
 class BadLiteral(Exception):
-    """The message is the whole text for the user."""
+    """A literal is invalid. The message is the whole text for the user."""
 
 
 def value_of(token: Token, sign: str = "") -> Any:

@@ -1,7 +1,7 @@
-"""Macros: calls that stand for something longer.
+"""Expands macros, which are calls that stand for a longer expression.
 
-Each is unfolded as Kubernetes does it, since that decides what the checker says, and what is charged. Whatever is
-added stands at the call's own place.
+Each is expanded as in Kubernetes, because that decides the checker's messages and the cost. The added nodes get the
+source position of the call.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""From text to a tree; macros are unfolded on the way (macros.py)."""
+"""Parses CEL source into a syntax tree, and expands macros on the way (macros.py)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From this many to that many: estimates of costs and sizes. What is not known has no upper bound but MAX."""
+"""Ranges of integers, for estimates of costs and sizes. An unknown value has the upper bound MAX."""
 
 from __future__ import annotations
 

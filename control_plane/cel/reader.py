@@ -1,7 +1,7 @@
-"""Tokens one after the other, and what is said when another one was expected.
+"""The parser's token reader, with its error messages and error recovery.
 
-One token too many or too few is passed over. After anything else that is wrong, reading goes on where the construct
-may have ended, so that what follows is looked at as well. The words are those that users of Kubernetes know.
+A single extra or missing token is tolerated. After any other error, reading resumes where the construct may have
+ended, so that the rest is checked too. The messages are those of Kubernetes.
 """
 
 from __future__ import annotations

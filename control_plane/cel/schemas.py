@@ -1,7 +1,8 @@
-"""A structural schema for CEL: the types of its fields, and values as expressions see them.
+"""Maps a structural schema to CEL types, and its values to CEL values.
 
-Formats make strings timestamps, durations and bytes; lists that are sets or maps compare and add as such. An
-int-or-string has no fixed type. Fields whose names no identifier can stand for cannot be seen.
+A string with a format becomes a timestamp, a duration or bytes. Lists of the types set and map compare and
+concatenate as such. An int-or-string has no fixed type. A field whose name cannot be escaped to an identifier is
+not accessible.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Types of expressions. DYN is compatible with everything: what it holds shows when it runs.
+"""The static types of expressions. DYN is compatible with every type, and is checked at run time.
 
-Objects are alike by name only, so each has one of its own. Variables stand for types that are not known yet;
-unification.py finds out what they are.
+Object types are compared by name only, so each needs a unique name. Type variables stand for types that are not
+known yet; unification.py resolves them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ Fields = Callable[[], Mapping[str, "Type"]]
 
 @dataclass(frozen=True, slots=True)
 class Type:
-    """`parameters` are the element type of a list, key and value types of a map, what an optional holds."""
+    """A CEL type. `parameters` are the element type of a list, the key and value types of a map, or the type inside
+    an optional.
+    """
 
     name: str
     parameters: tuple[Type, ...] = ()

@@ -1,4 +1,4 @@
-"""Which types go together, and what variables of types stand for.
+"""Type unification: decides which types are compatible, and binds type variables.
 
 A variable is bound to the first type that it meets, and to a more general one when it meets that later. An attempt
 that fails leaves no trace.

@@ -1,4 +1,6 @@
-"""What values are. JSON's own are Python's (bool, int, float, str, None, list, dict); the others are here."""
+"""CEL's values at run time. JSON's types are Python's own (bool, int, float, str, None, list, dict), and the others
+are defined here.
+"""
 
 from __future__ import annotations
 
@@ -89,7 +91,7 @@ class Timestamp:
 
 @dataclass(frozen=True, slots=True)
 class Optional:
-    """`present` tells optional.of(null) from optional.none()."""
+    """An optional value. `present` distinguishes optional.of(null) from optional.none()."""
 
     value: Any = None
     present: bool = True
@@ -99,7 +101,7 @@ NONE = Optional(None, False)
 
 
 class Lazy:
-    """A variable's value that is computed when an expression first uses it. A failure stays one."""
+    """A variable's value that is computed when an expression first uses it. A failure is cached too."""
 
     __slots__ = ("_compute", "_failure", "_value")
 

@@ -1,4 +1,9 @@
-"""The functions of Kubernetes' CEL environment."""
+"""The functions of Kubernetes' CEL environment.
+
+standard CEL  standard, operators, conversions, times
+extensions    strings, lists, sets, optionals
+Kubernetes    regex, urls, network with addresses, quantities, semver, formats
+"""
 
 from control_plane.cel.functions import Library
 from control_plane.cel.library import (

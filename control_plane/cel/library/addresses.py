@@ -1,4 +1,4 @@
-"""Texts as IP addresses and prefixes, and why some are none, in the words of Go's net/netip."""
+"""Parses IP addresses and prefixes, with the error messages of Go's net/netip."""
 
 from __future__ import annotations
 

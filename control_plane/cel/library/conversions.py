@@ -1,4 +1,4 @@
-"""Between types: int(), uint(), double(), string(), bytes(), bool(), duration(), timestamp()."""
+"""The type conversions: int(), uint(), double(), string(), bytes(), bool(), duration(), timestamp()."""
 
 from __future__ import annotations
 

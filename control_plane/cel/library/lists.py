@@ -1,4 +1,4 @@
-"""Kubernetes' lists: isSorted, sum, min, max, indexOf, lastIndexOf; and those of CEL's lists extension."""
+"""Kubernetes' list functions: isSorted, sum, min, max, indexOf, lastIndexOf; and those of CEL's lists extension."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kubernetes' IP addresses and CIDRs."""
+"""Kubernetes' CEL functions for IP addresses and CIDRs."""
 
 from __future__ import annotations
 

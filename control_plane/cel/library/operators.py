@@ -1,5 +1,6 @@
-"""Which types operators go with. What they do with values is in cel/operators.py; `&&`, `||`, `?:` and indexing,
-which may leave something out, are the compiler's."""
+"""Declares the types that operators accept. cel/operators.py implements them, except `&&`, `||`, `?:` and indexing,
+which may skip an operand and so belong to the compiler.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Values that may be absent."""
+"""The CEL functions for optional values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kubernetes' quantities."""
+"""Kubernetes' CEL functions for resource quantities."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Patterns: Kubernetes' find and findAll, and `matches`. They are Go's, in linear time."""
+"""The functions for regular expressions: `matches`, and Kubernetes' find and findAll. They use Go's syntax, and run
+in linear time.
+"""
 
 from __future__ import annotations
 

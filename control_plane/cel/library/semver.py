@@ -1,4 +1,4 @@
-"""Kubernetes' semantic versions."""
+"""Kubernetes' CEL functions for semantic versions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sizes, and the basics of strings."""
+"""CEL's standard functions for sizes and strings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parts of timestamps and durations."""
+"""The CEL functions that return parts of timestamps and durations."""
 
 from __future__ import annotations
 

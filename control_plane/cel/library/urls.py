@@ -1,4 +1,4 @@
-"""Kubernetes' URLs, as Go's net/url parses those of requests."""
+"""Kubernetes' CEL functions for URLs, which are parsed as Go's net/url parses request URLs."""
 
 from __future__ import annotations
 

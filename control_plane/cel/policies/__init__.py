@@ -1,7 +1,7 @@
 """The expressions of admission policies and match conditions, apart from any request.
 
-names.py           what they may speak of
-authorizer.py      `authorizer` among it: may the user do something else?
+names.py           the variables that they may use
+authorizer.py      the variable `authorizer`, which checks the user's permissions
 expressions.py     one expression: compiled once, evaluated within a budget
 type_checking.py   a policy's expressions against the types that it is about
 """

@@ -1,6 +1,6 @@
 """`authorizer` in CEL: `authorizer.group('apps').resource('deployments').check('create').allowed()`.
 
-Who answers is given with the value: an `Asker`, which speaks for one user.
+The value carries an `Asker`, which makes the checks for one user.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ PACKAGE = "kubernetes.authorization"
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """May the user do this? The fields are a SubjectAccessReview's."""
+    """An authorization check. The fields are those of a SubjectAccessReview."""
 
     verb: str
     group: str = ""
@@ -63,7 +63,7 @@ class ResourceCheck:
 
 
 class AuthorizerValue(dict[str, Any]):
-    """A dict for the sake of its one field, `authorizer.requestResource`."""
+    """The value of `authorizer`. It is a dict because it has one field, `authorizer.requestResource`."""
 
     def __init__(self, asker: Asker, request_resource: Question) -> None:
         super().__init__(requestResource=ResourceCheck(asker, request_resource))

@@ -1,4 +1,4 @@
-"""What expressions of admission may speak of, by type; the API server says what that is for one request.
+"""The variables of admission expressions and their types. The API server provides their values for each request.
 
 | name                         | what                                                                        |
 |------------------------------|-----------------------------------------------------------------------------|

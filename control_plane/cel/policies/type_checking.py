@@ -1,4 +1,4 @@
-"""A validating policy's expressions against the types that it is about: what is written into its status.
+"""Type-checks a validating policy's expressions against the kinds that it matches, for the warnings in its status.
 
 A policy is admitted with `object` of any type. Here each type that its rules name is put in that place, and what
 then does not compile (a misspelled field, a number compared with a string) is a warning, not an error: the schema
