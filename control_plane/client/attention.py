@@ -1,10 +1,9 @@
-"""How long this process has been looking: the clock by which others' deadlines are checked.
+"""A clock that counts only the time in which this process was able to observe others, for checking their deadlines.
 
-Who was frozen (a stopped process, a laptop that slept, a machine too busy to run it) has seen nothing meanwhile,
-and wakes up to a clock that has moved on and to a world that it does not know yet. So silence of others is measured
-in `awake_s`, which leaves such pauses out, as it does the time in which this process does not hold its lease. And
-before `unsure_s` has come down to 0 no deadline counts as missed: what happened meanwhile is still
-on its way.
+A process that was frozen (stopped, on a sleeping laptop, or on an overloaded machine) has missed what happened
+meanwhile, and wakes up with a later clock and a stale view. So the silence of others is measured in `awake_s`,
+which leaves out such pauses, and the time in which this process does not hold its lease. Until `unsure_s` has
+fallen to 0, no deadline counts as missed, because the missed events may still be on their way.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Which change woke whoever writes now: what the server's journal tells of a change beside its author.
+"""Tracks which change caused a controller's write, so that the server's journal can record the cause beside the
+author.
 
-An informer names the object's resourceVersion while it tells its handlers (`waking`). A key that a handler adds
-to a work queue keeps it, and who takes the key works because of it: what it writes says so in a header."""
+While an informer calls its handlers, it publishes the object's resourceVersion (`waking`). A key that a handler
+adds to a work queue keeps that version, and the worker that takes the key sends it in a header of its writes.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The API client: one method per verb, dicts in and out, errors as the server named them.
 
-Raises `StatusError` when the server said no and `ConnectionFailed` when it did not answer. What is sent
-again by itself is decided in `retry`. Every call has a time limit. One client (and its connection pool)
+Raises `StatusError` when the server rejects a request, and `ConnectionFailed` when it does not respond. `retry`
+decides which requests are retried automatically. Every call has a time limit. One client (and its connection pool)
 serves a whole process; `named` gives a part of it a user agent and field manager of its own.
 """
 

@@ -1,4 +1,4 @@
-"""Time as the client's cores see it: injected, so that tests and the simulation can turn it themselves."""
+"""The clock interface. It is injected, so that tests and the simulation can control time."""
 
 from __future__ import annotations
 

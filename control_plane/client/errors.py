@@ -4,7 +4,7 @@ StatusError (control_plane.api.errors)   the server answered, and said no
 ClientError
 ├── ConnectionFailed                     no answer: the request may or may not have been carried out
 │   ├── NotSent                          no server ever saw the request: safe to send again, whatever it was
-│   └── NotLeading                       a write of who does not hold its lease: decide again when it does
+│   └── NotLeading                       the writer does not hold its lease: decide again when it does
 ├── ShutDown                             the queue was shut down; the worker ends
 └── LeadershipLost                       another holds the lease: stop working now
 """

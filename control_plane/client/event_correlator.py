@@ -1,4 +1,5 @@
-"""What becomes of an event before it is written: client-go's EventCorrelator. Pure; time is an argument.
+"""Combines and rate-limits events before they are written, as client-go's EventCorrelator does. Pure; time is an
+argument.
 
 same object, type, reason, message        counted up: one Event, `count` and `lastTimestamp` patched
 more than 10 messages in 10 minutes       folded into one, "(combined from similar events): …"

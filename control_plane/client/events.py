@@ -1,11 +1,11 @@
-"""Events: what a user reads in `kubectl describe` about what the loops did and why.
+"""Records Events, which tell users in `kubectl describe` what the controllers did and why.
 
-`event` never waits and never fails: it correlates (see `event_correlator`), queues and returns. Writers
-take from bounded queues, one per share of the objects, so that what concerns one object is written in
-order. While their component is busy (its client has many requests under way, which matter more, or it says
-so itself) they hold back, but only for a moment, and not when their queue is half full. When it is full the
-event is dropped and counted. A server that does not answer is tried again for a while; one that says no is
-not. `close` writes what is queued, within a limit.
+`event` never waits and never fails: it correlates the event (see `event_correlator`), queues it and returns. The
+objects are sharded over bounded queues, each with a writer, so that the events of one object are written in order.
+The writers pause briefly while their component is busy, that is, while its client has many requests in flight,
+which matter more, or while it reports so itself. They do not pause once their queue is half full. When it is full,
+the event is dropped and counted. A write that gets no response is retried for a while, and a rejected one is not.
+`close` writes what is queued, within a limit.
 """
 
 from __future__ import annotations

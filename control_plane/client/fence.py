@@ -1,7 +1,7 @@
-"""Nothing is written by who may not write any more.
+"""Blocks the writes of a process that is no longer the leader.
 
-A process that was frozen while another took its lease over wakes up in the middle of what it was doing. Each of its
-writes is asked for leave at the moment it is sent; one without is refused here, and never reaches a server.
+A process that was frozen while another took over its lease wakes up in the middle of its work. So each write is
+checked at the moment when it is sent. If the process may no longer write, it fails here and never reaches a server.
 """
 
 from __future__ import annotations

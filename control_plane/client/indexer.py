@@ -1,7 +1,6 @@
-"""The informer's store: objects by namespace and name, and by whatever else was asked to be looked up fast.
-Pure.
+"""The informer's store: objects by namespace and name, and by any further indexes that callers add. Pure.
 
-Objects are shared by all readers and never changed: who wants to change one copies it first.
+Objects are shared by all readers, so a caller must copy one before changing it.
 """
 
 from __future__ import annotations

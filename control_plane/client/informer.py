@@ -1,4 +1,5 @@
-"""A local copy of one kind's objects, kept true by list and watch, and told to whoever asks.
+"""An informer keeps a local copy of one kind's objects up to date by list and watch, and notifies its handlers of
+changes.
 
 Contract:
 - After `wait_synced` the store holds everything that existed at some moment after `start`, and every

@@ -1,4 +1,5 @@
-"""How far the informers of this process have come, as a metric: who has written something can see when it is known.
+"""A metric with the resourceVersion that each informer has reached, so that a writer can see when its change has
+arrived.
 
 balsa_informer_resource_version{resource="pods",field_selector="spec.nodeName=node-1",…} 4711
 """

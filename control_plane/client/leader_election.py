@@ -1,8 +1,8 @@
-"""One active process of several, by a Lease: client-go's algorithm (tools/leaderelection), record for record.
+"""Leader election by a Lease, with the algorithm and the record of client-go (tools/leaderelection).
 
 A candidate never compares another machine's clock with its own: it takes the lease over once it has looked at an
-unchanged record for its duration. Time in which it could not look (it was frozen itself, or the API was away) is no
-silence of the holder.
+unchanged record for its duration. Time in which the candidate was frozen, or could not reach the API, does not
+count.
 
 The holder renews every `renew_period_s`, which is `retry_period_s` unless it is given. When it could not for
 `renew_deadline_s`, which is shorter than the duration, `may_write` says so: the holder's writes stop (`fence`)

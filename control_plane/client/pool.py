@@ -1,4 +1,4 @@
-"""Connections to one server, and requests over them.
+"""A pool of connections to one server, and the requests over them.
 
 A request takes an idle connection, the last used first, so that no more are open than are needed at once. When
 there is none it waits for whichever comes first: one that another request gives back, or one that is opened
@@ -6,9 +6,9 @@ meanwhile. Only a few are opened at a time: a handshake costs as much as several
 before a hundred of them are done. Those that a burst leaves behind are closed: each holds 100 KiB at both ends.
 
 Several servers may accept on one address, and one of them be frozen: its connections stay open and say nothing. So
-when a request has had no answer for DOUBT_S, only connections are used that were heard of since it was sent; new
-ones are made by servers that live. Where answers do come, but late, that time grows: new connections would only
-add to the server's load.
+when a request has had no answer for DOUBT_S, the pool uses only connections that have received something since
+then, and new ones, which only live servers accept. Where answers do come, but late, that time grows: new
+connections would only add to the server's load.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The work queues of this process, under client-go's names (`workqueue_*`)."""
+"""The metrics of this process's work queues, under client-go's names (`workqueue_*`)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""How far the reconciles of this process have come, as a metric. One that began before an informer learnt of a
-change may still write what it had planned; whoever must not be surprised by that waits until it has ended.
+"""A metric that counts the reconciles that have begun and ended. A reconcile that began before an informer saw a
+change may still write what it had planned, so an observer can use the metric to wait for its end.
 
 balsa_reconciles{state="begun"} 120      they are numbered as they begin
 balsa_reconciles{state="ended"} 117      all up to this number have ended

@@ -1,8 +1,8 @@
-"""Client certificates that are renewed while the process runs.
+"""Reloads client certificates that are renewed while the process runs.
 
-Who renews them writes the kubeconfig file again; here it is looked at from time to time and its certificate
-loaded into the TLS context that the client uses. Connections made from then on present it; those that exist
-live on: a server checks a certificate when a connection begins.
+A renewal rewrites the kubeconfig file. This module polls the file, and loads its certificate into the client's TLS
+context. New connections present the new certificate. Existing ones stay valid, because a server checks the
+certificate when a connection begins.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The requests of this process to API servers, under client-go's names."""
+"""The metrics of this process's requests to API servers, under client-go's names."""
 
 from __future__ import annotations
 

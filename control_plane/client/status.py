@@ -1,7 +1,7 @@
-"""From a response that says no to the StatusError that it stands for.
+"""Converts an error response to a StatusError.
 
-A server answers with a Status object; a proxy, or a server too broken to do so, with anything. Then the
-reason is made up from the HTTP code, as client-go does (NewGenericServerResponse).
+An API server responds with a Status object, but a proxy or a broken server may send anything. Then the reason is
+derived from the HTTP code, as client-go does (NewGenericServerResponse).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How requests reach a server: one small interface, of which the client knows nothing more.
+"""The transport interface, through which the client sends all its requests.
 
 `HttpTransport` is the real one: HTTP/1.1 over TLS, through a `Pool` of slim connections. Tests and the simulation
 put an in-memory API behind the same interface. Errors are ConnectionFailed and NotSent only; an HTTP status is an

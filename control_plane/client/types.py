@@ -1,4 +1,4 @@
-"""The few shapes that cross the client's surface. Objects of the API are plain dicts, as JSON has them."""
+"""The few types in the client's interface. API objects are plain dicts, as decoded from JSON."""
 
 from __future__ import annotations
 

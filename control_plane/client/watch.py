@@ -1,4 +1,4 @@
-"""Watching without gaps: one logical stream over as many connections as it takes.
+"""A watch without gaps: one logical stream over as many connections as it takes.
 
 The position is the resourceVersion of the last event seen, bookmarks included; a stream that ends (servers
 end each after some minutes) or breaks is opened again from there. So no event is lost or seen twice. What

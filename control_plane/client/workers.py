@@ -1,10 +1,10 @@
 """The loop of every controller: take a key, reconcile it, and decide from the outcome when it comes back.
 
-The reconciler gets a key, never an event; it reads its informers and acts idempotently. It returns None
-when the world is as it should be, or the seconds after which to look again. An exception brings the key
-back with backoff. Conflicts and broken connections are everyday life and logged quietly; what else a server
-refuses (a quota is used up, a service account is missing yet) is a line, once; anything else is a bug, and
-logged with its traceback.
+The reconciler gets a key, never an event; it reads its informers and acts idempotently. It returns None when the
+world is as it should be, or the seconds after which to look again. An exception brings the key back with backoff.
+Conflicts and broken connections are routine, and are logged quietly. Any other rejection by the server (a quota is
+used up, a service account does not exist yet) is logged once, as one line. Anything else is a bug, and is logged
+with its traceback.
 
 A paced key rests after each reconcile, for a multiple of the time that it took. A reconcile reads all of an owner's
 pods, so without the rest, n pods that start would cost n reconciles of n pods each. It also makes a loop write less

@@ -1,5 +1,6 @@
-"""The words of an upgrade: what a request offers, and which of it is chosen. The client's order decides, as in
-Kubernetes' own servers."""
+"""Negotiates the protocol of an upgrade from those that the request offers. The client's order decides, as in
+Kubernetes' own servers.
+"""
 
 from __future__ import annotations
 

@@ -5,8 +5,8 @@
                  └───either resets────────────────────────────────> gone
 
 Flow control: what was consumed is given back to the peer by WINDOW_UPDATE, but its window is not a bound for what
-we send, because the peers of this protocol (Kubernetes' Go clients) never open it: the transport's own flow
-control does it. Who reads slowly therefore slows the whole connection.
+we send, because the peers of this protocol (Kubernetes' Go clients) never open it: the transport's own flow control
+does it. A slow reader therefore slows the whole connection.
 """
 
 from __future__ import annotations
