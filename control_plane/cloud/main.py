@@ -1,4 +1,4 @@
-"""`balsa cloud-controller-manager`: gives the cluster what a cloud would, from this machine."""
+"""`balsa cloud-controller-manager`: runs the cloud controllers, with this machine as the cloud."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""cloud-node: tells a new Node what the cloud knows of its machine, and lets pods onto it.
+"""cloud-node: initializes a new Node with what the cloud knows of its instance, so that pods can be scheduled on
+it.
 
-After k8s.io/cloud-provider/controllers/node. A kubelet that expects this registers with the taint `uninitialized`,
-which goes when all is told. A node of ours that has come without the taint is told the same, once, as far as
-nobody else has: what it is labelled already stays.
+It follows k8s.io/cloud-provider/controllers/node. A kubelet that expects this registers with the taint
+`uninitialized`, which is removed afterwards. One of our own nodes that has registered without the taint is
+initialized once too, but keeps the labels that it already has.
 """
 
 from __future__ import annotations

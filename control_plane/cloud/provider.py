@@ -1,10 +1,10 @@
-"""What a cloud does for a cluster, after k8s.io/cloud-provider's `cloudprovider.Interface`.
+"""The interface of a cloud provider, after k8s.io/cloud-provider's `cloudprovider.Interface`.
 
 CloudError        why it cannot be done now; the user reads it in an event, and it is tried again
 └ NotYet          it is under way, and to be asked for again at that time
 
-A cloud has the parts that it offers; the controllers of the others do not run. Zones come with the instances, as
-with upstream's `InstancesV2`.
+A cloud implements only the parts that it offers, and the controllers of the other parts do not run. Zones come with
+the instances, as with upstream's `InstancesV2`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""route: leads each node's range of pod addresses to the node, and says in its status whether that has worked.
+"""route: keeps a route from each node's pod CIDR to the node, and reports the result in the node's status.
 
-After k8s.io/cloud-provider/controllers/route. A route to a range that no node has any more goes, but not at once:
-nodes may make their own before they have registered.
+It follows k8s.io/cloud-provider/controllers/route. A route to a CIDR that no node has is deleted, but only after a
+delay, because a node may add its own route before it has registered.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""service: a load balancer for each Service of that type, and none for the others.
+"""service: keeps a load balancer for each Service of type LoadBalancer, and none for other Services.
 
 After k8s.io/cloud-provider/controllers/service. A finalizer keeps the Service until its load balancer is gone.
 Services with a `loadBalancerClass` are left to whoever serves that class.

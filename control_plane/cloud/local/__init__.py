@@ -1,8 +1,11 @@
-"""The cloud that is this machine.
+"""The local cloud provider, which simulates a cloud on this machine.
 
-state.py            what its user has done to it: instances that are gone, faults; a file that `balsa cloud` writes
-instances.py        a machine for each node that `balsa up` starts
-load_balancers.py   addresses of the loopback interface
-tree_copy.py        the copy of a volume's directory, for clones
-routes.py           between the nodes' ranges of pod addresses, in the cluster's own network
+state.py           stopped and deleted instances and injected faults, in a file that `balsa cloud` writes
+instances.py       an instance for each node that `balsa up` starts
+load_balancers.py  addresses of the loopback interface
+routes.py          routes between the nodes' pod CIDRs, in the cluster's own network
+disks.py           disks, which are directories
+disk_driver.py     the CSI driver of those disks
+mounts.py          mounts a disk at a pod's volume
+tree_copy.py       copies a volume's directory, for clones
 """

@@ -1,9 +1,9 @@
 """The storage driver `disk.balsa.dev`: the disks of this machine's cloud, by CSI.
 
-    controller    one socket, for who makes, attaches and grows volumes
+    controller    one socket, for the controllers that provision, attach and resize volumes
     node          one socket for each node, which registers there as any driver does
 
-It starts with the first volume that somebody wants of it.
+It is started when the first volume is requested from it.
 """
 
 from __future__ import annotations
@@ -196,7 +196,7 @@ class DiskDriver:
 
 
 class _Node:
-    """The driver as one node has it."""
+    """The driver's node service for one node."""
 
     def __init__(self, disks: Disks, name: str) -> None:
         self._disks = disks

@@ -1,4 +1,4 @@
-"""The disks of this machine's cloud: directories that one node at a time may use, whichever that is.
+"""The disks of the local cloud. Each is a directory that any node may use, but only one node at a time.
 
     DIRECTORY/<id>/disk.json    size, and the node that it is attached to
     DIRECTORY/<id>/data/        what pods see

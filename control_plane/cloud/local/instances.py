@@ -1,4 +1,5 @@
-"""The machines of this cloud: one for each node that `balsa up` starts, which names it in its `providerID`.
+"""The instances of the local cloud: one for each node that `balsa up` starts. The node names it in its
+`providerID`.
 
 Zones exist for trying out what depends on them: `--zones=a,b` puts every second node into each.
 """

@@ -4,9 +4,9 @@ The range is the cluster's alone, so that clusters side by side do not meet. An 
 because it is in the service's status. This module only gives out addresses and ports: the node agents listen there
 (node/proxy), as they do for node ports.
 
-Ports below 1024 are root's on most machines, and some are taken by a server that listens on every address. Such a
-port is served 10,000 further up, until a later look finds it free. Whether it can be had is tried at the range's
-first address, which no service gets: there, only a server on every address is in the way.
+Ports below 1024 need root on most machines, and some ports are taken by a server that listens on every address.
+Such a port is served at its number plus 10,000, until a later check finds it free. The check uses the range's first
+address, which no Service gets, so only a server on every address can conflict there.
 """
 
 from __future__ import annotations

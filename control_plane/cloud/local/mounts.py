@@ -1,4 +1,4 @@
-"""Showing a disk in the directory of a pod's volume.
+"""Bind-mounts a disk at the directory of a pod's volume.
 
 This process has a mount namespace of its own, so that nothing appears among the machine's mounts; the node's agent
 fetches the mount from there.

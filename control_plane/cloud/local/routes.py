@@ -1,7 +1,8 @@
 """The routes of the cluster's own network, in the namespace that connects the nodes.
 
-Each node makes its own when it starts; here they are watched over, and cleared away when a node is gone. A socket
-for rtnetlink(7) is opened there once: it belongs to that namespace for ever, wherever it is used from.
+Each node adds its own route when it starts. This module maintains them, and removes the route of a node that is
+gone. A socket for rtnetlink(7) is opened there once: it belongs to that namespace for ever, wherever it is used
+from.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""What the user of this cloud has done to it, in a file: `balsa cloud` writes it, the cloud-controller-manager and
-the launcher read it.
+"""The state of the local cloud that the user has set, kept in a file. `balsa cloud` writes it, and the
+cloud-controller-manager and the launcher read it.
 
 Without the file all instances run and nothing fails. An instance that is neither stopped nor deleted runs.
 """

@@ -1,7 +1,7 @@
 """Volumes of a cloud: what upstream's external-provisioner, -attacher and -resizer do beside a driver.
 
 plan.py          the objects, pure
-driver.py        asks the driver, by CSI; the first question starts it
+driver.py        calls the CSI driver, and starts it at the first call
 provisioner.py   makes, grows and deletes volumes
 local_clones.py  copies volumes of the class standard, which has no driver
 attacher.py      attaches them to nodes

@@ -1,4 +1,6 @@
-"""The controller's side of a storage driver that runs in this process. The first question starts it."""
+"""The client for the controller service of a CSI driver that runs in this process. The first call starts the
+driver.
+"""
 
 from __future__ import annotations
 

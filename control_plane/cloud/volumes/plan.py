@@ -1,5 +1,6 @@
-"""What a driver's volumes are in the API, as upstream's external-provisioner, -attacher and -resizer write them.
-Pure."""
+"""Builds the API objects of a driver's volumes, as upstream's external-provisioner, -attacher and -resizer write
+them. Pure.
+"""
 
 from __future__ import annotations
 

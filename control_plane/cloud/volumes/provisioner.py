@@ -1,4 +1,4 @@
-"""volume: makes volumes for claims, lets them grow, and deletes them when nobody claims them any more.
+"""volume: provisions volumes for claims, resizes them, and deletes them when they are no longer claimed.
 
 After upstream's external-provisioner and external-resizer. A key with a namespace is a claim's, one without a
 volume's.
