@@ -1,5 +1,6 @@
-"""Making many objects at once, gently: one, then two, then four …, so that a namespace without quota costs one
-refused request and not five hundred."""
+"""Creates many objects in slow-start batches (one, then two, then four …), so that a namespace without quota costs
+one rejected request and not five hundred.
+"""
 
 from __future__ import annotations
 

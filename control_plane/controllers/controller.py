@@ -1,4 +1,4 @@
-"""The thin half of a control loop: informers feed a keyed queue, workers reconcile keys.
+"""The base class of controllers: informers feed a keyed queue, and workers reconcile the keys.
 
 A controller is one class with a `name`, the informers it asks for in `__init__`, and `reconcile(key)`. It keeps no
 state that a restart would miss, except to spare itself work. Level-triggered: `reconcile` reads what is there and

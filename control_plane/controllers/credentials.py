@@ -1,4 +1,4 @@
-"""Each loop writes as a service account of its own, with its own role and nothing more.
+"""Gives each controller its own service account, so that it writes with no more than its own role.
 
 As kube-controller-manager with `--use-service-account-credentials`: the account `kube-system/<name>` is made
 when it is missing, a token is asked for it, and asked for again before it runs out. Reads that all loops share

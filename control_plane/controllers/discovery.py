@@ -1,4 +1,6 @@
-"""What the apiserver serves now, for the loops that deal with kinds which they do not know in advance."""
+"""Discovers the resources that the apiserver serves, for controllers that handle kinds which they do not know in
+advance.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """disruption: how many more pods of a PodDisruptionBudget may be evicted now.
 
 The eviction subresource takes one from `status.disruptionsAllowed` and notes the pod in `status.disruptedPods`;
-this loop counts again whenever a pod, its owner or the budget changes. While it cannot count, nothing may go.
+this loop counts again whenever a pod, its owner or the budget changes. If it cannot count, it allows no eviction.
 
 A key that begins with `pod:` is that of a pod with the condition DisruptionTarget. If the pod is still there after
 two minutes, whoever meant to delete it has given up, and the condition is taken back.

@@ -1,4 +1,4 @@
-"""Deleting a pod for a reason that its owner can read afterwards: the condition DisruptionTarget."""
+"""Deletes a pod after setting its condition DisruptionTarget, from which its owner can read the reason."""
 
 from __future__ import annotations
 

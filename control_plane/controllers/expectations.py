@@ -1,4 +1,4 @@
-"""What a controller has done that its informer does not show yet.
+"""Tracks the writes of a controller that its informer does not show yet.
 
 A controller that reads its cache just after a write would see too few (or too many) pods, or a status in which
 what it has counted does not stand yet (KEP-5647), and act twice. It remembers the resourceVersion of what it wrote

@@ -1,4 +1,4 @@
-"""Kubernetes' short names for content: FNV hashes of 32 bit, written in letters that make no words."""
+"""Kubernetes' short content hashes for names: 32-bit FNV, encoded in an alphabet that cannot spell words."""
 
 from __future__ import annotations
 

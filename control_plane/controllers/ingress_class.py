@@ -2,8 +2,8 @@
 started when it is first needed: for an Ingress of this class, or for the Gateway API. Until then it takes no
 memory.
 
-A class that users have changed stays as they want it, but for the annotation of `--ingress-nginx`; one
-that they have deleted comes back with the next start.
+Users' changes to the class are kept, except to the annotation of `--ingress-nginx`. A deleted class is created
+again at the next start.
 """
 
 from __future__ import annotations

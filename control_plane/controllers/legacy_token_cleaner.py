@@ -1,8 +1,9 @@
-"""legacy-serviceaccount-token-cleaner: tokens in Secrets that Kubernetes before 1.24 made for each service account.
+"""legacy-serviceaccount-token-cleaner: cleans up the token Secrets that Kubernetes before 1.24 generated for each
+service account.
 
-Those that nobody has used for long are marked invalid, and deleted when nobody has missed them for as long again.
-Secrets that somebody made for an account stay, and so do those that a pod mounts. How long is
---legacy-service-account-token-clean-up-period; it counts from when the apiserver began to note uses.
+A token that has not been used for the clean-up period is marked invalid, and is deleted after the same period
+again. Secrets that a user created stay, and so do those that a pod mounts. The period is
+--legacy-service-account-token-clean-up-period, and counts from when the apiserver began to record uses.
 """
 
 from __future__ import annotations

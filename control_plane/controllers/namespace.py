@@ -1,8 +1,8 @@
-"""namespace: a namespace that is being deleted is emptied, then let go.
+"""namespace: deletes the contents of a terminating namespace, and then lets the namespace be removed.
 
-Everything in it is deleted, kind by kind, the pods before all else; while anything is left its conditions say what,
-and what holds it. When nothing is left the finalizer `kubernetes` is removed through the finalize subresource, and
-with it the namespace. It stays as long as an aggregated API does not answer, which may hold some of its objects.
+Its objects are deleted kind by kind, pods first. While any remain, the namespace's conditions say which, and what
+blocks them. When none remain, the finalizer `kubernetes` is removed through the finalize subresource, which removes
+the namespace. It stays while an aggregated API is unavailable, because that may hold some of its objects.
 """
 
 from __future__ import annotations

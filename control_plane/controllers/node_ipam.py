@@ -1,7 +1,8 @@
-"""nodeipam: gives every node without one a range of pod addresses out of the cluster's.
+"""nodeipam: allocates a pod CIDR from the cluster's range to every node that has none.
 
-Only with `--allocate-node-cidrs`: Balsa's own node agents bring their range along. What is taken is what nodes
-have; a range is free again when its node has gone. No node gets addresses of the services' range.
+It runs only with `--allocate-node-cidrs`, since Balsa's own node agents bring their own range. The ranges in use
+are read from the nodes, so a range is free again when its node is deleted. No node gets addresses of the service
+range.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """node-lifecycle: a node whose agent has fallen silent becomes Unknown, and its pods unready; conditions become
 taints, which the scheduler and the taint-eviction loop act on.
 
-Silence is measured in the time that this process was looking (`client/attention`) since a heartbeat (Lease or
-status) was last seen to change: neither clocks of other machines matter, nor how long this one was frozen. Before
-an agent is called silent its Lease is read from the API itself: the watch may be what is silent. The NoExecute
-taint, which moves pods away, comes as fast as the node's zone allows (`node_zones`); everything else at once.
+Silence is measured from the last observed change of a heartbeat (Lease or status), on a clock that leaves out
+pauses of this process (`client/attention`). So neither the clocks of other machines nor a freeze of this one
+matter. Before an agent is called silent its Lease is read from the API itself: the watch may be what is silent. The
+NoExecute taint, which moves pods away, comes as fast as the node's zone allows (`node_zones`); everything else at
+once.
 """
 
 from __future__ import annotations

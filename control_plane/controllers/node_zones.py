@@ -1,4 +1,4 @@
-"""Zones of nodes, and how fast pods may be moved away from the dead ones of each. Pure.
+"""Tracks the health of each zone, and limits the rate at which pods are evicted from its failed nodes. Pure.
 
     Normal               --node-eviction-rate nodes a second
     PartialDisruption    many are not ready at once: rather the network than the nodes.

@@ -1,4 +1,4 @@
-"""How many replicas the controllers of some pods ask for: what a disruption budget's shares refer to.
+"""Finds how many replicas the controllers of some pods want, which a disruption budget's percentages refer to.
 
 The built-in workloads are read from informers. Any other controller is asked through its `scale` subresource.
 """

@@ -1,4 +1,5 @@
-"""Which objects are an owner's: its selector says what it may have, the controller reference what it has.
+"""Adopts and releases the objects of an owner. Its selector says which it may have, and their controller references
+say which it has.
 
 `plan` is kube-controller-manager's ControllerRefManager: what is controlled by another is left alone; what is ours
 and matches is kept, what is ours and does not is released; an orphan that matches is adopted, unless it or we are

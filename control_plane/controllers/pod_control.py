@@ -1,7 +1,8 @@
-"""Making and taking away an owner's pods, alike for every kind that has some.
+"""Creates and deletes an owner's pods, for every workload kind.
 
-Each write is remembered until the informer shows it (`Expectations`) and leaves an event on the owner. A pod that
-is gone already is no failure to delete; that a namespace is going is none to create, nor worth an event.
+Each write is remembered until the informer shows it (`Expectations`), and records an event on the owner. Deleting a
+pod that is already gone is not a failure. Neither is a create that fails because the namespace is terminating, and
+it records no event.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""What controllers ask of pods: are they active, ready, available; which to delete first; how to make one."""
+"""Pod helpers for controllers: whether a pod is active, ready or available, which to delete first, and how to build
+one.
+"""
 
 from __future__ import annotations
 

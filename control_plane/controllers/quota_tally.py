@@ -1,4 +1,4 @@
-"""What the objects of one kind use of one quota, kept up to date at the cost of those that change. Pure."""
+"""Keeps the quota usage of one kind's objects up to date, by recounting only the objects that change. Pure."""
 
 from __future__ import annotations
 

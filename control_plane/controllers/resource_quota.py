@@ -2,9 +2,9 @@
 
 Admission charges a quota before it lets an object through, and never gives back. This loop counts the objects and
 corrects the status; of the kinds that it watches, it counts only the changes again (`quota_tally`). An object that
-has been charged may not be visible yet: a quota is counted once it has been left alone for a moment, or, where
-something is created all the time, now and then all the same (the swap on the quota's resourceVersion then still
-fails against a newer charge). What a deletion or an update frees is given back at once, and no more than that.
+has been charged may not be visible yet: so a quota is recounted once it has had no charge for a moment, or
+periodically if charges never stop (the swap on the quota's resourceVersion then still fails against a newer
+charge). What a deletion or an update frees is given back at once, and no more than that.
 
 A kind is watched from when a quota first names it; of most kinds, the metadata are enough. A watch that no other
 loop shares ends when no quota names its kind any more, or the kind is no longer served.

@@ -1,5 +1,6 @@
-"""service-cidrs: a ServiceCIDR is ready once it is protected, and goes only when no Service has an address of it
-left that no other ServiceCIDR covers."""
+"""service-cidrs: marks a ServiceCIDR ready once it has its finalizer. The finalizer is removed only when no Service
+has an address that this ServiceCIDR alone covers.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""serviceaccount: every namespace that is not ending has the account `default`."""
+"""serviceaccount: creates the account `default` in every namespace that is not terminating."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""serviceaccount-token: fills Secrets of type kubernetes.io/service-account-token that somebody makes for an
-account, and deletes them with it. Such a token has no end; it is good as long as its Secret holds it."""
+"""serviceaccount-token: fills in the Secrets of type kubernetes.io/service-account-token that users create for an
+account, and deletes them with the account. Such a token never expires, and is valid as long as its Secret holds it.
+"""
 
 from __future__ import annotations
 

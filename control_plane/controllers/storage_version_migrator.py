@@ -2,9 +2,9 @@
 now: in the newest version, encrypted with the newest key.
 
 A StorageVersionMigration names the resource. Each object gets a patch that changes nothing, with its uid and
-resourceVersion: who has changed it meanwhile has written it again already. What was done is not noted, since doing
-it again does no harm. A definition of custom resources shows the migration in its condition StorageMigrating, and
-afterwards lists only its storage version as stored, so that the old version can be removed.
+resourceVersion: an object that has changed meanwhile has been rewritten already. Progress is not recorded, since
+repeating the work does no harm. A definition of custom resources shows the migration in its condition
+StorageMigrating, and afterwards lists only its storage version as stored, so that the old version can be removed.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """taint-eviction: deletes pods from nodes with NoExecute taints that they do not tolerate, or no longer do.
 
-How long a taint is tolerated counts from when it was added, so that a restart of the loop gives nobody more
-time; where the taint does not say, from when this loop saw it first; for a pod that came to the node later, from
-then. Of a pod's tolerations, the first that matches decides. A taint that goes, or a toleration that comes, calls
-the eviction off, since the pod is looked at again when it is due. Then the node is read from the API itself: what
-was missed while this process or its watch was frozen costs no pod its place.
+How long a taint is tolerated counts from when it was added, so that a restart of the loop gives nobody more time;
+where the taint does not say, from when this loop saw it first; for a pod that came to the node later, from then. Of
+a pod's tolerations, the first that matches decides. A taint that goes, or a toleration that comes, calls the
+eviction off, since the pod is looked at again when it is due. The node is then read from the API itself, so that no
+pod is evicted because this process or its watch was frozen.
 """
 
 from __future__ import annotations

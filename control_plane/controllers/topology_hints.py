@@ -1,9 +1,9 @@
-"""Hints of an EndpointSlice: for clients of which zones or nodes an endpoint is meant. Pure.
+"""Computes the topology hints of an EndpointSlice, which say for which zones or nodes an endpoint is meant. Pure.
 
 `trafficDistribution` prefers an endpoint's own zone, or node. The annotation `service.kubernetes.io/topology-mode:
-Auto` gives each zone as many endpoints as it has processors of the cluster (KEP-2433): its own first, then some
-from zones that have more than their share. No zone's endpoints may have to serve more than OVERLOAD beyond that
-share; when they would, or when not every node says where it is and how large, there are no hints at all.
+Auto` gives each zone a share of the endpoints in proportion to its CPUs (KEP-2433): its own first, then some from
+zones that have more than their share. No zone's endpoints may have to serve more than OVERLOAD beyond that share;
+when they would, or when not every node says where it is and how large, there are no hints at all.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""When the change happened that a service's endpoints now follow: the annotation by which the time to program the
-network is measured (the network programming latency SLI). It tells what was newly seen since the last look: who
-restarts knows nothing, and says when the service was made.
+"""Computes the time of the change that triggered an update of a Service's endpoints, for the annotation behind the
+network programming latency SLI. It considers what is new since the last reconcile. After a restart nothing is
+known, so it gives the Service's creation time.
 """
 
 from __future__ import annotations

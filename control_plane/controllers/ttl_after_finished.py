@@ -1,4 +1,4 @@
-"""ttl-after-finished: deletes a Job some time after it has ended, if it says so."""
+"""ttl-after-finished: deletes a finished Job once its `ttlSecondsAfterFinished` has passed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""csrapproving: a node agent may have a client certificate if whoever asks for it may ask for one.
+"""csrapproving: approves a node agent's request for a client certificate if the requester is authorized to make it.
 
 That is asked of the API as a SubjectAccessReview in the requester's name: `selfnodeclient` for a node that renews
 its own, `nodeclient` for a new node with a bootstrap token.

@@ -1,6 +1,7 @@
-"""csrcleaner: requests are deleted an hour after their end, a day after they were made or approved if
-nothing has followed, and when their certificate has run out. The request for a pod's certificate goes after
-15 minutes, since its node has kept the answer by then."""
+"""csrcleaner: deletes a CertificateSigningRequest an hour after it has finished, a day after it was created or
+approved if nothing has followed, or when its certificate has expired. A PodCertificateRequest is deleted after 15
+minutes, because its node has saved the result by then.
+"""
 
 from __future__ import annotations
 

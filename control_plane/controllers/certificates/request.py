@@ -1,4 +1,4 @@
-"""What a CertificateSigningRequest asks for, and whether its signer may give it.
+"""Parses a CertificateSigningRequest, and checks whether its signer may issue the requested certificate.
 
 The rules are those of Kubernetes' built-in signers: what a node agent's certificates must look like, and which
 usages a client's may have.

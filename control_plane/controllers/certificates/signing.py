@@ -1,4 +1,4 @@
-"""From an approved request to its certificate: how long it lives, for what it is good."""
+"""Issues the certificate for an approved request, with its lifetime and its usages."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """cronjob: makes a Job at every time of a schedule.
 
 schedule.py   cron expressions and when they fire next (pure)
-plan.py       which run is due, what of the past to forget (pure)
+plan.py       which run is due, and which finished Jobs to delete (pure)
 loop.py       carries the plan out
 """
 

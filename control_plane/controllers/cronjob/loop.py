@@ -1,4 +1,4 @@
-"""The cron job loop: each job looks at the clock again when its next run is due."""
+"""The CronJob controller. Each CronJob is reconciled again when its next run is due."""
 
 from __future__ import annotations
 

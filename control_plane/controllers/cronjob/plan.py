@@ -1,7 +1,7 @@
 """Which run of a cron job is due, and what becomes of its jobs.
 
-The run of a moment has a name that follows from that moment, so that it cannot be made twice. Runs that were missed
-(the loop was down, the job suspended) are not made up for: only the latest is started, if its deadline allows.
+A Job's name is derived from its scheduled time, so that it cannot be created twice. Runs that were missed (the loop
+was down, the job suspended) are not made up for: only the latest is started, if its deadline allows.
 """
 
 from __future__ import annotations

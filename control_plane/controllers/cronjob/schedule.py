@@ -1,9 +1,9 @@
 """Cron expressions as kube-controller-manager reads them, and the moments at which they fire.
 
-Five fields (minute, hour, day of month, month, day of week) of lists, ranges, steps and names; `@hourly` and its
-kin; `@every 1h30m`; `TZ=` or `CRON_TZ=` in front. When both day fields are restricted a day matches either, else it
-must match both. Times are seconds since the epoch. A local time that a change of clocks leaves out does not fire on
-that day; one that it repeats fires twice.
+Five fields (minute, hour, day of month, month, day of week) of lists, ranges, steps and names; descriptors such as
+`@hourly`; `@every 1h30m`; `TZ=` or `CRON_TZ=` in front. When both day fields are restricted a day matches either,
+else it must match both. Times are seconds since the epoch. A local time that a change of clocks leaves out does not
+fire on that day; one that it repeats fires twice.
 """
 
 from __future__ import annotations

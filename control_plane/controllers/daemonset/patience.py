@@ -1,5 +1,6 @@
-"""A daemon that a node does not take fails at once, again and again: it is recreated after a second, then after
-twice the time, fifteen minutes at most. Kept in memory: a restarted loop begins with the shortest backoff."""
+"""The backoff for daemon pods that a node keeps rejecting. A failed pod is recreated after a second, and the delay
+doubles up to fifteen minutes. It is kept in memory, so a restarted controller begins with the shortest delay.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a daemon set says of itself."""
+"""Computes the status of a DaemonSet."""
 
 from __future__ import annotations
 

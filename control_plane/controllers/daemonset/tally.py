@@ -1,4 +1,5 @@
-"""Which nodes a daemon set has to look at, so that the event of one pod does not cost all nodes. Pure.
+"""Tracks which nodes a DaemonSet's reconcile must examine, so that one pod's event does not cost a pass over all
+nodes. Pure.
 
 A node is quiet if only an event or its turn in a rollout can change what it needs. Quiet nodes are merely counted.
 All others are open, and are looked at in every reconcile.

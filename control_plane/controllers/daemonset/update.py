@@ -1,6 +1,7 @@
-"""Which pods of an old revision are replaced: at most maxUnavailable nodes at a time are without a pod that is
-available; with maxSurge the new pod comes before the old one goes. What does not work is replaced at once, and
-counts as unavailable."""
+"""Chooses the pods of an old revision to replace. At most maxUnavailable nodes at a time have no available pod.
+With maxSurge, the new pod is created before the old one is deleted. A broken pod is replaced at once, and counts as
+unavailable.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The rollback that an annotation asks for, as clients of extensions/v1beta1 did. kubectl patches the template."""
+"""Carries out the rollback that an annotation asks for, which clients of extensions/v1beta1 used. kubectl patches
+the template instead.
+"""
 
 from __future__ import annotations
 

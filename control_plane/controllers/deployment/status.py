@@ -1,4 +1,4 @@
-"""What a deployment says of itself: counts, and the conditions Available, Progressing and ReplicaFailure."""
+"""Computes the status of a Deployment: counts, and the conditions Available, Progressing and ReplicaFailure."""
 
 from __future__ import annotations
 

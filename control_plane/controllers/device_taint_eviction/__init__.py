@@ -1,6 +1,6 @@
 """device-taint-eviction: deletes pods from devices that are tainted.
 
-plan.py   who must go and when, what a rule says of it (pure)
+plan.py   which pods to evict and when, and the status of a DeviceTaintRule (pure)
 loop.py   informers, keys, writes
 """
 

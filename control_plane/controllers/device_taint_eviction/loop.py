@@ -1,5 +1,5 @@
-"""device-taint-eviction: deletes pods that use a device with a NoExecute taint which their claim does not
-tolerate, or no longer does. The taint is the driver's or a DeviceTaintRule's, whose condition says how far it is.
+"""device-taint-eviction: deletes pods that use a device with a NoExecute taint which their claim does not tolerate,
+or no longer does. The taint is the driver's or a DeviceTaintRule's, whose condition reports the progress.
 
 Keys are pods (`namespace/name`) and rules (`name`).
 """

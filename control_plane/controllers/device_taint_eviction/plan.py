@@ -1,4 +1,4 @@
-"""Who must leave a device and when, and what a DeviceTaintRule says of it. Pure.
+"""Decides which pods to evict from tainted devices and when, and computes the status of a DeviceTaintRule. Pure.
 
 A taint comes from a slice or from a rule (`Source`); both count alike. A rule's condition EvictionInProgress says
 how many pods it still has to evict; of a rule without effect, how many it would evict.

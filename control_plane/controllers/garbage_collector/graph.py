@@ -3,8 +3,8 @@
 An owner that no informer has shown yet is a `virtual` node: it may exist (its kind's informer lags, or it was named
 by mistake), so it is looked up in the API before anything is concluded from its absence.
 
-A reference is taken at its word: one whose kind, name or namespace is not that of the object with its uid names
-somebody who does not exist, and holds nobody.
+An owner reference must match in full. If its kind, name or namespace differs from that of the object with its uid,
+it refers to an owner that does not exist, and does not keep the dependent alive.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""The thin half: monitors for every kind, two kinds of work, and a look at the live object before each deletion."""
+"""The garbage collector's loop. It watches every kind, deletes or orphans dependents, and reads the live object
+before each deletion.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """How long the next pod waits after failures: ten seconds, doubled with each failure since the last success, ten
 minutes at most. Pure.
 
-Failures are remembered, since a pod that was evicted or deleted soon shows nothing any more. A restarted loop
-begins with what pods still show.
+Failures are remembered, because an evicted or deleted pod soon disappears. A restarted controller begins with the
+failures of the pods that still exist.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Counting without loss.
+"""Counts each finished pod of a Job exactly once.
 
 A pod carries a finalizer, so it cannot vanish before it is counted. A finished pod's uid is first written into
 `status.uncountedTerminatedPods`, then its finalizer goes, and only when that is seen the uid becomes a number in

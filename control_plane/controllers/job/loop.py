@@ -1,4 +1,4 @@
-"""The job loop: counts what has ended, lets it go, makes what is missing."""
+"""The Job controller: counts finished pods, removes their finalizers, and creates the missing pods."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """backoffLimitPerIndex: each index of a job has failures, and a limit of them, of its own.
 
-How often an index has failed is written on its pods: a replacement carries the number of its predecessor and one
-more. So the predecessor is kept, by its finalizer, until the replacement is there.
+How often an index has failed is written on its pods: a replacement carries its predecessor's count plus one. So the
+predecessor is kept, by its finalizer, until the replacement is there.
 """
 
 from __future__ import annotations

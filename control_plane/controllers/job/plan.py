@@ -1,4 +1,4 @@
-"""What a job needs next: which pods to make and delete, how long to wait, whether it is over."""
+"""Plans the next step of a Job: which pods to create and delete, how long to wait, and whether it has finished."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a job says of itself: its numbers, its conditions, and how its end is announced before it comes."""
+"""Computes the status of a Job: its counts and its conditions, including those that announce its end in advance."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How fast the wanted number of replicas may be approached.
+"""Limits how fast an autoscaler approaches the desired number of replicas.
 
 Stabilisation looks back: up only to the lowest, down only to the highest recommendation of the window. Policies say
 how many replicas may come or go within a period. Both need history, which is kept in memory: after a restart the

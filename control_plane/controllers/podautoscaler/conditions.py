@@ -1,4 +1,4 @@
-"""What an autoscaler says of itself: conditions in the order in which they were first set."""
+"""The conditions in an autoscaler's status, kept in the order in which they were first set."""
 
 from __future__ import annotations
 

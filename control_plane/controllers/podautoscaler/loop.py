@@ -1,4 +1,4 @@
-"""The autoscaler loop: looks at each target every 15 seconds, not when something changes."""
+"""The HorizontalPodAutoscaler controller. It reconciles each target every 15 seconds, and not on changes."""
 
 from __future__ import annotations
 

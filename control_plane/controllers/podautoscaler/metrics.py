@@ -1,4 +1,6 @@
-"""One metric of an autoscaler's spec: what it proposes, and how it is shown in the status."""
+"""Evaluates one metric of an autoscaler's spec: the number of replicas that it proposes, and its entry in the
+status.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From measurements and a target to a number of replicas.
+"""Computes the desired number of replicas from the measurements and a target.
 
 The number is the one at which the target would be met: ceil(ratio * pods), with ratio = measured / wanted. A ratio
 close to 1 changes nothing. Pods without a usable measurement count as idle when more replicas would be made, and as

@@ -1,7 +1,7 @@
 """What was measured, and which pods' measurements count.
 
-Pods that are starting use CPU which says nothing of the load, pods without measurement are unknown: both are set
-aside first, and then assumed to be such that they can only soften the decision (kube-controller-manager's replica
+The CPU use of a starting pod says nothing about the load, and that of a pod without a measurement is unknown. Both
+are left out at first, and are then given values that can only dampen the scaling (kube-controller-manager's replica
 calculator).
 """
 

@@ -1,4 +1,4 @@
-"""resourceclaim: makes the claims that pods' templates ask for, and gives claims back when nobody uses them.
+"""resourceclaim: creates the ResourceClaims that pods request by template, and deallocates claims that no pod uses.
 
 plan.py   what a pod needs, what becomes of a claim (pure)
 loop.py   informers, keys, writes

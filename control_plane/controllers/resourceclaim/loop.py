@@ -1,4 +1,4 @@
-"""The shell: pods' keys begin with `pods/`, claims' with `claims/`."""
+"""The ResourceClaim controller. The keys of pods begin with `pods/`, and those of claims with `claims/`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What a pod needs of claims, and what becomes of a claim. Pure.
+"""Decides which ResourceClaims to create for a pod, and when to deallocate or delete a claim. Pure.
 
-A generated claim's name follows from the pod and the entry, so that two makers make one claim. A claim is used by
+A generated claim's name follows from the pod and the entry, so that it cannot be created twice. A claim is used by
 the pods in `reservedFor` that still run or will; once there is none left, its devices are given back, and a
 generated one whose pod has ended is deleted.
 """

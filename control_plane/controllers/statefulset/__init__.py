@@ -1,4 +1,4 @@
-"""statefulset: pods with names, order and storage of their own.
+"""statefulset: runs pods that have stable names, an order, and storage of their own.
 
 identity.py   ordinals, names, pods and claims made from the spec (pure)
 retention.py  whether claims go with the set and with pods that are scaled away (pure)

@@ -1,4 +1,4 @@
-"""Who a pod of a stateful set is: its ordinal, its stable name and host name, its claims."""
+"""The identity of a StatefulSet's pod: its ordinal, its stable name and host name, and its claims."""
 
 from __future__ import annotations
 

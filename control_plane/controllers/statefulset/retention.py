@@ -1,7 +1,8 @@
 """Whether the claims of a stateful set's pods outlive the set, and the pods that are scaled away.
 
-It is said by owner references, which the garbage collector acts on: the set's on a claim that goes with the set,
-the pod's on that of a pod that is about to be scaled away. A claim that somebody else controls gets neither.
+The policy is expressed as owner references, which the garbage collector acts on. The set owns a claim that is to be
+deleted with it, and a pod that is about to be scaled away owns a claim that is to be deleted with the pod. A claim
+that somebody else controls gets neither.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Persistent volumes: claims find a volume, or get one made; what is in use is kept.
+"""The controllers of persistent volumes: they bind claims, provision and attach volumes, and protect those in use.
 
 claims.py       which volume fits a claim; the parts of a binding, as objects (pure)
 volumes.py      what becomes of a volume, seen from its side (pure)

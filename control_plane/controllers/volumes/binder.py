@@ -1,8 +1,8 @@
-"""persistentvolume-binder: brings claims and volumes together, and parts them again.
+"""persistentvolume-binder: binds claims to volumes, and releases the volumes again.
 
 A key with a namespace is a claim's, one without a volume's. The order of writes is that of kube-controller-manager
 (the volume's reference, its phase, the claim's reference, its phase), each with the resourceVersion it is based on:
-whichever is the last one done, the next look goes on from there.
+the next reconcile continues after whichever write succeeded last.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The claim's side of a binding.
+"""Plans the claim's side of a binding to a volume.
 
 A binding is two references: `spec.claimRef` of the volume, with the claim's uid, and `spec.volumeName` of the
 claim. The volume's is written first: it is the one that excludes others. Then the annotation `bind-completed` says

@@ -1,4 +1,6 @@
-"""ephemeral-volume: makes the claim of each generic ephemeral volume of a pod, which owns it and takes it along."""
+"""ephemeral-volume: creates the claim of each generic ephemeral volume of a pod. The pod owns it, so both are
+deleted together.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""persistentvolume-expander: a bound claim asks for more than its volume has.
+"""persistentvolume-expander: records an event on a bound claim that waits for an external controller to expand its
+volume.
 
-A volume is resized by the controller of whoever made it, that of local directories in provisioner.py. This one says
-that it is waited for.
+Each provisioner resizes its own volumes; provisioner.py does so for local directories.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """unsupported-storage: a Warning event for each field of a StorageClass, a volume or a claim that has no effect.
 
-A claim that still needs a volume hears of its fields from its provisioner. A restart repeats the events.
+For a claim that still needs a volume, the provisioner reports the fields. A restart repeats the events.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Carries out what `volumes.plan` says of a volume: its phase, its release, its end."""
+"""Carries out the plan from `volumes.plan` for a volume: sets its phase, releases it, and reclaims it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""What becomes of a volume: its phase, and the end of a binding whose claim has gone or gone elsewhere."""
+"""Plans the next step of a PersistentVolume: its phase, and the end of a binding whose claim is deleted or bound
+elsewhere.
+"""
 
 from __future__ import annotations
 
