@@ -13,7 +13,8 @@ doubts      why a state may be wrong: gaps, damage, a clock that went back
 catch_up    asks the recorder for the changes of the last second
 change      one change as readers get it, and what it has changed
 
-Whoever may read the files may read everything but Secrets. Nothing here knows of a server or its store.
+Anyone who can read the files can read every object except Secrets. This package does not depend on a server or its
+store.
 """
 
 from control_plane.journal.change import Change, Difference, Reference

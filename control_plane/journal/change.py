@@ -1,4 +1,5 @@
-"""One change as its readers get it: when, who, what, why, and what is different since."""
+"""One change as the journal's readers get it: its time, its author, its object, its cause and the changed
+fields."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Changes as frames: names numbered, objects packed, Secrets sealed. One encoder for each chapter."""
+"""Encodes changes as frames: it numbers the names, compresses the objects and encrypts Secrets. Each chapter has
+its own encoder.
+"""
 
 from __future__ import annotations
 

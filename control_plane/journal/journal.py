@@ -1,4 +1,4 @@
-"""The whole journal, for readers: beside the server that writes it, or without one."""
+"""Reads the whole journal, whether or not a server is writing it."""
 
 from __future__ import annotations
 
@@ -38,9 +38,10 @@ class State:
 
 
 class Journal:
-    """`key_file` opens Secrets, and `decrypt` what is encrypted in the store; without them these stay closed. The
-    file of the last state that was asked for stays in memory. With `warn`, those who read changes skip damage
-    instead of raising BadJournal, and it is told of damage and gaps."""
+    """A reader of the journal. `key_file` decrypts Secrets, and `decrypt` what is encrypted in the store; without
+    them these stay encrypted. The file of the last requested state stays in memory. With `warn`, reading changes
+    skips damage instead of raising BadJournal, and `warn` is called for damage and gaps.
+    """
 
     def __init__(
         self,

@@ -1,8 +1,8 @@
-"""Who made which change: a line for each write, by the server that answered the request.
+"""The notes of who made which change. The server that handled a request appends one line for each write.
 
-Whoever answers writes into files of its own, without waiting for the disk: what was written is there when the
-process is killed, and only a machine that stops loses it. The recorder reads them all, and removes what it has
-read. A change without a line is one whose author is not known.
+Each server writes to its own files, without syncing them: the notes survive a killed process, and are lost only if
+the machine crashes. The recorder reads them all, and removes what it has read. A change without a line is one whose
+author is not known.
 
     [revision, time_ms, user, verb, agent, cause]
 """

@@ -1,7 +1,8 @@
-"""Frames of changes as readers hold them, and the objects that are there after some of them.
+"""The frames of changes in memory, and the objects that exist after a sequence of them.
 
-A state is made from up to a hundred thousand rows, of which a reader often wants one. So rows are gone through by
-column, which Python does without a loop of its own, and a value is located only when it is asked for."""
+A state is made from up to a hundred thousand rows, of which a reader often wants one. So the rows are scanned by
+column, which needs no loop in Python code, and a value is located only when it is asked for.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The journal's objects are compressed with dictionaries, which are written down between them."""
+"""Compresses the journal's objects with dictionaries, which are written into the journal between them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ PACKED = 6  # a dictionary of objects is packed to about a sixth when it is writ
 
 
 class Packer(Compressor):
-    """`pack` each object; when a new dictionary `is_due`, the `renewed` one is to be written before what is packed
-    next."""
+    """Compresses objects. Call `pack` for each. When a new dictionary `is_due`, write the `renewed` one before the
+    next packed object.
+    """
 
     def __init__(self) -> None:
         super().__init__(1 / PACKED)

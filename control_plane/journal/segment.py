@@ -1,4 +1,4 @@
-"""One file of the journal, read from its beginning: its changes, or what was there at some moment."""
+"""Reads one file of the journal from its beginning, for its changes or for the state at some moment."""
 
 from __future__ import annotations
 

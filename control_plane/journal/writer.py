@@ -1,7 +1,8 @@
-"""The files of the journal, as they are written: one process at a time, the oldest removed when there is too much.
+"""Writes the files of the journal, from one process at a time, and removes the oldest when the journal exceeds its
+limits.
 
-Only what a file begins with is synced to the disk. What a machine that stops has lost, is either still in the
-store's history, and is written again, or the next file begins with all that there is.
+Only the initial snapshot of a file is synced to the disk. Changes that are lost when the machine crashes are
+written again if they are still in the store's history. Otherwise the next file begins with all current objects.
 """
 
 from __future__ import annotations
