@@ -1,4 +1,5 @@
-"""All nodes with the pods on them, as the API says or as this scheduler has just decided. Pure.
+"""The scheduler's cache: all nodes with their pods, as the API reports them or as this scheduler has just decided.
+Pure.
 
 A pod's way through the cache, as in kube-scheduler:
 

@@ -1,7 +1,8 @@
 """A scheduling cycle: from a pod and the nodes to the best node, or to the reasons why there is none. Pure.
 
-As kube-scheduler: with many nodes only so many feasible ones are looked for (percentageOfNodesToScore),
-starting where the last cycle stopped, so that all nodes get their turn; the best score wins, ties by lot.
+As kube-scheduler: with many nodes the search stops after a number of feasible ones (percentageOfNodesToScore),
+starting where the last cycle stopped, so that all nodes get their turn; the best score wins, and ties are broken at
+random.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Watches the deadlines of pods that have no node yet: looks again when one becomes urgent, says when it is missed.
+"""Watches the deadlines of unscheduled pods. It retries a pod when its deadline becomes urgent, and reports a
+missed deadline.
 
-Pure but for the functions it is given. Each pod is told of at most once.
+It is pure, except for the functions that it is given. Each pod is reported at most once.
 """
 
 from __future__ import annotations

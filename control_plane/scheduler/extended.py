@@ -1,4 +1,4 @@
-"""A pod that extenders have a say about: what they are asked before the cycle that decides, and in which order.
+"""Consults the extenders about a pod, before the scheduling cycle that decides. The calls are made in this order.
 
     filters -> extenders' filter -> extenders' scores -> the cycle, among the nodes left
         \\-> no node -> candidates for preemption -> extenders' preempt -> the post filters, with those left

@@ -1,5 +1,4 @@
-"""Filtering a node once for all pods that are alike: the reason why a cycle's cost does not grow with the
-cluster.
+"""Caches the results of filters for pods that are alike, so that a cycle's cost does not grow with the cluster.
 
 Pods are alike when every *local* plugin signs them alike (see `interface`): replicas of one template,
 mostly. For each such class a table holds, per node, the outcome of the local filters and the local scores.

@@ -1,4 +1,4 @@
-"""From what the informers tell to the cache and the queue.
+"""The informers' event handlers, which update the cache and the queue.
 
 pod without a node, for one of our schedulers     → queue
 pod on a node                                     → cache (confirms what was assumed)

@@ -1,4 +1,4 @@
-"""What the API has, where answers may be lost: it is asked again until it says."""
+"""Fetches an object from the API, and retries until there is a definite answer."""
 
 from __future__ import annotations
 

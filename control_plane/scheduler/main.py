@@ -1,8 +1,8 @@
-"""`balsa scheduler`: kube-scheduler's place, with its flags.
+"""`balsa scheduler`: the process that replaces kube-scheduler, with the same flags.
 
-`--config` is a KubeSchedulerConfiguration, as kube-scheduler's; the file of flags that other components
-read there is `--flags-file` here. One that stands by watches nothing but the lease. With
-`delayCacheUntilActive: false` it keeps a full cache, and takes over sooner in a large cluster.
+`--config` is a KubeSchedulerConfiguration, as for kube-scheduler. The file of flags, which other components take as
+`--config`, is `--flags-file` here. A standby scheduler watches only the lease. With `delayCacheUntilActive: false`
+it keeps a full cache, and takes over sooner in a large cluster.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The scheduler's metrics, under kube-scheduler's names. Those of a scheduler have a registry of their own."""
+"""The scheduler's metrics, under kube-scheduler's names. Each scheduler has its own registry."""
 
 from __future__ import annotations
 

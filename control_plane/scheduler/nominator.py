@@ -1,7 +1,7 @@
 """Pods that were promised a node by preemption and wait for their victims to leave it.
 
-Others of lower priority must not take the place: when such a node is evaluated, the promised pods of at least
-the evaluated pod's priority count as if they were there.
+Pods of lower priority must not take the place: when such a node is evaluated, the promised pods of at least the
+evaluated pod's priority count as if they were there.
 """
 
 from __future__ import annotations

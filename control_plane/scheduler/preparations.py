@@ -1,7 +1,7 @@
 """Pods that have a node but are not being bound yet: they wait for a permit, for volumes or for devices.
 
-That may take minutes. Until it ends, a pod can be called back: it was deleted, or a more important one needs its
-place. There is one entry for each such binding, and it ends with it.
+That may take minutes. Until then the binding can be cancelled, because the pod was deleted or a more important one
+needs its place. There is one entry for each such binding, and it ends with it.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """The scheduler's shell: takes pods from the queue, places them, and binds them while it goes on placing
 others.
 
-A cycle (take, place, assume, reserve, permit) does not await, so it sees one state of the cluster; the
-binding (wait for permit, pre-bind, bind) runs as a task of its own, at most so many at once. What goes
-wrong in a binding undoes the assumption and sends the pod back with backoff. Whatever a binding's answer
-may have been, the watch tells in the end.
+A cycle (take, place, assume, reserve, permit) does not await, so it sees one state of the cluster; the binding
+(wait for permit, pre-bind, bind) runs as a task of its own, at most so many at once. What goes wrong in a binding
+undoes the assumption and sends the pod back with backoff. Whatever the response to a binding was, the watch shows
+the real outcome in the end.
 """
 
 from __future__ import annotations

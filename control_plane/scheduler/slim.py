@@ -1,4 +1,4 @@
-"""What the scheduler keeps of the objects it watches: the parts that decide. Pure.
+"""Strips watched objects down to the fields that affect scheduling. Pure.
 
 A pod of ten containers with probes and volumes is mostly things that only its node cares for; ten thousand
 of them in memory would be the scheduler's whole size.

@@ -1,5 +1,6 @@
-"""What owns and serves a pod: the selector that default spreading constraints use
-(helper.DefaultSelector)."""
+"""Finds the workloads and Services of a pod, for the selector of the default spreading constraints
+(helper.DefaultSelector).
+"""
 
 from __future__ import annotations
 

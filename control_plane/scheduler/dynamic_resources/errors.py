@@ -1,4 +1,4 @@
-"""What is wrong with dynamic resources, as far as a pod has to hear of it.
+"""The errors of dynamic resource allocation that are reported for a pod.
 
 DynamicResourceError
 ├── ClaimError    a pod's claim is not there, or is not one that it may use: the pod has to wait

@@ -1,7 +1,7 @@
 """Devices that have to be made ready once they are allocated (binding conditions, KEP-5007). Pure.
 
 Such a device names conditions that its driver sets in the claim's status: the pod is bound when all of them are
-true; one of the others that is true means that it will not come to that.
+true; if one of its failure conditions is true, the binding fails.
 """
 
 from __future__ import annotations

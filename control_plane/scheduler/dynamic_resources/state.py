@@ -1,8 +1,8 @@
 """What the scheduler knows of dynamic resources: claims, device classes, slices, and which devices are taken.
 
-`InformedDevices` reads informers. Over them lie, by claim: what a cycle has decided and a binding is about to write
-(pending), and what was written and the watch has not shown yet (assumed). A device counts as taken through all
-of them, so that no two claims get it.
+`InformedDevices` reads informers. It overlays two kinds of allocation, by claim: those that a cycle has decided and
+a binding is about to write (pending), and those that were written but that the watch has not shown yet (assumed). A
+device counts as taken in all these states, so that no two claims get it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DeviceTaintRules, laid over what slices say of their devices."""
+"""Applies DeviceTaintRules to the devices of ResourceSlices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes what a binding needs of claims, as often as it takes to be certain of the outcome.
+"""Writes the changes to claims that a binding needs, and retries until the outcome is certain.
 
 An answer may be lost: then the claim is read again, and the write tried again, which does no harm, since it has the
 resourceVersion of what it is based on.

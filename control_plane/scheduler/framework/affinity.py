@@ -1,4 +1,4 @@
-"""Pod affinity terms, parsed once per pod, and the labels of places. Pure matching."""
+"""Parses the affinity terms of a pod once, and matches them. It also has the topology labels. Pure."""
 
 from __future__ import annotations
 

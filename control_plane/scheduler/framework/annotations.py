@@ -1,5 +1,5 @@
-"""What a pod or node says to the scheduler beyond the API's fields: labels or annotations below
-`scheduling.balsa.dev/`. Pure; what cannot be read counts as not said.
+"""The labels and annotations below `scheduling.balsa.dev/`, by which pods and nodes configure Balsa's own plugins.
+Pure; an invalid value counts as absent.
 
     group, min-member, group-timeout     of a pod: all or none (GangScheduling)
     data                                 of a pod: the data it works on; of a node: what it holds (DataLocality)

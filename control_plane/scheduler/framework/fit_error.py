@@ -1,4 +1,4 @@
-"""Why a pod found no node: kept per node, told as kube-scheduler tells it.
+"""Records for each node why a pod does not fit, and words the summary as kube-scheduler does.
 
 0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient cpu. preemption: …
 """

@@ -51,7 +51,7 @@ CycleState = dict[str, Any]  # what one plugin leaves for its later calls in the
 
 
 class PodCounts(Protocol):
-    """How many pods of one kind are where."""
+    """The numbers of matching pods, by where they run."""
 
     @property
     def by_node(self) -> Mapping[str, int]: ...

@@ -1,9 +1,9 @@
 """Resources as integers: milli-CPU, bytes, counts. Quantities are parsed once, when a pod or node comes in.
 
-A pod asks for the larger of what its containers need together and what any init container needs beside the
-sidecars started before it, plus overhead; pod-level requests take precedence (KEP-2837). While a container or
-the pod is being resized in place, the largest of what it asks for, was promised and has counts; what it asks for
-does not, once the node has said that it is not feasible (KEP-1287). Pods without requests count with a small
+A pod asks for the larger of what its containers need together and what any init container needs beside the sidecars
+started before it, plus overhead; pod-level requests take precedence (KEP-2837). While a container or the pod is
+being resized in place, the largest of its requested, allocated and actual amounts counts. The requested amount is
+ignored once the node has reported the resize as infeasible (KEP-1287). Pods without requests count with a small
 default when nodes are scored, so that they spread, never when they are filtered.
 """
 

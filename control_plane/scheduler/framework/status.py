@@ -1,5 +1,5 @@
-"""What a plugin says about a pod (and a node). None stands for Success everywhere, so that the common
-answer is free.
+"""The status that a plugin returns for a pod (and a node). None stands for Success everywhere, so that the common
+result costs nothing.
 
     SUCCESS                          go on
     ERROR                            something broke; the pod is tried again with backoff

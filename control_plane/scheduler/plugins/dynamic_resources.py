@@ -1,4 +1,5 @@
-"""A pod's resource claims must be allocated, or be allocatable where it goes; PreBind writes that down.
+"""Allocates the devices of a pod's ResourceClaims. The pod fits a node only if its claims are, or can be, allocated
+there.
 
 For each node Filter runs the allocator for the claims that have no devices yet, and keeps its answer; Reserve
 promises the chosen node's devices to them; PreBind writes allocation and reservation into the claims' status, and

@@ -6,8 +6,8 @@
     of a node:   scheduling.balsa.dev/pressure: cpu=0.9        measured: how busy each resource is, from 0 to 1
 
 Two pods interfere when one is noisy in what the other is sensitive to. A node is worse with every pod that the new
-one would interfere with, and with the pressure on what it is sensitive to. `forbid` holds both ways: who came
-first and forbids it keeps a noisy neighbour out.
+one would interfere with, and with the pressure on what it is sensitive to. `forbid` holds both ways: a pod that is
+already there and forbids it keeps a noisy neighbour out.
 """
 
 from __future__ import annotations

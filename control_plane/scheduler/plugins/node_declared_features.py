@@ -1,5 +1,5 @@
 """A pod that needs a feature of the node runs only where the node declares it (KEP-5328): versions of nodes may
-differ. What needs one is a table; everything else skips this plugin.
+differ. A table says which pods need a feature, and all other pods skip this plugin.
 """
 
 from __future__ import annotations

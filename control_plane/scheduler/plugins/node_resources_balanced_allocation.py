@@ -1,4 +1,4 @@
-"""Prefers nodes on which the pod makes CPU and memory used in like measure.
+"""Prefers nodes whose CPU and memory would be evenly used with the pod on them.
 
 NodeResourcesBalancedAllocationArgs: resources (of weight 1). Pods that ask for none of them are not scored:
 they would all go to the same node.

@@ -1,4 +1,5 @@
-"""Enough CPU, memory and whatever else is asked for must be left; what is left is scored by a strategy.
+"""Filters out nodes that lack the CPU, memory or other resources that the pod requests, and scores the rest by a
+strategy.
 
 NodeResourcesFitArgs: scoringStrategy {type: LeastAllocated | MostAllocated | RequestedToCapacityRatio,
 resources, requestedToCapacityRatio.shape}, ignoredResources, ignoredResourceGroups.

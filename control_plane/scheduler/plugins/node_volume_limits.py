@@ -1,5 +1,6 @@
-"""A node attaches only so many volumes of one CSI driver, as its CSINode says: those of its pods, and those that
-are attached though their pods have gone."""
+"""Enforces the limit that a node's CSINode sets on the attached volumes of each CSI driver. It counts the volumes
+of the node's pods, and those that are still attached after their pods have gone.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The arithmetic of resource scores, as kube-scheduler's to the last division. Pure; shared by two plugins.
+"""The arithmetic of resource scores, which matches kube-scheduler's exactly. Pure; shared by two plugins.
 
 Each strategy gets, per resource, what would be requested with the pod on the node and what the node has,
 and a weight. Integer division truncates on purpose: the scores must be the same.

@@ -1,5 +1,6 @@
-"""Taints: NoSchedule and NoExecute keep out who does not tolerate them; PreferNoSchedule makes a node less
-good."""
+"""Filters out nodes with a NoSchedule or NoExecute taint that the pod does not tolerate. PreferNoSchedule lowers a
+node's score.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A pod's claims must be bound, or be bindable where it goes; what waits for the pod's node is bound for it.
+"""Binds a pod's PersistentVolumeClaims. The pod fits a node only if its claims are, or can be, bound there.
 
 VolumeBindingArgs: bindTimeoutSeconds (600). For a claim whose class waits for its first consumer, PreBind
 either gives it a volume that exists (by the volume's claimRef) or names the node on the claim

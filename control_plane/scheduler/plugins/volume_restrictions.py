@@ -1,5 +1,6 @@
-"""Disks that only one pod may have: a disk that is mounted for writing on a node, and claims of the access mode
-ReadWriteOncePod."""
+"""Filters out nodes where a pod's volumes would conflict: a disk that another pod has mounted for writing, or a
+ReadWriteOncePod claim that is in use.
+"""
 
 from __future__ import annotations
 

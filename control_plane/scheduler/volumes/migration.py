@@ -1,5 +1,6 @@
-"""Volumes of the cloud providers that Kubernetes once attached itself: which CSI driver attaches them today, and
-under which handle. They count against that driver's limit."""
+"""Maps the in-tree volume types of cloud providers to the CSI driver and handle that attach them today. They count
+against that driver's limit.
+"""
 
 from __future__ import annotations
 
