@@ -18,12 +18,12 @@ from node.runtime.process.runtime import ProcessRuntime
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
-MAPPED = (
-    "node/agent",
-    "control_plane/api",
-    "control_plane/apiserver",
-    "control_plane/scheduler",
-    "store/api",
+LARGE_FOLDER_MODULES = 8
+MAPPED = sorted(
+    str(each.parent.relative_to(ROOT))
+    for package in PACKAGES
+    for each in (ROOT / package).rglob("__init__.py")
+    if len(list(each.parent.glob("*.py"))) > LARGE_FOLDER_MODULES
 )
 
 
