@@ -22,6 +22,7 @@ from cluster.home import HOME_VARIABLE
 from tests.peers import go_programs
 
 _ROUNDS = len(NAMES)  # so a single client is at the leader in one of them
+_STARTS = 31  # etcd's start depends on a random election timeout
 _REST_S = 1.0
 _KEYS, _VALUE_BYTES = 500_000, 1024
 _VALUES = ("random", "pods")  # text that hardly compresses, and JSON as Kubernetes has it
@@ -43,7 +44,7 @@ def run_requests() -> dict[str, Any]:
 
 
 def run_start() -> dict[str, Any]:
-    turns = [{"etcd": uvloop.run(_start_etcd()), "balsa": _start_balsa()} for _ in range(2 * _ROUNDS - 1)]
+    turns = [{"etcd": uvloop.run(_start_etcd()), "balsa": _start_balsa()} for _ in range(_STARTS)]
     return {"from nothing until the store answers, s": _compared(turns)}
 
 
