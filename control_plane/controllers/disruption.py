@@ -155,8 +155,10 @@ class DisruptionController(Controller):
         ownership.index_by_owner(self.scaled["ReplicaSet"])
         self.reconcile_each(self.budgets)
         self.pods.add_handler(self._pod_seen, self._pod_changed, self._enqueue)
-        for informer in self.scaled.values():
-            informer.add_handler(self._owner_seen, self._owner_changed, self._owner_seen)
+        for kind, informer in self.scaled.items():
+            # The replica sets of a deleted Deployment follow at once. Their scales must not count meanwhile.
+            on_delete = None if kind == "Deployment" else self._owner_seen
+            informer.add_handler(self._owner_seen, self._owner_changed, on_delete)
 
     async def reconcile(self, key: str) -> float | None:
         if key.startswith(_POD):

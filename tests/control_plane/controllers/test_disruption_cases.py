@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 
 from control_plane.api import meta
-from control_plane.client.gvr import DEPLOYMENTS, GVR, JOBS, POD_DISRUPTION_BUDGETS, PODS, STATEFUL_SETS
+from control_plane.client.gvr import (
+    DEPLOYMENTS,
+    GVR,
+    JOBS,
+    POD_DISRUPTION_BUDGETS,
+    PODS,
+    REPLICA_SETS,
+    STATEFUL_SETS,
+)
 from control_plane.controllers.disruption import DisruptionController
 from tests.control_plane.controllers.objects import Obj, owner, pod, reference
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
@@ -70,6 +78,20 @@ async def test_a_bare_pod_adds_nothing_to_the_scale() -> None:
         await loop.step()
         assert (counts(loop), loop.event_reasons) == ((3, 2), ["UnmanagedPods"])
         assert "MatchLabels:map[string]string{app: web,}" in loop.events[0][2]
+
+
+async def test_the_replica_sets_of_a_deleted_deployment_are_not_counted_in_its_place() -> None:
+    async with Stepper(DisruptionController) as loop:
+        top = loop.create(DEPLOYMENTS, owner("Deployment", "top", replicas=4))
+        made = changed(owner("ReplicaSet", replicas=6), metadata={"ownerReferences": [reference(top)]})
+        loop.add(PODS, pod("a", ready=True, owner=loop.create(REPLICA_SETS, made)))
+        loop.add(BUDGETS, budget(maxUnavailable=1))
+        await loop.step()
+        await loop.woken()
+        loop.drop(DEPLOYMENTS, "top")
+        assert (await loop.woken(), counts(loop)[0]) == ([], 4)
+        loop.drop(REPLICA_SETS, "web")
+        assert await loop.woken() == ["default/web"]
 
 
 async def test_only_a_replica_set_defers_to_its_deployment() -> None:
