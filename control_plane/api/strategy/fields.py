@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from control_plane.api import meta
+from control_plane.api import feature_gates, meta
 from control_plane.api.errors import quote
 from control_plane.api.registry import Resource
 
@@ -60,6 +60,7 @@ _FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
 _BOOLEANS = {"spec.unschedulable", "spec.hostNetwork"}
 _NUMBERS = {"status.replicas", "status.successful"}
 _SAYS_SUPPORTED = {*_FIELDS}
+_SINCE_37 = {"resourceslices.resource.k8s.io": {"spec.pool.name"}}
 
 
 def supported_fields(resource: Resource) -> set[str]:
@@ -69,7 +70,8 @@ def supported_fields(resource: Resource) -> set[str]:
     """
     paths = _paths(resource)
     has_namespace = resource.namespaced or not (paths or resource.custom)
-    return {"metadata.name", *(("metadata.namespace",) if has_namespace else ()), *paths}
+    later = set() if feature_gates.is_at_least(37) else _SINCE_37.get(resource.group_resource, set())
+    return {"metadata.name", *(("metadata.namespace",) if has_namespace else ()), *paths} - later
 
 
 def _paths(resource: Resource) -> Mapping[str, tuple[str, ...]]:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from control_plane.api.strategy import strategy_for
+from control_plane.api.strategy import strategy_for, supported_fields
 from control_plane.api.validation import validate_create, validate_update
 from tests.control_plane.api.pods import pod
 from tests.control_plane.api.samples import container, stored
@@ -31,6 +31,11 @@ def autoscaler(lowest: int) -> Object:
         "metrics": [{"type": "External", "external": queue}],
     }
     return {"metadata": {"name": "a"}, "spec": spec}
+
+
+def test_slices_can_be_selected_by_their_pool(is_new: bool) -> None:
+    resource, _ = stored("resourceslices.resource.k8s.io", {"metadata": {"name": "a"}, "spec": {}})
+    assert ("spec.pool.name" in supported_fields(resource)) == is_new
 
 
 def test_an_autoscaler_may_go_to_zero(is_new: bool) -> None:
