@@ -6,6 +6,7 @@ package programs
 import (
 	_ "github.com/google/gofuzz"
 	_ "github.com/onsi/ginkgo/v2"
+	_ "github.com/onsi/gomega" // for the project that kubebuilder makes
 	_ "go.uber.org/goleak"
 	_ "sigs.k8s.io/controller-runtime/pkg/envtest"
 	_ "sigs.k8s.io/controller-runtime/pkg/metrics/filters"
