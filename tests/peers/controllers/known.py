@@ -11,6 +11,10 @@ OF_VERSION: dict[str, str] = {
     r"^\.Job/\S+\.status\.startTime: <time> ≠ absent$": (
         "pkg/controller/job/job_controller.go: a Job that is suspended loses its start time"
     ),
+    # A preemption that only one side makes still shows in the pod's deletionTimestamp.
+    r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted: seen ≠ absent$": (
+        "pkg/scheduler/framework/preemption/executor.go: a victim that is terminating already is left alone"
+    ),
 }
 BY_CHANCE: dict[str, str] = {
     r"\.annotations\b.*endpoints\.kubernetes\.io/last-change-trigger-time": (
