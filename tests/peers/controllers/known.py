@@ -11,6 +11,9 @@ OF_VERSION: dict[str, str] = {
     r"^\.Job/\S+\.status\.startTime: <time> ≠ absent$": (
         "pkg/controller/job/job_controller.go: a Job that is suspended loses its start time"
     ),
+    r"^\.Job/\S+\.status\.active: absent ≠ \d+$": (
+        "pkg/controller/job/job_controller.go of 1.37: a Job counts its active pods during a backoff too"
+    ),
     # A preemption that only one side makes still shows in the pod's deletionTimestamp.
     r"DisruptionTarget: .*'PreemptionByScheduler'.* ≠ absent$|^\.Event/Pod Normal Preempted: seen ≠ absent$": (
         "pkg/scheduler/framework/preemption/executor.go: a victim that is terminating already is left alone"
