@@ -23,6 +23,8 @@ _TIMEOUTS = {
 
 # These would download kube-apiserver 1.28, in place of the programs that they are given.
 _DOWNLOADING = "^Test(ApiMachinery|LazyRestMapperProvider)$/aggregatedDiscovery=false"
+# Some specs never stop the servers that they start. Those end with the suite's PID namespace.
+_CONTAINED = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
 _RESULT = re.compile(r"^ *--- (PASS|FAIL): ", re.MULTILINE)
 
 
@@ -32,7 +34,8 @@ def failures(suite: Path, directory: Path, scratch: Path) -> dict[str, str]:
     with no_route_out():
         assets = subprocess.check_output([sys.executable, COMMAND, "envtest"], text=True).strip()
         environment = os.environ | _TIMEOUTS | {"KUBEBUILDER_ASSETS": assets, "USE_EXISTING_CLUSTER": "false"}
-        command = [suite, "-test.v", f"-test.skip={_DOWNLOADING}", f"-ginkgo.json-report={report}"]
+        flags = ["-test.v", f"-test.skip={_DOWNLOADING}", f"-ginkgo.json-report={report}"]
+        command = [*_CONTAINED, suite, *flags]
         done = subprocess.run(
             command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True, check=False
         )
