@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.ordinary_user import ROOT
 from tests.rootless_first import NEED_CGROUPS, ROOTLESS, divide
 
@@ -12,6 +14,7 @@ def test_what_is_listed_exists() -> None:
     assert [each for each in (*ROOTLESS, *NEED_CGROUPS) if not (ROOT / each).exists()] == []
 
 
+@pytest.mark.slow
 def test_root_runs_all_that_the_user_does_not() -> None:
     rootless, others = divide(["-k", "name"])
     assert rootless[:2] == ["-k", "name"]
@@ -20,6 +23,7 @@ def test_root_runs_all_that_the_user_does_not() -> None:
     assert others == ["-k", "name", *(f"--ignore={each}" for each in rootless[2:]), "tests"]
 
 
+@pytest.mark.slow
 def test_a_run_that_would_have_no_test_is_left_out() -> None:
     assert divide([f"{PODS}::test_a", "-x"]) == (["-x", f"{PODS}::test_a"], None)
     assert divide([RESIZE]) == (None, [RESIZE])

@@ -9,27 +9,22 @@ from pathlib import Path
 
 import pytest
 
-from tests import tiers
-
 HERE = Path(__file__).parent
 SUITE = {
     "conftest.py": 'pytest_plugins = ["tests.tiers", "tests.skips"]',
     "__init__.py": "",
-    "browser.py": "def page(): ...",
-    "node/__init__.py": "",
-    "node/conftest.py": "import pytest\n@pytest.fixture\ndef fabric(): ...",
-    "node/test_mixed.py": "def test_pure(): ...\ndef test_with_a_fixture(fabric): ...",
-    "test_page.py": "from tests.browser import page\ndef test_with_a_harness(): ...",
-    "kubectl.py": "def newest(): ...",
-    "test_used.py": (
-        "import pytest\nfrom tests.kubectl import newest\n"
-        "class World:\n    def start(self): return lambda: newest()\n"
-        "@pytest.fixture\ndef world(): return World()\n"
-        "def test_beside_a_harness(): ...\ndef test_through_a_class(world): ..."
+    "test_mixed.py": (
+        "import pytest\nfrom tests.tiers import later_cases_slow\n"
+        "def test_pure(): ...\n"
+        "@pytest.mark.integration\ndef test_with_a_server(): ...\n"
+        "@pytest.mark.e2e\ndef test_with_a_cluster(): ...\n"
+        "@pytest.mark.parametrize('seed', later_cases_slow('ab', 1))\ndef test_seed(seed): ..."
     ),
+    "test_page.py": "import pytest\npytestmark = pytest.mark.integration\ndef test_in_a_marked_file(): ...",
+    "test_importing.py": "from tests.test_mixed import test_with_a_server as test_with_a_double",
     "e2e/test_whole.py": "def test_in_a_folder(): ...",
     "compatibility/test_old.py": "def test_of_old_data(): ...",
-    "peers/test_both.py": "from tests.browser import page\ndef test_on_both(): ...",
+    "peers/test_both.py": "def test_on_both(): ...",
 }
 
 
@@ -39,7 +34,7 @@ def run(tmp_path):
         for name, text in (SUITE | (more or {})).items():
             (tmp_path / "tests" / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / "tests" / name).write_text(text)
-        for name in ("tiers.py", "slow.txt", "skips.py", "audit.py", "workers.py"):
+        for name in ("tiers.py", "skips.py", "audit.py", "workers.py"):
             shutil.copy(HERE / name, tmp_path / "tests")
         command = [sys.executable, "-m", "pytest", "-v", "--disable-plugin-autoload", "tests", *words]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -47,15 +42,16 @@ def run(tmp_path):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("choice", "expected"),
     [
-        ("--tier=quick", {"test_pure", "test_beside_a_harness"}),
-        ("--tier=integration", {"test_with_a_fixture", "test_with_a_harness", "test_through_a_class"}),
-        ("--tier=e2e", {"test_in_a_folder"}),
+        ("--tier=quick", {"test_pure", "test_seed[a]", "test_with_a_double"}),
+        ("--tier=integration", {"test_with_a_server", "test_seed[b]", "test_in_a_marked_file"}),
+        ("--tier=e2e", {"test_with_a_cluster", "test_in_a_folder"}),
         ("--tier=upgrade", {"test_of_old_data"}),
         ("--tier=peers", {"test_on_both"}),
-        ("-mcluster", {"test_in_a_folder", "test_of_old_data", "test_on_both"}),
+        ("-mcluster", {"test_with_a_cluster", "test_in_a_folder", "test_of_old_data", "test_on_both"}),
     ],
 )
 def test_every_test_is_in_one_tier(run, choice, expected):
@@ -63,19 +59,16 @@ def test_every_test_is_in_one_tier(run, choice, expected):
     assert {line.split()[0].partition("::")[2] for line in lines if " PASSED" in line} == expected
 
 
-def test_each_test_that_is_listed_as_slow_or_long_exists():
-    listed = (
-        each.partition("[")[0].split("::") for each in tiers.too_slow_for_quick() | tiers.TOO_LONG_FOR_CI
-    )
-    assert [name for file, name in listed if f"def {name}(" not in (HERE / file).read_text()] == []
+@pytest.mark.slow
+def test_a_brief_run_leaves_the_long_tests_out_and_the_gate_keeps_only_the_core(run):
+    tests = "@pytest.mark.long\ndef test_long(): ...\n@pytest.mark.core\ndef test_core(): ..."
+    more = {"e2e/test_more.py": f"import pytest\n{tests}"}
+    assert "4 passed" in run("--tier=e2e", more=more).stdout
+    assert "3 passed" in run("--tier=e2e", "--brief", more=more).stdout
+    assert "1 passed" in run("--tier=e2e", "--gate", more=more).stdout
 
 
-def test_only_a_brief_run_leaves_the_long_tests_out(run):
-    more = {"e2e/test_killed_commands.py": "def test_move_data(): ..."}
-    assert "2 passed" in run("--tier=e2e", more=more).stdout
-    assert "1 passed" in run("--tier=e2e", "--brief", more=more).stdout
-
-
+@pytest.mark.slow
 def test_workers_report_every_outcome(run):
     steps = (
         "import pytest\n@pytest.fixture\ndef before(): raise KeyError\n"
@@ -86,9 +79,10 @@ def test_workers_report_every_outcome(run):
     more = {"test_steps.py": steps, **{f"test_{each}.py": "def test_it(): ..." for each in range(9)}}
     with_workers = ("-pxdist.plugin", "-ptests.workers", "-n2", "--dist=loadfile")
     done = run("-q", "--tier=quick", "-Wignore", *with_workers, more=more)
-    assert "1 failed, 12 passed, 1 skipped, 2 errors" in done.stdout
+    assert "1 failed, 13 passed, 1 skipped, 2 errors" in done.stdout
 
 
+@pytest.mark.slow
 def test_a_quick_test_may_not_start_a_foreign_program(run):
     test = (
         "import subprocess, sys\ndef test_it(): subprocess.run(['kubectl', '-V'], executable=sys.executable)"
@@ -98,6 +92,7 @@ def test_a_quick_test_may_not_start_a_foreign_program(run):
     assert "a quick test started `kubectl -V`" in done.stdout
 
 
+@pytest.mark.slow
 def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
     more = {
         "test_one.py": "import pytest\ndef test_it(): pytest.skip('no etcd')",
@@ -110,5 +105,5 @@ def test_a_skip_is_told_in_the_last_line_and_fails_the_gate(run):
     assert done.stdout.endswith("`make test-all` runs them\n")
     done = run("--tier=quick", "--fail-on-skip", "--continue-on-collection-errors", more=more)
     assert done.returncode == 1
-    assert "1 failed, 2 passed, 1 skipped" in done.stdout
+    assert "1 failed, 3 passed, 1 skipped" in done.stdout
     assert "1 error" in done.stdout

@@ -185,6 +185,7 @@ def _texts() -> dict[str, str]:
     }
 
 
+@pytest.mark.slow
 def test_the_project_uses_the_words_of_the_field() -> None:
     texts = _texts()
     assert len(texts) > 2000

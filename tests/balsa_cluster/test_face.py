@@ -46,11 +46,13 @@ def _modules(code: str) -> set[str]:
     return set(json.loads(done.stdout))
 
 
+@pytest.mark.slow
 def test_the_plugin_costs_projects_nothing_that_do_not_use_it() -> None:
     added = _modules("import pytest, balsa_cluster.pytest_plugin") - _modules("import pytest")
     assert added == {"balsa_cluster", "balsa_cluster.pytest_plugin"}
 
 
+@pytest.mark.slow
 def test_the_kit_imports_nothing_of_the_private_library() -> None:
     found = _modules("import balsa_cluster.pytest_session, balsa_cluster.cluster")
     assert {name.partition(".")[0] for name in found} & PRIVATE == set()

@@ -9,6 +9,9 @@ from textwrap import dedent
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 ROOT = Path(__file__).parents[2]
 PROGRAMS = {
     "a moved module is today's": """

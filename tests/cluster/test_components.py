@@ -135,6 +135,7 @@ class WithClock(Cluster):
         return done.stdout
 
 
+@pytest.mark.e2e
 def test_an_older_cluster_starts_with_a_new_component(tmp_path: Path) -> None:
     running = WithClock(tmp_path / "home")
     try:

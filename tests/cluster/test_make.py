@@ -79,6 +79,7 @@ def test_it_is_installed_once(checkout: Checkout) -> None:
     assert checkout.asked() == [".venv/bin/balsa up"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mishap", ["interrupted", "without pip", "moved", "removed"])
 def test_what_does_not_work_is_installed_anew(checkout: Checkout, mishap: str) -> None:
     checkout.make("up")
@@ -106,6 +107,7 @@ def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
     assert checkout.make("up").returncode == 0
 
 
+@pytest.mark.slow
 def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
     """With nothing but a Python: -S takes its packages away."""
     for folder in ("balsa_compat", "certs", "cluster", "store"):

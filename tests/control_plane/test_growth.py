@@ -120,6 +120,7 @@ async def test_one_more_application_costs_no_more_in_a_larger_cluster(make, spac
     assert_no_growth(small, large)
 
 
+@pytest.mark.slow
 async def test_a_minute_of_rest_costs_no_more_in_a_larger_cluster() -> None:
     costs = []
     async with cluster() as world:

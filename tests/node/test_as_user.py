@@ -16,6 +16,9 @@ import pytest
 from node import subordinate_ids
 from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
 
+pytestmark = pytest.mark.integration
+
+
 ROOT = Path(__file__).resolve().parents[2]
 USER = "nobody"
 # Each test inside has a limit of its own. Beside the other tiers, all together can take over 900 s.
@@ -59,7 +62,10 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
             id="user-namespace-of-the-cluster",
         ),
         pytest.param(
-            [], ["--tier=integration", f"{HERE}/runtime", UNPACKING], id="user-namespace-of-each-pod"
+            [],
+            ["--tier=integration", f"{HERE}/runtime", UNPACKING],
+            id="user-namespace-of-each-pod",
+            marks=pytest.mark.long,
         ),
     ],
 )

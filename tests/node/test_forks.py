@@ -9,6 +9,9 @@ import pytest
 
 from node import forks
 
+pytestmark = pytest.mark.slow
+
+
 # A child that got out of the fork would reach the last lines, and end there.
 PROGRAM = """
 import os, signal, sys

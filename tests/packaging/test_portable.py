@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("balsa_cluster", "balsa_compat", "certs", "store", "control_plane", "node", "cluster")
 LACKING = re.compile(
@@ -12,6 +14,7 @@ LACKING = re.compile(
 )
 
 
+@pytest.mark.slow
 def test_newer_system_calls_come_from_our_own_module() -> None:
     files = [file for each in PACKAGES for file in (ROOT / each).rglob("*.py")]
     assert {file: found for file in files if (found := LACKING.findall(file.read_text()))} == {}

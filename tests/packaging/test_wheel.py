@@ -13,6 +13,9 @@ import pytest
 
 from tests import leftovers
 
+pytestmark = pytest.mark.integration
+
+
 ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ("balsa_compat", "certs", "store", "control_plane", "node", "cluster")
 BOOT = "import sys; from balsa_cluster.command import main; sys.exit(main())"
@@ -56,6 +59,7 @@ def test_it_says_what_it_is(wheel: zipfile.ZipFile) -> None:
 
 
 @pytest.mark.parametrize("how", [[], ["--exec"]], ids=["forked", "as programs of their own"])
+@pytest.mark.e2e
 def test_a_cluster_starts_beside_a_project_with_folders_of_the_same_names(
     wheel: zipfile.ZipFile, how: list[str], tmp_path: Path
 ) -> None:

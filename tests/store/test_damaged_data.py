@@ -13,6 +13,9 @@ from tests.waiting import eventually
 
 from .conftest import BalsaCluster, BalsaMember, TlsFiles, balsa_cluster, wait_ready
 
+pytestmark = pytest.mark.integration
+
+
 KEYS = [b"k%02d" % number for number in range(30)]
 ZEROED_BYTES = 600
 

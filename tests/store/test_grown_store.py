@@ -5,11 +5,15 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from tests.ports import free_port
 from tests.waiting import eventually
 
 from .conftest import BalsaMember, TlsFiles, balsa_cluster
 from .test_membership import _promoted
+
+pytestmark = pytest.mark.integration
 
 
 async def test_the_first_of_two_members_does_not_lead_alone_after_a_restart(

@@ -7,11 +7,16 @@ import signal
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
+
 from store.client import StoreError
 from tests.waiting import TIMEOUT_S, eventually
 
 from .conftest import TlsFiles, wait_ready
 from .relay import Relays, relayed_cluster
+
+pytestmark = pytest.mark.integration
+
 
 ELECTION_TIMEOUT_S = 45  # on a busy machine, members stretch their own to as much as 20 s
 ROUNDS = 3

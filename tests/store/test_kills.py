@@ -13,10 +13,15 @@ import random
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
+
 from store.client import Event, OutcomeUnknown, StoreClient, StoreError, Unavailable, prefix_end
 from tests.waiting import eventually
 
 from .conftest import BalsaCluster, TlsFiles, balsa_cluster
+
+pytestmark = pytest.mark.integration
+
 
 PREFIX = b"/kills/"
 WRITERS = 6

@@ -12,6 +12,9 @@ from tests.store.scratch_files import flip_bit, open_files
 
 from .conftest import TlsFiles, balsa_cluster, wait_ready
 
+pytestmark = pytest.mark.integration
+
+
 COUNT = 45
 
 

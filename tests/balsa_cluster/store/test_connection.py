@@ -18,6 +18,7 @@ from tests.store.members import Member, isolated
 ROOT = Path(__file__).parents[3]
 
 
+@pytest.mark.slow
 def test_a_users_own_package_called_store_is_left_alone(tmp_path):
     (tmp_path / "store.py").write_text("mine = True\n")
     script = (

@@ -8,7 +8,7 @@ from balsa_cluster.store import Compare, Put, connect
 from tests.balsa_cluster.store.test_client import files_of
 from tests.store.conftest import needs_etcd, real_etcd, stop_process
 
-pytestmark = needs_etcd
+pytestmark = [pytest.mark.integration, needs_etcd]
 
 
 async def test_keys_watches_and_an_election(tmp_path, tls):

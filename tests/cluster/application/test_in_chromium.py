@@ -7,6 +7,8 @@ from control_plane.api import protocols
 from node.network.port_mappings import NODE_PORTS
 from tests import browser
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.mark.skipif(browser.found() is None, reason="Chromium is not installed")
 def test_chromium_refuses_only_the_port_of_earlier_releases(tmp_path):

@@ -4,6 +4,8 @@ import json
 import re
 import sys
 
+import pytest
+
 from cluster.bench.connection import Failed
 from control_plane.apiserver.admission.pod_security_standards import levels
 from tests.cluster.bench.servers import RUN
@@ -117,6 +119,7 @@ def test_the_workloads_of_the_api(sim, own):
     assert sim.names("apps/v1/deployments") == ["coredns"]  # which every cluster has
 
 
+@pytest.mark.slow
 def test_pods_are_waited_for(sim, own):
     def node_agent(pod):
         waiting = {"containerStatuses": [{"state": {"waiting": {"reason": "ContainerCreating"}}}]}
@@ -213,6 +216,7 @@ def test_a_fault(sim, own, monkeypatch):
     assert sim.ask("faults") == {"faults": []}
 
 
+@pytest.mark.slow
 def test_faults_that_do_not_strike_or_do_not_end(sim, own):
     sim.leader = ""
     assert (

@@ -155,6 +155,7 @@ def cut(shop, monkeypatch):
     return shop
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("takes_s", "line"), [(10, "✓ link-cut"), (99, "✗ link-cut  a request to service/web / hung for 12 s")]
 )
@@ -222,6 +223,7 @@ def test_files_that_go_with_their_pod(shop, path, has_file, flags, line):
     assert line in run(shop, f"--rounds 1 --fault 'pod-kill sts/web' {flags}")
 
 
+@pytest.mark.slow
 def test_a_slow_starter_gets_more_time_to_recover(shop):
     ready = [READY[0] | {"lastTransitionTime": "2026-01-01T00:01:30Z"}]
     status = {"phase": "Running", "startTime": "2026-01-01T00:00:00Z", "conditions": ready}
@@ -231,6 +233,7 @@ def test_a_slow_starter_gets_more_time_to_recover(shop):
     assert ("✓ pod-kill" in output, "--recover 240s" in output) == (True, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flag", ["--check", "--invariant"])
 def test_a_partition_is_worth_its_time_only_with_an_invariant(shop, flag):
     rounds = run(shop, f"--dry-run deploy/web {flag} 'deploy/web condition=Available'")

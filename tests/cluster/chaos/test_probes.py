@@ -71,6 +71,7 @@ async def test_an_invariant_that_cannot_connect_is_not_false(tmp_path: Path) -> 
         assert await probe() == "ZeroDivisionError: division by zero"
 
 
+@pytest.mark.slow
 async def test_a_function_may_fail_crash_and_hang(tmp_path: Path) -> None:
     (tmp_path / "node.py").write_text(FUNCTIONS)
 

@@ -43,6 +43,7 @@ def run(sim, flags):
     return re.sub(r"(?m)^(The seed is|report:|replay:).*\n|^\n", "", output)
 
 
+@pytest.mark.slow
 def test_everything_holds(cluster):
     cluster.leader = "store-2"
     flags = "--fault 'kill store leader for=2s' --fault 'pause scheduler-1 for=5s'"
@@ -67,6 +68,7 @@ def test_everything_holds(cluster):
     assert "<h1>Everything held</h1>" in (cluster.directory / "report.html").read_text()
 
 
+@pytest.mark.slow
 def test_for_programs(cluster):
     cluster.clock.after(1.1, lambda: available(cluster, "False"))
     cluster.clock.after(3.6, lambda: available(cluster, "True"))
@@ -116,6 +118,7 @@ def test_for_programs(cluster):
     assert (document["status"], document["report"], document["seconds"]) == (0, "report-1.html", 5.2)
 
 
+@pytest.mark.slow
 def test_a_run_ends_after_the_round_in_which_its_time_is_over(cluster):
     assert run(
         cluster, "--minutes 0.1 --fault 'pause scheduler-1 for=2s' --fault 'clock node-2 offset=1m for=1s'"
@@ -127,6 +130,7 @@ def test_a_run_ends_after_the_round_in_which_its_time_is_over(cluster):
     """)
 
 
+@pytest.mark.slow
 def test_an_outage_that_is_too_long(cluster):
     cluster.clock.after(1, lambda: cluster.api.delete(gvr("apps/v1/deployments"), "web", "default"))
     cluster.clock.after(7, lambda: available(cluster, "True"))
@@ -142,6 +146,7 @@ def test_an_outage_that_is_too_long(cluster):
     )
 
 
+@pytest.mark.slow
 def test_an_api_server_that_fails_says_nothing_about_the_object(cluster):
     paths = ("GET /apis/apps/v1/namespaces/default/deployments/web", "GET /api/v1/namespaces/default")
     cluster.clock.after(
@@ -161,6 +166,7 @@ def test_an_api_server_that_fails_says_nothing_about_the_object(cluster):
     )
 
 
+@pytest.mark.slow
 def test_an_invariant_ends_the_run_when_it_is_first_false(cluster):
     cluster.clock.after(0.9, lambda: available(cluster, "False"))
     cluster.clock.after(1.1, lambda: available(cluster, "True"))
@@ -173,6 +179,7 @@ def test_an_invariant_ends_the_run_when_it_is_first_false(cluster):
     assert cluster.balsa("chaos ls") == "no fault is in force\n"
 
 
+@pytest.mark.slow
 def test_an_invariant_without_an_answer_is_not_false(cluster):
     refusal = {"GET /apis/apps/v1/namespaces/default/deployments/web": (403, {"kind": "Status", "code": 403})}
     cluster.clock.after(1, lambda: cluster.answers.update(refusal))
@@ -202,6 +209,7 @@ def test_a_process_that_does_not_come_back_ends_the_run(cluster):
     )
 
 
+@pytest.mark.slow
 def test_harm_that_shows_during_the_rest(cluster):
     pod(cluster, "web")
     pod(cluster, "never-ready", ready="False")
@@ -219,6 +227,7 @@ def test_harm_that_shows_during_the_rest(cluster):
     """)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
@@ -233,6 +242,7 @@ def test_nothing_is_broken_in_a_cluster_that_is_not_steady(cluster, command, rea
     assert run(cluster, "--recover 1s").endswith(f"so nothing was broken: {reason}.\nexit 3\n")
 
 
+@pytest.mark.slow
 def test_killed_pods_have_to_be_replaced(cluster):
     for name in ("a", "b", "c"):
         pod(cluster, name, node="")
@@ -250,6 +260,7 @@ def test_killed_pods_have_to_be_replaced(cluster):
     assert [each.body for each in cluster.api.requests("DELETE")] == [{"gracePeriodSeconds": 0}] * 2
 
 
+@pytest.mark.slow
 def test_faults_that_cannot_be_injected_prove_nothing(cluster):
     assert run(cluster, "--rounds 1 --fault 'kill store leader for=1s' --spare store-1") == text("""
                   kill the leader of store for 1.0 s was left out: store-1 leads, and is spared
@@ -305,6 +316,7 @@ def test_a_dry_run(cluster):
     assert cluster.processes.signals == []
 
 
+@pytest.mark.slow
 def test_flags_add_to_the_limits_of_a_file(cluster):
     (cluster.directory / "plan.yaml").write_text("{limits: {store: 3}, spare: [node-1], rounds: 1, seed: 5}")
     flags = "--at-once 2 --fault 'kill store count=3 for=1s' --fault 'kill node for=1s'"
@@ -324,6 +336,7 @@ def test_flags_add_to_the_limits_of_a_file(cluster):
     ]
 
 
+@pytest.mark.slow
 def test_single_faults(cluster):
     pod(cluster, "web", node="")
     lines = (

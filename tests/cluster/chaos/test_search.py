@@ -60,6 +60,7 @@ def random_history(rng):
     return history
 
 
+@pytest.mark.slow
 def test_against_every_order():
     histories = [random_history(random.Random(seed)) for seed in range(400)]
     expected = [has_an_order(each, {}) for each in histories]

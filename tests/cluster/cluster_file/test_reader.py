@@ -181,6 +181,7 @@ def test_an_api_of_kinds_file_that_balsa_lacks_is_a_warning(read):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "status", "expected"),
     [

@@ -17,6 +17,9 @@ from cluster.home import Home
 from node.network.fabric import Capabilities, Mode
 from node.runtime.process.limits import Limiter
 
+pytestmark = pytest.mark.integration
+
+
 QUESTIONS = ["network", "services", "ports", "isolation", "cgroups", "kubectl", "images", "disk", "python"]
 
 

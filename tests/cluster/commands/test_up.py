@@ -18,6 +18,7 @@ from tests.tables import text
 TINY = f"{SMALL} --nodes 0"
 
 
+@pytest.mark.slow
 def test_a_start_and_a_stop(sim):
     assert sim.balsa("up --hollow-nodes 1 --registry 5001") == text("""
         starting the cluster in HOME
@@ -58,6 +59,7 @@ def test_a_start_and_a_stop(sim):
     assert names_in(sim.home.root) == ["notes.txt"]
 
 
+@pytest.mark.slow
 def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
     monkeypatch.setattr(up_command, "_kubectl", lambda: Finding("kubectl", "is 1.20", ("it is old",)))
     monkeypatch.setattr(images, "is_offline", lambda: True)
@@ -76,6 +78,7 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
     )
 
 
+@pytest.mark.slow
 def test_a_new_cluster_below_another_one(sim, monkeypatch):
     monkeypatch.delenv("BALSA_HOME")
     sim.up(TINY)
@@ -110,6 +113,7 @@ def test_a_dry_run_of_a_change(sim):
     assert sim.spec.counts["schedulers"] == 0
 
 
+@pytest.mark.slow
 def test_up_names_the_node_ports_that_another_cluster_has(sim):
     sim.up(TINY)
     sim.home.nodes.mkdir(exist_ok=True)
@@ -160,6 +164,7 @@ def test_a_component_that_cannot_start_leaves_no_cluster(sim):
     assert names_in(sim.home.root) == [".gitignore", "lock", "logs"]
 
 
+@pytest.mark.slow
 def test_a_start_that_fails_keeps_the_settings_that_the_machine_has_adopted_meanwhile(sim):
     sim.up(TINY)
     sim.balsa("down")
@@ -183,6 +188,7 @@ def test_one_crashing_process_of_two_is_a_warning(sim):
     """)
 
 
+@pytest.mark.slow
 def test_a_stage_that_is_never_reached(sim):
     sim.processes.never_ready.add("node-2")
     assert sim.balsa(f"up {SMALL} --nodes 2 --hollow-nodes 500") == text("""
@@ -195,6 +201,7 @@ def test_a_stage_that_is_never_reached(sim):
     assert round(sim.clock.elapsed_s, 1) == 192.8
 
 
+@pytest.mark.slow
 def test_nodes_that_are_ready_from_before_are_waited_for(sim):
     sim.up(f"{SMALL} --nodes 1")
     sim.balsa("down")
@@ -210,11 +217,13 @@ def test_nodes_that_are_ready_from_before_are_waited_for(sim):
     assert sim.spec.counts["schedulers"] == 0, "the new settings may be the cause"
 
 
+@pytest.mark.slow
 def test_a_store_without_a_leader(sim):
     sim.leader = ""
     assert "store has a leader: no leader is elected yet; the logs" in sim.balsa(f"up {TINY}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("free_blocks", "is_full"), [(255, True), (256, False)])
 @pytest.mark.parametrize("failure", ["crashing", "never_ready"])
 def test_a_full_disk_is_named_as_the_cause(sim, monkeypatch, failure, free_blocks, is_full):
@@ -269,6 +278,7 @@ def test_a_start_that_another_command_stops(sim):
     )
 
 
+@pytest.mark.slow
 def test_what_keeps_a_stopped_cluster_from_starting(sim):
     sim.up(f"{TINY} --stores 3")
     sim.balsa("down")
@@ -304,6 +314,7 @@ def test_what_keeps_a_stopped_cluster_from_starting(sim):
     )
 
 
+@pytest.mark.slow
 def test_what_killed_commands_have_left(sim):
     sim.up(TINY)
     intents.Fill(source="my shop.balsa").write(sim.home)
@@ -332,6 +343,7 @@ def test_what_killed_commands_have_left(sim):
     assert sim.balsa(f"up {TINY}").startswith("finishing the interrupted deletion of HOME\nstarting")
 
 
+@pytest.mark.slow
 def test_the_order_of_a_stop(sim):
     sim.up(f"{SMALL} --nodes 1 --schedulers 1")
     sim.processes.stubborn.add("scheduler")
@@ -360,6 +372,7 @@ def test_a_stop_in_a_hurry_does_not_wait_for_containers(sim):
     ]
 
 
+@pytest.mark.slow
 def test_all_clusters_at_once(sim):
     assert sim.balsa("down --all") == "no cluster is running\n"
     assert sim.balsa("down --all --delete") == "there are no clusters\n"
@@ -377,6 +390,7 @@ def test_all_clusters_at_once(sim):
     """)
 
 
+@pytest.mark.slow
 def test_a_cluster_file_with_manifests(sim):
     (sim.directory / "a.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
     (sim.directory / "b.yaml").write_text("{apiVersion: v1, kind: Namespace, metadata: {name: b}}")

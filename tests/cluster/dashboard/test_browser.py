@@ -23,7 +23,10 @@ from tests.cluster.dashboard.one_object import OneObject
 from tests.control_plane.journal.test_journal import begin
 from tests.waiting import until
 
-pytestmark = pytest.mark.skipif(browser.found() is None, reason="Chromium is not installed")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(browser.found() is None, reason="Chromium is not installed"),
+]
 
 MARKUP = "<img src=x onerror=alert(1)>"
 

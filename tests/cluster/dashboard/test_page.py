@@ -12,6 +12,9 @@ import pytest
 
 from cluster.dashboard import files
 
+pytestmark = pytest.mark.integration
+
+
 TESTS = Path(__file__).with_name("page")
 
 

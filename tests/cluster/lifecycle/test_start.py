@@ -76,6 +76,7 @@ def balsa(tmp_path: Path) -> Iterator[Balsa]:
     assert made.processes() == []
 
 
+@pytest.mark.e2e
 def test_interrupted(balsa: Balsa) -> None:
     process = balsa.start("up", *SMALL)
     until_supervised(balsa, process)
@@ -87,6 +88,7 @@ def test_interrupted(balsa: Balsa) -> None:
     assert not (balsa.home / "cluster.json").exists()
 
 
+@pytest.mark.e2e
 def test_stopped_by_another_command(balsa: Balsa) -> None:
     process = balsa.start("up", *SMALL)
     lock = str(balsa.home / "lock")
@@ -105,6 +107,7 @@ def test_stopped_by_another_command(balsa: Balsa) -> None:
     assert not (balsa.home / "cluster.json").exists()
 
 
+@pytest.mark.e2e
 def test_the_terminal_is_closed(balsa: Balsa) -> None:
     """Then there is nobody to tell, and nothing to write to."""
     master, slave = pty.openpty()
@@ -125,6 +128,7 @@ def until_supervised(balsa: Balsa, process: subprocess.Popen[str]) -> None:
         time.sleep(0.005)
 
 
+@pytest.mark.e2e
 def test_a_taken_port(balsa: Balsa) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -136,6 +140,7 @@ def test_a_taken_port(balsa: Balsa) -> None:
 
 
 @pytest.mark.parametrize("size", ["200k", "9m"], ids=["before-the-start", "during-the-start"])
+@pytest.mark.e2e
 def test_a_full_disk(balsa: Balsa, size: str) -> None:
     balsa.home.mkdir()
     try:
@@ -151,6 +156,7 @@ def test_a_full_disk(balsa: Balsa, size: str) -> None:
         linux.umount(str(balsa.home), linux.MNT_DETACH)
 
 
+@pytest.mark.e2e
 def test_a_damaged_state_directory(balsa: Balsa) -> None:
     assert balsa.run("up", *SMALL).returncode == 0
     balsa.run("down")
@@ -172,6 +178,7 @@ def test_a_damaged_state_directory(balsa: Balsa) -> None:
     assert balsa.refused().startswith(f"balsa: store-1 cannot start: {log} is corrupt at offset ")
 
 
+@pytest.mark.e2e
 def test_a_first_start_that_was_refused_binds_nobody(balsa: Balsa) -> None:
     """Its settings were wrong: the next one may have others, or none."""
     line = balsa.refused(*SMALL, "--flag", "apiserver=--service-cluster-ip-range=10.0.0.0/99")
@@ -184,6 +191,7 @@ def test_a_first_start_that_was_refused_binds_nobody(balsa: Balsa) -> None:
     assert "1 node Ready" in done.stdout
 
 
+@pytest.mark.e2e
 def test_a_first_start_that_was_killed_is_gone_on_with(balsa: Balsa) -> None:
     process = balsa.start("up", *SMALL)
     while not (balsa.home / "pki" / "ca.key").exists():

@@ -46,6 +46,7 @@ def test_an_unknown_process(home: Home, capsys: pytest.CaptureFixture[str]) -> N
     assert capsys.readouterr().err == "balsa: there is no log of 'store-9'; there are logs of: store-1\n"
 
 
+@pytest.mark.slow
 def test_nothing_is_missed_when_the_log_is_rotated(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
     """Not even what was written since the last look."""
     monkeypatch.setattr(log_rotation, "LOG_SIZE_LIMIT_BYTES", 100)

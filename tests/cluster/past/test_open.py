@@ -21,6 +21,9 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.storage.encryption.configuration import load
 from tests.control_plane.apiserver.past import snapshots
 
+pytestmark = pytest.mark.integration
+
+
 ROOT = Path(__file__).resolve().parents[3]
 TIMES = {"creationTimestamp": "2026-12-01T00:00:00Z"}
 KEYS = f"""\

@@ -8,6 +8,9 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
+
 REUSED_HOLES = """
 import ctypes, sys
 from cluster import heap

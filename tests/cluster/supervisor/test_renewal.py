@@ -19,6 +19,9 @@ from cluster.home import Home
 from cluster.state import pki, spec_file
 from cluster.supervisor.renewal import Renewal
 
+pytestmark = pytest.mark.slow
+
+
 Jump = Callable[[float], datetime.datetime]
 
 

@@ -118,6 +118,7 @@ def members(home: Path) -> dict[str, tuple[int, bool]]:
     return asyncio.run(ask())
 
 
+@pytest.mark.e2e
 def test_a_lost_directory_is_repaired_and_the_loss_of_most_is_said(tmp_path: Path) -> None:
     running = Cluster(tmp_path / "home")
     stores = running.home / "store"

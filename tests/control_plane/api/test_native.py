@@ -111,6 +111,7 @@ def test_an_ordinary_pod_is_not_left_to_python():
     assert "f:spec" in native.extension.created_fields(stored, NODE, element_key)
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
 def test_objects_of_every_kind(data):
@@ -122,6 +123,7 @@ def test_objects_of_every_kind(data):
         assert_agree(protobuf.decode, protobuf.encode(obj))
 
 
+@pytest.mark.slow
 def test_a_pod_with_an_odd_value_anywhere():
     pod, rng = copied(POD), random.Random(1)
     for holder, key in list(places(pod)):
@@ -214,6 +216,7 @@ def test_every_character_of_a_time_or_of_base64_counts():
             assert_agree(partial(decode, node), place(text[:at] + character + text[at + 1 :]))
 
 
+@pytest.mark.slow
 def test_damaged_messages():
     data, rng = protobuf_wire.encode(MESSAGE, POD), random.Random(1)
     for _ in range(1000):
@@ -275,6 +278,7 @@ def test_of_two_missing_keys_the_same_is_named():
     assert_agree(lambda pod: trees.created(pod, NODE), {"spec": {"containers": [{"volumeMounts": [{}]}]}})
 
 
+@pytest.mark.slow
 def test_nothing_leaks_where_a_walk_ends_or_gives_up():
     data, text = protobuf.encode(POD), orjson.dumps(POD)
     inputs = [text, text.replace(b'"image":', b'"image":[],"?":'), text.replace(b'"name":', b'"mane":')]
@@ -299,6 +303,7 @@ def test_nothing_leaks_where_a_walk_ends_or_gives_up():
     assert blocks_after(100) - before < 50
 
 
+@pytest.mark.slow
 def test_it_compiles_without_a_warning_and_a_missing_compiler_is_no_error(tmp_path, monkeypatch):
     monkeypatch.setenv("CFLAGS", "-Werror -fsyntax-only")
     assert hatch_build.compile_extension(native.FOLDER, tmp_path / "walk.so") == ""
@@ -306,6 +311,7 @@ def test_it_compiles_without_a_warning_and_a_missing_compiler_is_no_error(tmp_pa
     assert "No such file" in hatch_build.compile_extension(native.FOLDER, tmp_path / "walk.so")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("variables", "change", "expected"),
     [

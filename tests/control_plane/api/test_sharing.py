@@ -32,6 +32,7 @@ def drawn(draw: random.Random, depth: int = 3):
     )
 
 
+@pytest.mark.slow
 def test_values_keep_their_types_and_the_order_of_their_keys() -> None:
     draw = random.Random(1)
     values = [drawn(draw) for _ in range(20_000)]

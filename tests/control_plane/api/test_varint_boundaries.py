@@ -11,6 +11,7 @@ import orjson
 import pytest
 
 from control_plane.api import native, protobuf_plan, protobuf_wire
+from tests.tiers import later_cases_slow
 
 POD = "k8s.io.api.core.v1.Pod"
 BOUNDARIES = (1 << 7, 1 << 14, 1 << 21)
@@ -89,7 +90,7 @@ def assert_both_ways(obj: dict, data: bytes) -> None:
     assert all(agree.values()), f"a message of {len(data)} bytes: {agree}"
 
 
-@pytest.mark.parametrize("boundary", BOUNDARIES)
+@pytest.mark.parametrize("boundary", later_cases_slow(BOUNDARIES, len(BOUNDARIES) - 1))
 @pytest.mark.parametrize("shape", DEPTH_BYTES)
 def test_lengths_around_a_boundary(shape, boundary: int) -> None:
     """The sizes begin so far below that each enclosing message crosses the boundary too."""

@@ -12,6 +12,9 @@ from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Answer, Harness
 from tests.kubectl import oldest_and_newest
 
+pytestmark = pytest.mark.integration
+
+
 APPLY = {"Content-Type": "application/apply-patch+yaml"}
 MERGE = {"Content-Type": "application/merge-patch+json"}
 

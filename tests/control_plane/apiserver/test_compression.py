@@ -16,6 +16,7 @@ from control_plane.apiserver.messages import Connection, Request, Response
 from control_plane.apiserver.turns import TURN_BYTES
 
 
+@pytest.mark.slow
 @given(st.lists(st.binary(max_size=40)))
 def test_pieces_have_all_bytes_and_are_neither_empty_nor_long(parts):
     found = list(compression.pieces(parts, 8))

@@ -19,6 +19,9 @@ from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
 from tests.kubectl import oldest_and_newest
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 PATH = "/api/v1/namespaces/default/configmaps"
 DEADLINE_S = 15.0
 

@@ -14,6 +14,9 @@ import pytest
 
 from control_plane.apiserver.egress import socket_to
 
+pytestmark = pytest.mark.integration
+
+
 SIOCGSKNS = 0x894C  # the network namespace of a socket
 NEIGHBOUR, ELSEWHERE = "10.77.0.2", "192.0.2.1"
 

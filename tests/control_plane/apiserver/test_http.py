@@ -14,6 +14,8 @@ import pytest
 from tests.control_plane.apiserver.harness import Harness
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
 
 def raw_exchange(api: Harness, sent: bytes, timeout_s: float = 5.0) -> bytes:
     with connected(api, timeout_s) as sock:

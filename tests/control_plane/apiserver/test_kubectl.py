@@ -12,7 +12,10 @@ import pytest
 from tests.control_plane.apiserver.harness import Harness
 from tests.kubectl import oldest_and_newest
 
-pytestmark = pytest.mark.skipif(not oldest_and_newest(), reason="no kubectl on this machine")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not oldest_and_newest(), reason="no kubectl on this machine"),
+]
 
 POD = """
 apiVersion: v1

@@ -55,6 +55,7 @@ def test_other_encodings_stay_whole() -> None:
     assert rewritten(page, below) == "<a title='é' href=\"/p/proxy/x\">ü</a>".encode("latin-1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("piece", ['<a "', '<a href="/', "<a x=", "<a =", "<", "<!--", "<iframe>", "<!-"])
 def test_a_page_costs_no_more_than_its_length(piece: str) -> None:
     def seconds(size: int) -> float:
@@ -95,6 +96,7 @@ def raw_deflate(data: bytes) -> bytes:
     return writer.compress(data) + writer.flush()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("encoding", "pack", "unpack"),
     [

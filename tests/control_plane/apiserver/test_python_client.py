@@ -10,6 +10,8 @@ from kubernetes import client, config, watch
 
 from tests.control_plane.apiserver.harness import Harness
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def core(api: Harness) -> Iterator[client.CoreV1Api]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from control_plane.apiserver.recording.backlog import BATCH, Backlog
 from control_plane.journal import Journal, Kind, Moment, Reference
 from control_plane.journal.catch_up import catch_up
@@ -22,6 +24,7 @@ def names(journal: Journal, moment: Moment) -> list[str]:
     return sorted(each.name for each in there if each[1:3] == ("configmaps", "default"))
 
 
+@pytest.mark.integration
 def test_the_journal_goes_on_after_a_kill_and_after_a_store_that_went_back(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "journal")
     with Harness(tmp_path, f"--journal-directory={journal.directory}") as api:

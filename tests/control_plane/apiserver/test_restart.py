@@ -15,6 +15,9 @@ import pytest
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 PATH = "/api/v1/namespaces/default/configmaps"
 
 

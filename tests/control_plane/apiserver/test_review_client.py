@@ -90,6 +90,7 @@ def test_a_damaged_authority_is_told_at_the_start(tmp_path: Path) -> None:
         )
 
 
+@pytest.mark.integration
 def test_versions_by_default(tmp_path: Path) -> None:
     """kube-apiserver's, of both webhooks; and a webhook that is reached over HTTP, in a server."""
     with WebhookServer(secure=False) as server:

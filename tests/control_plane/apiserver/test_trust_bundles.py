@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from certs.ca import CertificateAuthority
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.local import Local
@@ -51,5 +53,6 @@ def test_trust_bundles(tmp_path: Path) -> None:
         assert table["rows"][0]["cells"] == ["example.com:x:b", "example.com/x"]
 
 
+@pytest.mark.integration
 def test_their_beta_version_is_off_by_default(api) -> None:
     assert api.request("GET", PATH).status == 404

@@ -14,6 +14,7 @@ from control_plane.client.gvr import CONFIGMAPS, PODS
 from control_plane.client.informer import MISSING_API_RETRY_S, Informer, InformerFactory
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
+from tests.tiers import later_cases_slow
 
 
 def configmap(name: str, value: str = "", **labels: str) -> Object:
@@ -176,7 +177,7 @@ async def test_resync_tells_everything_again() -> None:
     assert reported.events == ["+a=1", "~a=1>1", "~a=1>1"]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", later_cases_slow(range(20), 5))
 async def test_any_history_ends_in_the_servers_state(seed: int) -> None:
     """Random writes, broken streams, compactions: what the handlers were told adds up to what there is."""
     world = World()

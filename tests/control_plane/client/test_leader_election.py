@@ -139,6 +139,7 @@ async def test_a_leader_cut_off_may_not_write_before_the_next_one_starts() -> No
     await b.stop()
 
 
+@pytest.mark.slow
 async def test_an_api_that_was_away_costs_nobody_the_lease() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -259,6 +260,7 @@ class Slow:
         return answer
 
 
+@pytest.mark.slow
 async def test_a_holder_with_a_slow_api_takes_a_longer_lease_and_goes_on_writing() -> None:
     world = World()
     a = Candidate(world, "a")

@@ -87,6 +87,7 @@ async def test_routes_to_nobody_go_after_a_while(sky: Any) -> None:
 __all__ = ["fabric"]  # the fixture, for the last test
 
 
+@pytest.mark.integration
 async def test_in_the_clusters_own_network(fabric: Fabric) -> None:
     routes = LocalRoutes(fabric.path)
     node = {

@@ -23,6 +23,9 @@ from tests.control_plane.controllers.objects import with_image
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
 
+pytestmark = pytest.mark.slow
+
+
 TURN_S = 1.0
 TURNS = 200
 FAULTY_TURNS = 20  # then the faults end, and the world must converge

@@ -321,6 +321,7 @@ spec:
 API = "/apis/resource.k8s.io/v1beta2"
 
 
+@pytest.mark.integration
 def test_rules_through_kubectl(tmp_path: Path) -> None:
     with (
         Harness(tmp_path, "--runtime-config=resource.k8s.io/v1beta2=true") as api,

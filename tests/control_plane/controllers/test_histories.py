@@ -34,6 +34,9 @@ from tests.control_plane.controllers.objects import node, with_image
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock
 
+pytestmark = pytest.mark.slow
+
+
 TURN_S = 2.0
 QUIET_TURN_S = 61.0
 QUIET_TURNS = 40

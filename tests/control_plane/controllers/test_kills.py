@@ -21,6 +21,9 @@ from tests.control_plane.apiserver.harness import Harness, stop
 from tests.control_plane.controllers.test_through_kubectl import get
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 BETWEEN_KILLS_S = 1.0
 SLOWING = 1.1  # with each kill, or on a slow machine no leader would live to fill its caches
 ELECTION = ("--leader-elect-lease-duration=1500ms", "--leader-elect-renew-deadline=1s")
@@ -152,6 +155,7 @@ def ready(api: Harness, app: str, count: int) -> bool:
     return len(found) == count and all(meta.condition_is_true(each, "Ready") for each in found)
 
 
+@pytest.mark.long
 def test_kills_change_nothing_in_the_outcome(candidates: tuple[Harness, list[Candidates]]) -> None:
     api, both = candidates
 

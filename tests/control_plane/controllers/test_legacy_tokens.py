@@ -100,6 +100,7 @@ async def test_a_token_is_marked_and_deleted_a_year_later(monkeypatch: pytest.Mo
         await manager.stop()
 
 
+@pytest.mark.integration
 def test_a_use_is_noted_and_a_marked_token_refused(tmp_path: Path) -> None:
     with Harness(tmp_path) as api:
         key = f"--service-account-private-key-file={api.directory / 'pki' / 'sa.key'}"

@@ -154,6 +154,7 @@ spec: {resource: {resource: secrets}}
 """
 
 
+@pytest.mark.integration
 def test_a_key_is_retired_with_kubectl(tmp_path: Path) -> None:
     path = write_config(tmp_path, {"aesgcm": {"keys": [key("one", 1)]}}, {"identity": {}})
     flags = (

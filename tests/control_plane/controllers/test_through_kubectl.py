@@ -15,6 +15,9 @@ from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.process import controller_manager
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 ZONE = "topology.kubernetes.io/zone"
 MANAGED = "volumes.kubernetes.io/controller-managed-attach-detach"
 

@@ -10,6 +10,9 @@ from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.controllers.process import controller_manager
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 LABELS = {"app": "web"}
 TEMPLATE = {"metadata": {"labels": LABELS}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
 SPEC = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}

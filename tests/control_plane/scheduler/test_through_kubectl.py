@@ -15,6 +15,9 @@ from tests.control_plane.apiserver.harness import Harness, stop
 from tests.control_plane.controllers.test_through_kubectl import apply, get, node
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 DEVICES = """
 apiVersion: resource.k8s.io/v1
 kind: DeviceClass

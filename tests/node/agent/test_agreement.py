@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,6 +13,9 @@ from node.agent.errors import Rejected
 from tests.control_plane.scheduler.build import World
 from tests.control_plane.scheduler.build import node as make_node
 from tests.control_plane.scheduler.build import pod as make_pod
+
+pytestmark = pytest.mark.slow
+
 
 VALUES = st.sampled_from(["", "1", "5", "9", "x"])
 KEYS = st.sampled_from(["a", "b"])

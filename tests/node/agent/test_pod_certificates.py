@@ -71,6 +71,7 @@ def test_the_volume_has_the_key_and_its_certificate(node: Node, key_type: str) -
     assert (x509.load_pem_x509_certificate(chain).public_key(), both) == (public, key + chain)
 
 
+@pytest.mark.slow
 def test_the_old_certificate_stays_until_the_new_one_is_issued(node: Node) -> None:
     node.answer(node.waiting())
     due_s, first = node.set_up().renew_at_s, (node.directory / "p").read_bytes()
@@ -83,6 +84,7 @@ def test_the_old_certificate_stays_until_the_new_one_is_issued(node: Node) -> No
     assert (node.directory / "p").read_bytes() != first
 
 
+@pytest.mark.slow
 def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
     node.answer(node.waiting(), ended("Denied"))
     for _ in range(2):
@@ -93,6 +95,7 @@ def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
     node.waiting()
 
 
+@pytest.mark.slow
 def test_a_request_that_was_deleted_is_made_again(node: Node) -> None:
     node.waiting()
     node.api.request("DELETE", REQUESTS)

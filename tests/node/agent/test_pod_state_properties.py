@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
@@ -176,5 +177,5 @@ class PodLife(RuleBasedStateMachine):
         assert world.status["phase"] == "Running"
 
 
-TestPodLife = PodLife.TestCase
+TestPodLife = pytest.mark.slow(PodLife.TestCase)
 TestPodLife.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)

@@ -23,6 +23,9 @@ from tests.node.dns.cluster import endpoint, lines, port, service, slice_of
 from tests.node.dns.test_forwarder import NAME, NameServer
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 CIDR, USUAL, GATEWAY = "10.96.0.0/16", "10.96.0.10", "10.244.1.1"
 WEB = "web.shop.svc.cluster.local."
 PORTS = [port(53, "dns", "UDP"), port(53, "dns-tcp", "TCP")]

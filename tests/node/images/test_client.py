@@ -16,6 +16,9 @@ from node.images.store import Store
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 
+pytestmark = pytest.mark.slow
+
+
 IMAGE = Image([layer(("a", b"x"))])
 
 

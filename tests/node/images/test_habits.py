@@ -20,6 +20,7 @@ from tests.node.images.test_hosts import write
 IMAGE = Image([layer(("a", b"1")), layer(("b", b"2"))])
 
 
+@pytest.mark.slow
 async def test_a_signed_redirect_is_followed_letter_by_letter(registry: Registry, puller: Puller) -> None:
     signature = "credential=key%2F2026%2Fs3&expires=10%3A00&signature=a%7Eb%3d"
 
@@ -32,6 +33,7 @@ async def test_a_signed_redirect_is_followed_letter_by_letter(registry: Registry
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [408, 429, 503])
 async def test_a_passing_refusal_is_asked_again(registry: Registry, puller: Puller, status: int) -> None:
     async def refuse_once(_: web.Request) -> Answer:
@@ -41,6 +43,7 @@ async def test_a_passing_refusal_is_asked_again(registry: Registry, puller: Pull
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
+@pytest.mark.slow
 async def test_a_registry_without_head(registry: Registry, puller: Puller) -> None:
     async def refuse(request: web.Request) -> Answer:
         return web.Response(status=405) if request.method == "HEAD" else None
@@ -49,6 +52,7 @@ async def test_a_registry_without_head(registry: Registry, puller: Puller) -> No
     assert await puller.pull(registry.push("a:1", IMAGE))
 
 
+@pytest.mark.slow
 async def test_a_token_expires_while_layers_are_fetched(registry: Registry, puller: Puller) -> None:
     async def expire(request: web.Request) -> Answer:
         if request.path.endswith(tuple(IMAGE.packed_layers)):

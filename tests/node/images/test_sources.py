@@ -22,6 +22,9 @@ from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_packed import load
 
+pytestmark = pytest.mark.integration
+
+
 Node = Callable[..., ImageStore]
 IMAGE = Image([layer(("a", b"x"))])
 

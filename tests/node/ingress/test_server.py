@@ -146,6 +146,7 @@ async def world() -> AsyncIterator[World]:
     await made.stop()
 
 
+@pytest.mark.slow
 async def test_from_an_ingress_to_an_answer(world: World) -> None:
     """And every place that names the port."""
     assert await world.ask() == ""
@@ -168,6 +169,7 @@ async def test_from_an_ingress_to_an_answer(world: World) -> None:
     await answered(world.ask, "")
 
 
+@pytest.mark.slow
 async def test_what_is_missing_is_told(world: World) -> None:
     world.ingress("gone")
     await eventually(lambda: "ServiceNotFound" in world.events())

@@ -57,6 +57,7 @@ async def heard(namespace: str | None, address: str) -> tuple[bytes, str]:
     return await asyncio.to_thread(run_in, namespace or "", partial(hear, address))
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_pods_of_two_nodes_reach_each_other_by_both(nodes: list[NetnsNetwork]) -> None:
     pods = [await node.setup_pod("pod") for node in nodes]
@@ -74,6 +75,7 @@ async def test_pods_of_two_nodes_reach_each_other_by_both(nodes: list[NetnsNetwo
     server.close()
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_services_are_local_in_both_ranges(nodes: list[NetnsNetwork]) -> None:
     await nodes[0].accept_local(RANGES[1])
@@ -85,6 +87,7 @@ async def test_services_are_local_in_both_ranges(nodes: list[NetnsNetwork]) -> N
         server.close()
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_what_is_outside_is_unreachable_at_once(nodes: list[NetnsNetwork]) -> None:
     """So that programs take the IPv4 address of the same name."""
@@ -94,6 +97,7 @@ async def test_what_is_outside_is_unreachable_at_once(nodes: list[NetnsNetwork])
     assert caught.value.errno == errno.ENETUNREACH
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_without_it_a_pod_has_no_address_that_policies_do_not_know(fabric: Fabric) -> None:
     node = node_of(fabric, 1, None)
@@ -103,6 +107,7 @@ async def test_without_it_a_pod_has_no_address_that_policies_do_not_know(fabric:
     assert [line.split()[-1] for line in addresses.splitlines()] == ["lo"]
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_a_cluster_gets_it_while_it_runs(fabric: Fabric) -> None:
     previous = node_of(fabric, 1, None)

@@ -61,6 +61,7 @@ async def serve(namespace: str, port: int, answer: bytes) -> asyncio.Server:
     return await asyncio.start_server(handle, sock=socket_in(namespace, "0.0.0.0", port, socket.SOCK_STREAM))
 
 
+@pytest.mark.integration
 async def test_pods_of_two_nodes_reach_each_other_on_the_same_low_port(nodes: list[NetnsNetwork]) -> None:
     pods = [await node.setup_pod(f"pod-{number}") for number, node in enumerate(nodes)]
     assert [pod.ips for pod in pods] == [("10.244.1.2",), ("10.244.2.2",)]
@@ -77,6 +78,7 @@ async def test_pods_of_two_nodes_reach_each_other_on_the_same_low_port(nodes: li
         server.close()
 
 
+@pytest.mark.integration
 async def test_pods_of_one_node_reach_each_other_and_themselves(nodes: list[NetnsNetwork]) -> None:
     one, two = [await nodes[0].setup_pod(name) for name in ("one", "two")]
     server = await serve(one.netns_path or "", 53, b"dns")
@@ -86,6 +88,7 @@ async def test_pods_of_one_node_reach_each_other_and_themselves(nodes: list[Netn
     server.close()
 
 
+@pytest.mark.integration
 async def test_the_nodes_sockets(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
     """What the agent listens on is reached from every side, and it reaches every pod."""
     await nodes[0].accept_local("10.96.0.0/16")
@@ -102,6 +105,7 @@ async def test_the_nodes_sockets(fabric: Fabric, nodes: list[NetnsNetwork]) -> N
         each.close()
 
 
+@pytest.mark.integration
 async def test_the_loopback_of_a_pod_stays_its_own(fabric: Fabric) -> None:
     """Although addresses of load balancers lead out of it: a neighbour that sends packets there is not heard."""
     balancers = IPv4Network("127.7.0.0/24")
@@ -140,6 +144,7 @@ async def test_the_loopback_of_a_pod_stays_its_own(fabric: Fabric) -> None:
         each.close()
 
 
+@pytest.mark.integration
 async def test_a_listener_on_the_fabric(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
     pod = await nodes[1].setup_pod("pod")
     with fabric.listen(fabric.address, 6443) as listener:
@@ -155,6 +160,7 @@ async def test_a_listener_on_the_fabric(fabric: Fabric, nodes: list[NetnsNetwork
         assert await source == peer[0] == pod.ips[0]
 
 
+@pytest.mark.integration
 async def test_a_new_agent_finds_its_pods(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
     before = {name: await nodes[0].setup_pod(name) for name in ("a", "b")}
     again = NetnsNetwork(fabric.directory, "node-1", nodes[0].node_ip, nodes[0].pod_cidr)
@@ -167,6 +173,7 @@ async def test_a_new_agent_finds_its_pods(fabric: Fabric, nodes: list[NetnsNetwo
     assert set(await again.allocated()) == {"b", "c"}
 
 
+@pytest.mark.integration
 async def test_a_torn_down_pod_is_gone(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
     pod = await nodes[0].setup_pod("pod")
     await nodes[0].teardown_pod("pod")
@@ -174,6 +181,7 @@ async def test_a_torn_down_pod_is_gone(fabric: Fabric, nodes: list[NetnsNetwork]
     assert HolderClient(fabric.directory).list("pod/") == {}
 
 
+@pytest.mark.integration
 async def test_two_clusters_do_not_meet(fabric: Fabric, nodes: list[NetnsNetwork], tmp_path: Path) -> None:
     other = Fabric.create(tmp_path / "other")
     try:
@@ -191,6 +199,7 @@ async def test_two_clusters_do_not_meet(fabric: Fabric, nodes: list[NetnsNetwork
     assert is_alive(HolderClient(fabric.directory).pid)
 
 
+@pytest.mark.integration
 async def test_everything_ends_with_the_holder(fabric: Fabric, nodes: list[NetnsNetwork]) -> None:
     pid = HolderClient(fabric.directory).pid
     os.kill(pid, signal.SIGKILL)
@@ -204,11 +213,13 @@ async def test_everything_ends_with_the_holder(fabric: Fabric, nodes: list[Netns
     assert Fabric.create(fabric.directory).address == fabric.address
 
 
+@pytest.mark.integration
 def test_attach_finds_what_create_made(fabric: Fabric) -> None:
     assert Fabric.attach(fabric.directory).path == fabric.path
     assert Fabric.create(fabric.directory).path == fabric.path
 
 
+@pytest.mark.integration
 def test_the_holder_dies_with_its_parent(fabric: Fabric, tmp_path: Path) -> None:
     code = (
         "import os, sys; from pathlib import Path; from node.network.fabric import Fabric\n"
@@ -225,6 +236,7 @@ def test_the_holder_dies_with_its_parent(fabric: Fabric, tmp_path: Path) -> None
     raise AssertionError("the holder lives on")
 
 
+@pytest.mark.integration
 def test_nothing_of_the_host_changes(tmp_path: Path, fabric: Fabric) -> None:
     def look() -> tuple[str, ...]:
         files = ("/proc/self/mountinfo", "/proc/net/dev", "/proc/net/route", "/proc/sys/net/ipv4/ip_forward")
@@ -239,6 +251,7 @@ def test_nothing_of_the_host_changes(tmp_path: Path, fabric: Fabric) -> None:
 
 
 # Python 3.14 deprecates event loop policies.
+@pytest.mark.integration
 @pytest.mark.filterwarnings("ignore:.*(_policy|Policy).* is deprecated:DeprecationWarning")
 def test_another_event_loop_policy_does_no_harm(tmp_path: Path, fabric: Fabric) -> None:
     """uvloop's loop cannot open netlink sockets."""
@@ -266,6 +279,7 @@ def link(namespace: str, name: str) -> dict[str, str]:
     return run_in(namespace, work)
 
 
+@pytest.mark.integration
 async def test_the_gateway_keeps_its_hardware_address_while_pods_come_and_go(
     nodes: list[NetnsNetwork],
 ) -> None:
@@ -280,6 +294,7 @@ async def test_the_gateway_keeps_its_hardware_address_while_pods_come_and_go(
     assert seen == {"0a:58:0a:f4:01:01"}
 
 
+@pytest.mark.integration
 async def test_a_new_pod_is_reached_at_once(nodes: list[NetnsNetwork]) -> None:
     for number in range(12):
         await nodes[0].setup_pod(f"pod-{number}")

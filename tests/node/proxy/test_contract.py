@@ -17,6 +17,9 @@ from node.network.policy.family import NODE_PORTS
 from node.network.policy.model import Opening
 from tests.node.proxy.town import OUTSIDE, PORT, REFUSED, Town, ask_from
 
+pytestmark = pytest.mark.integration
+
+
 SERVICE, NODE_1, NODE_2 = "10.96.0.5", "172.30.0.11", "172.30.0.12"
 CLIENTS = ("ann", "bob", "cem", "node-1")
 

@@ -19,6 +19,8 @@ from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
 
 class Node:
     def __init__(self, fabric: Fabric, api: FakeApi, number: int, mode: str) -> None:

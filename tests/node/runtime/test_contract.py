@@ -26,6 +26,9 @@ from node.runtime.interface import (
 from tests.node.runtime.pods import Pods, is_alive, log_records, log_text
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z")
 
 

@@ -41,14 +41,17 @@ def root(tmp_path: Path, runtime: ProcessRuntime, isolated: None) -> Path:
     return build_image(tmp_path / "state/runtime/images", "docker.io/library/app:1", CONFIG)
 
 
+@pytest.mark.integration
 async def test_the_images_own_program_directory_and_user(pods: Pods, root: Path) -> None:
     assert await pods.output("", image="app:1", command=[]) == "hello\n/work\n1500\n"
 
 
+@pytest.mark.integration
 async def test_arguments_replace_those_of_the_image(pods: Pods, root: Path) -> None:
     assert await pods.output("", image="app:1", command=[], args=["echo $HOME"]) == "/home/app\n"
 
 
+@pytest.mark.integration
 async def test_the_host_is_not_seen_and_the_image_not_changed(pods: Pods, root: Path) -> None:
     security = SecurityContext(run_as_user=0)
     text = await pods.output("touch /new; ls /", image="app:1", security=security)
@@ -57,6 +60,7 @@ async def test_the_host_is_not_seen_and_the_image_not_changed(pods: Pods, root: 
     assert not (root / "new").exists()
 
 
+@pytest.mark.integration
 async def test_a_link_of_the_image_leads_no_volume_out_of_it(pods: Pods, root: Path, tmp_path: Path) -> None:
     outside, volume = tmp_path / "outside", tmp_path / "volume"
     outside.mkdir()
@@ -73,6 +77,7 @@ async def test_a_link_of_the_image_leads_no_volume_out_of_it(pods: Pods, root: P
     assert [path.name for path in volume.iterdir()] == ["file"]
 
 
+@pytest.mark.integration
 async def test_an_unknown_user_is_a_create_error(pods: Pods, root: Path) -> None:
     config = root.parent / "config.json"
     config.write_text(json.dumps({"config": CONFIG | {"User": "nobody-here"}}))
@@ -108,6 +113,7 @@ def write_stand_in(images: Path, name: str, text: str) -> None:
     (directory / "config.json").write_text(text)
 
 
+@pytest.mark.integration
 async def test_a_stand_in_runs_on_the_hosts_files(pods: Pods, tmp_path: Path) -> None:
     config = {"config": {"Entrypoint": ["echo"], "Cmd": ["served"]}}
     write_stand_in(tmp_path / "state/runtime/images", "docker.io/library/web", json.dumps(config))
@@ -115,6 +121,7 @@ async def test_a_stand_in_runs_on_the_hosts_files(pods: Pods, tmp_path: Path) ->
     assert await pods.output("", image="web", command=[], args=["other"]) == "other\n"
 
 
+@pytest.mark.integration
 async def test_a_known_base_image_runs_its_arguments(pods: Pods) -> None:
     assert await pods.output("", image="busybox:1.36", command=[], args=["echo", "hello"]) == "hello\n"
 
@@ -157,6 +164,7 @@ def test_as_whom_an_image_runs(
     )
 
 
+@pytest.mark.integration
 async def test_an_image_volume_shows_the_images_own_files(pods: Pods, root: Path) -> None:
     volume = Mount("/image", "bin", read_only=True, image="app:1")
     text = await pods.output("ls /image; touch /image/x || echo refused", mounts=[volume])

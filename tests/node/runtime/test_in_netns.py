@@ -17,6 +17,8 @@ from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, is_alive
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 async def netns_pods(fabric: Fabric, tmp_path: Path) -> AsyncIterator[Pods]:

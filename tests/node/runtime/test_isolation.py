@@ -19,7 +19,7 @@ from tests.node.runtime.no_network import NoNetwork
 from tests.node.runtime.pods import Pods, is_alive, log_text
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.usefixtures("isolated")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("isolated")]
 # of the host, and not in /tmp, as this checkout may be: that is hidden anyway
 ROOT = Path(__file__).resolve().parents[3]
 LIBRARY = Path(os.__file__).resolve().parent

@@ -16,7 +16,7 @@ from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime import image_tree
 from tests.node.runtime.pods import Pods, log_text
 
-pytestmark = pytest.mark.usefixtures("isolated")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("isolated")]
 IMAGE = "docker.io/library/shop:1"
 MAX_LAYERS = 127
 

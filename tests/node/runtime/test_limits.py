@@ -63,6 +63,7 @@ async def holder(pods: Pods, mebibytes: int, resources: Resources) -> str:
     return container
 
 
+@pytest.mark.integration
 async def test_the_child_that_is_killed_tells_on_its_container(pods: Pods, version: int) -> None:
     """A shell that survives its child's end says 137; the reason is still the memory."""
     script = f"{PYTHON} -c 'x = bytearray(200 * {MIB})'; exit $?"
@@ -70,6 +71,7 @@ async def test_the_child_that_is_killed_tells_on_its_container(pods: Pods, versi
     assert (status.exit_code, status.reason) == (137, "OOMKilled")
 
 
+@pytest.mark.integration
 async def test_a_quota_throttles(pods: Pods, runtime: ProcessRuntime, version: int) -> None:
     limited = Resources(cpu_shares=100, cpu_quota_us=10_000)
     container = await pods.start("while :; do :; done", resources=limited)
@@ -81,6 +83,7 @@ async def test_a_quota_throttles(pods: Pods, runtime: ProcessRuntime, version: i
     await eventually(throttled)
 
 
+@pytest.mark.integration
 async def test_limits_change_in_place(pods: Pods, runtime: ProcessRuntime, version: int) -> None:
     container = await holder(pods, 8, Resources(memory_limit_bytes=64 * MIB))
     pid = (await runtime.container_status(container)).pid
@@ -109,6 +112,7 @@ async def seen_inside(runtime: ProcessRuntime, container: str, version: int) -> 
     return cpu.split()[0], memory
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("isolated")
 async def test_a_container_sees_its_own_group_and_cannot_change_it(pods: Pods, version: int) -> None:
     file = "memory/memory.limit_in_bytes" if version == 1 else "memory.max"
@@ -119,6 +123,7 @@ async def test_a_container_sees_its_own_group_and_cannot_change_it(pods: Pods, v
     assert unlimited == "max" or int(unlimited) > 2**60
 
 
+@pytest.mark.integration
 async def test_a_limit_below_what_is_used_is_refused(
     pods: Pods, runtime: ProcessRuntime, version: int
 ) -> None:
@@ -130,6 +135,7 @@ async def test_a_limit_below_what_is_used_is_refused(
     assert (await runtime.container_status(container)).config.resources == before
 
 
+@pytest.mark.integration
 async def test_one_without_limits_gets_them(pods: Pods, runtime: ProcessRuntime, version: int) -> None:
     """Its processes, all of them, move into a group of their own."""
     container = await pods.start("sleep 100 & sleep 100")
@@ -169,6 +175,7 @@ def processes(runtime: ProcessRuntime, container: str) -> list[str]:
     return processes_of(runtime._host.limiter.memory / container)
 
 
+@pytest.mark.integration
 async def test_a_killed_shims_groups_are_swept(pods: Pods, runtime: ProcessRuntime, version: int) -> None:
     sandbox = await pods.sandbox()
     container = await pods.start("sleep 100", sandbox, resources=Resources(memory_limit_bytes=64 * MIB))
@@ -191,6 +198,7 @@ def of_pod(runtime: ProcessRuntime, sandbox: str, name: str) -> str:
     return f"pod{uid}/{name}".rstrip("/")
 
 
+@pytest.mark.integration
 async def test_the_containers_of_a_pod_share_its_limits(
     pods: Pods, runtime: ProcessRuntime, version: int
 ) -> None:
@@ -212,6 +220,7 @@ async def test_the_containers_of_a_pod_share_its_limits(
     await eventually(one_is_killed)
 
 
+@pytest.mark.integration
 async def test_a_pods_limits_change_in_place(pods: Pods, runtime: ProcessRuntime, version: int) -> None:
     before = Resources(pod=PodResources(memory_limit_bytes=128 * MIB))
     sandbox = await pods.sandbox()
@@ -233,6 +242,7 @@ async def test_a_pods_limits_change_in_place(pods: Pods, runtime: ProcessRuntime
     assert not (runtime._host.limiter.memory / group).exists()
 
 
+@pytest.mark.integration
 async def test_a_pods_quota_shrinks_with_those_of_its_containers(
     pods: Pods, runtime: ProcessRuntime, version: int
 ) -> None:
@@ -245,6 +255,7 @@ async def test_a_pods_quota_shrinks_with_those_of_its_containers(
     assert [quota_us(runtime, of_pod(runtime, sandbox, each)) for each in ("", *both)] == ["20000"] * 3
 
 
+@pytest.mark.integration
 async def test_an_adopted_container_remembers_its_pods_limits(
     pods: Pods, runtime: ProcessRuntime, version: int
 ) -> None:
@@ -261,12 +272,14 @@ def processes_of(group: Path) -> list[str]:
     return (group / "cgroup.procs").read_text().split()
 
 
+@pytest.mark.integration
 async def test_what_has_ended_cannot_be_changed(pods: Pods, runtime: ProcessRuntime, version: int) -> None:
     status = await pods.run("true")
     with pytest.raises(NotRunning):
         await runtime.update_container(status.id, Resources(memory_limit_bytes=64 * MIB), {})
 
 
+@pytest.mark.integration
 async def test_an_adopted_container_remembers_its_change(
     pods: Pods, runtime: ProcessRuntime, version: int
 ) -> None:
@@ -280,6 +293,7 @@ async def test_an_adopted_container_remembers_its_change(
     assert (found.resources, found.annotations) == (wanted, {"note": "grown"})
 
 
+@pytest.mark.integration
 async def test_a_shim_without_the_memory_watch_keeps_its_memory_limits(
     pods: Pods, runtime: ProcessRuntime, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -302,6 +316,7 @@ async def test_a_shim_without_the_memory_watch_keeps_its_memory_limits(
     assert (await runtime.container_status(container)).config.resources == shares
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("isolated")
 async def test_a_volume_in_memory_is_shared_and_bounded(pods: Pods, tmp_path: Path) -> None:
     directory = tmp_path / "volume"

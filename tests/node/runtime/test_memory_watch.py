@@ -40,17 +40,20 @@ async def check_survives(pods: Pods, container: str, sandbox: str) -> None:
     assert (await pods.runtime.container_status(container)).state == ContainerState.RUNNING
 
 
+@pytest.mark.integration
 async def test_the_processes_of_a_container_count_together(pods: Pods) -> None:
     one = f'{PYTHON} -c "{holding(40)[2]}"'
     await check_killed(pods, await pods.start(f"{one} & {one} & wait", resources=LIMITED))
 
 
+@pytest.mark.integration
 async def test_a_command_of_exec_counts(pods: Pods, runtime: ProcessRuntime) -> None:
     container = await pods.start("sleep 600", resources=LIMITED)
     assert (await runtime.exec_sync(container, holding(96), 60)).exit_code == 137
     await check_killed(pods, container)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "program",
     [
@@ -64,6 +67,7 @@ async def test_what_does_not_count(pods: Pods, program: str) -> None:
     await check_survives(pods, await pods.start(sandbox=sandbox, command=command, resources=LIMITED), sandbox)
 
 
+@pytest.mark.integration
 async def test_the_largest_container_of_a_pod_above_its_limit_is_killed(pods: Pods) -> None:
     sandbox, shared = await pods.sandbox(), Resources(pod=PodResources(memory_limit_bytes=80 * MIB))
     small = await pods.start(sandbox=sandbox, command=holding(24), resources=shared)
@@ -72,6 +76,7 @@ async def test_the_largest_container_of_a_pod_above_its_limit_is_killed(pods: Po
     assert (await pods.runtime.container_status(small)).state == ContainerState.RUNNING
 
 
+@pytest.mark.integration
 async def test_a_limit_changes_in_place(pods: Pods, runtime: ProcessRuntime) -> None:
     container = await pods.start(command=holding(24), resources=Resources(memory_limit_bytes=1024 * MIB))
     await pods.logged(container, "ready")

@@ -61,6 +61,7 @@ def test_a_plan_uses_only_the_controllers_that_exist(controller: str, files: set
     assert (set(settings), plan.get("watch")) == (files, watch)
 
 
+@pytest.mark.integration
 @pytest.mark.usefixtures("isolated")
 @pytest.mark.parametrize(
     ("refused", "obstacle"),
@@ -84,6 +85,7 @@ def test_overlays_are_refused(
     assert (found.isolated, found.layers_on_disk, found.obstacle_to_images) == (True, False, obstacle)
 
 
+@pytest.mark.integration
 async def test_a_container_that_lacks_the_default_profile_says_so(pods: Pods) -> None:
     script = "cat /proc/self/attr/current 2>/dev/null; true"
     asking = await pods.run(script, security=SecurityContext(apparmor="RuntimeDefault"))

@@ -12,6 +12,9 @@ from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime import image_tree
 from tests.node.runtime.pods import Pods
 
+pytestmark = pytest.mark.integration
+
+
 IMAGE = "docker.io/e/app:1"
 
 

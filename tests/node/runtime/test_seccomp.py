@@ -16,6 +16,7 @@ from tests.node.runtime.pods import Pods, log_text
 
 PYTHON = "/usr/bin/python3"
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.skipif(not Path(PYTHON).exists(), reason="there is no /usr/bin/python3"),
     pytest.mark.skipif(platform.machine() not in profile.OF_MACHINE, reason="no profiles on this machine"),
 ]

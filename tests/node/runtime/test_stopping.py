@@ -11,7 +11,7 @@ from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.usefixtures("isolated")
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("isolated")]
 
 # As tini does: it has no handler, and takes the signal with sigwait.
 IN_SIGWAIT = """exec python3 -uSc '

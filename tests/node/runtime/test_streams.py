@@ -13,6 +13,9 @@ from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 DEADLINE_S = 20
 
 

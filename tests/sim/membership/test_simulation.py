@@ -8,11 +8,12 @@ import pytest
 
 from tests.sim.membership import defects
 from tests.sim.membership.simulation import Simulation
+from tests.tiers import later_cases_slow
 
 SEARCHED = range(3000)
 
 
-@pytest.mark.parametrize("seeds", [range(10), range(10, 200)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds", later_cases_slow([range(10), range(10, 200)], 1), ids=["few", "many"])
 def test_seeds(seeds: range) -> None:
     for seed in seeds:
         report = Simulation(seed).run()
@@ -25,6 +26,8 @@ def test_a_seed_replays_exactly() -> None:
     assert Simulation(3).run() == Simulation(3).run()
 
 
+@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("name", defects.TABLE)
 def test_a_planted_defect_is_found(name: str) -> None:
     with defects.planted(name):

@@ -8,6 +8,9 @@ import pytest
 
 from tests.sim.store.seeds import assert_holds
 
+pytestmark = pytest.mark.integration
+
+
 SEEDS_PER_TEST = 10
 FIRST, _, LAST = os.environ.get("SIM_SEEDS", "10-39").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)

@@ -11,6 +11,9 @@ import pytest
 from tests.sim.store import mutations
 from tests.sim.store.scenarios import SCENARIOS
 
+pytestmark = pytest.mark.integration
+
+
 SEARCHED_SEEDS = 200
 FOUND_BY = {
     "B1-snapshot-piece-commits": 28,
@@ -71,6 +74,7 @@ WITHOUT_A_SEED = {
 """Too rare to search for here; `python -m tests.sim.store --mutations` does."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", FOUND_BY)
 def test_a_defect_is_found(name: str) -> None:
     known = FOUND_BY[name]

@@ -6,17 +6,19 @@ import pytest
 
 from tests.sim.store.scenarios import SCENARIOS
 from tests.sim.store.seeds import assert_holds
+from tests.tiers import later_cases_slow
 
 SEEDS = 10
 CLIENT_SEEDS = 3
 ONCE_FAILED = (307, 1181)  # a livelock of elections; removed members that know nobody who stays
 
 
-@pytest.mark.parametrize("seed", [*range(SEEDS), *ONCE_FAILED])
+@pytest.mark.parametrize("seed", [*later_cases_slow(range(SEEDS), 3), *ONCE_FAILED])
 def test_seed(seed: int) -> None:
     assert_holds(seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(CLIENT_SEEDS))
 def test_seed_with_the_api_servers_client(seed: int) -> None:
     assert_holds(seed, "client")
@@ -26,6 +28,7 @@ def test_seed_that_removes_the_leader_of_two() -> None:
     assert not SCENARIOS["hop"](9245).run().violation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_seed_replays_exactly(scenario: str) -> None:
     traces: list[list[str]] = [[], []]

@@ -386,6 +386,7 @@ async def test_balsa_answers_as_recorded(name: str, tmp_path: Path, tls: TlsFile
     _assert_same(SCRIPTS[name], answers, orjson.loads(RECORDED.read_bytes())[name])
 
 
+@pytest.mark.integration
 @needs_etcd
 @pytest.mark.asyncio(loop_scope="module")
 async def test_the_recording_is_what_etcd_answers(etcd: Gateway) -> None:

@@ -107,6 +107,7 @@ async def test_requests_at_the_json_gateway(service: StoreService, monkeypatch: 
     assert (refused.status, b"etcdserver: too many requests" in refused.body) == (429, True)
 
 
+@pytest.mark.integration
 async def test_connections_through_both_transports(tls: TlsFiles, tmp_path: Path) -> None:
     """The bound is one for both; who is beyond it is closed, and has its turn when another has left."""
     async with balsa_cluster(tmp_path, tls, flags=["--max-concurrent-connections=3"]) as cluster:

@@ -18,6 +18,7 @@ from ..conftest import BalsaCluster, TlsFiles, balsa_cluster, needs_etcd, real_e
 from .grpc.etcdctl import Etcdctl
 
 pytestmark = [
+    pytest.mark.integration,
     needs_etcd,
     pytest.mark.skipif(shutil.which("etcdctl") is None, reason="no etcdctl on this machine"),
 ]

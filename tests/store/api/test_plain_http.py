@@ -53,6 +53,7 @@ async def is_healthy(port: int) -> bool:
         return False
 
 
+@pytest.mark.integration
 async def test_both_protocols_on_one_port(port: int) -> None:
     async with aetcd.Client(host="127.0.0.1", port=port) as client:
         await client.put(b"k", b"v")

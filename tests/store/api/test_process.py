@@ -20,6 +20,9 @@ from ..conftest import START_TIMEOUT_S, BalsaCluster, TlsFiles, balsa_cluster, w
 from .grpc.etcdctl import Etcdctl
 from .test_recovery import write
 
+pytestmark = pytest.mark.integration
+
+
 DEADLINE_S = 10.0
 
 

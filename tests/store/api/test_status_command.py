@@ -30,6 +30,7 @@ def flags(tls: TlsFiles, urls: list[str]) -> list[str]:
     return ["status", "--endpoints", ",".join(urls), *(part for pair in named for part in pair)]
 
 
+@pytest.mark.integration
 @needs_etcdctl
 async def test_every_member_in_a_table_and_as_json(
     tls: TlsFiles, tmp_path: Path, capsys: pytest.CaptureFixture[str]

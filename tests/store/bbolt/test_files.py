@@ -58,6 +58,7 @@ def test_round_trip(tmp_path: Path, buckets: Buckets) -> None:
 KEYS = st.dictionaries(st.binary(min_size=1, max_size=300), st.binary(max_size=300), max_size=40)
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.dictionaries(st.binary(min_size=1, max_size=20), KEYS, max_size=4), st.integers(1, 20))
 def test_any_entries(tmp_path: Path, contents: dict[bytes, dict[bytes, bytes]], piece: int) -> None:

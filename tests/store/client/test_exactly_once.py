@@ -13,6 +13,9 @@ from tests.waiting import eventually
 
 from ..conftest import balsa_cluster, needs_etcd, real_etcd
 
+pytestmark = pytest.mark.integration
+
+
 FENCE = b"fence"
 
 

@@ -135,6 +135,7 @@ async def guarded(directory: Path, tls: TlsFiles) -> AsyncIterator[str]:
         yield url
 
 
+@pytest.mark.integration
 @needs_etcd
 async def test_an_etcd_with_authentication(tmp_path: Path, tls: TlsFiles) -> None:
     async with guarded(tmp_path, tls) as url, StoreClient([url], tls.client_context()) as client:

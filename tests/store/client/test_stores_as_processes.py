@@ -12,6 +12,8 @@ from tests.store.client.test_stores import *  # noqa: F403
 
 from ..conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture(params=["three balsas", pytest.param("etcd", marks=needs_etcd)])
 async def client(request: pytest.FixtureRequest, tmp_path: Path, tls: TlsFiles) -> AsyncIterator[StoreClient]:

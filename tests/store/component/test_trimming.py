@@ -44,6 +44,7 @@ def run(case: str, **variables: str) -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.slow
 def test_free_pages_are_released_while_other_code_allocates_and_frees():
     run("""
         survivors, pages, others = load(), FreePages(), {}
@@ -57,6 +58,7 @@ def test_free_pages_are_released_while_other_code_allocates_and_frees():
     """)
 
 
+@pytest.mark.slow
 def test_the_next_loads_use_the_released_pages_and_each_release_gains_as_much():
     run("""
         pages, survivors, peaks = FreePages(), [], []
@@ -71,6 +73,7 @@ def test_the_next_loads_use_the_released_pages_and_each_release_gains_as_much():
     """)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("allocator", ["malloc", "pymalloc_debug"])
 def test_another_allocator_is_left_alone(allocator):
     run(
@@ -79,6 +82,7 @@ def test_another_allocator_is_left_alone(allocator):
     )
 
 
+@pytest.mark.slow
 def test_a_process_that_has_come_to_rest_drops_its_caches_and_releases_pages():
     run("""
         async def main():

@@ -21,6 +21,7 @@ from store.mvcc.store import MvccStore
 from tests.store import scratch_files
 from tests.store.mvcc.test_compression import ALL, history, value
 from tests.store.scratch_files import FILE_BYTES, Ended, flip_bit, open_files, tend
+from tests.tiers import later_cases_slow
 
 space = scratch_files.space
 
@@ -56,7 +57,7 @@ def test_nothing_tells_that_values_are_in_files(space: ScratchSpace, monkeypatch
     assert ColdRecord in forms(store) & forms(loaded)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", later_cases_slow(range(20), 4))
 def test_through_moves_compactions_and_a_disk_that_fails(space: ScratchSpace, monkeypatch, seed: int) -> None:
     monkeypatch.setattr(compression, "SMALL_STORE_BYTES", 0)
     monkeypatch.setattr(compression, "DICTIONARY_COST", 0.2)
@@ -199,6 +200,7 @@ def test_a_damaged_value_is_never_used(space: ScratchSpace, tmp_path: Path, use)
         use(store)
 
 
+@pytest.mark.slow
 def test_a_key_takes_less_than_250_bytes_of_memory(space: ScratchSpace, monkeypatch) -> None:
     monkeypatch.setattr(scratch, "FILE_BYTES", 2**25)
     monkeypatch.setattr(cold, "BLOCK_BYTES", 2**16)

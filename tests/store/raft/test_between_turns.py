@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+import pytest
+
 from store.raft import FaultyDisk, RaftError, RaftNode
 from tests.store.raft.cluster import Cluster
 from tests.store.raft.simulated import SimulatedCluster
@@ -39,6 +41,7 @@ def watch_syncs(node: RaftNode) -> list[str]:
     return intruders
 
 
+@pytest.mark.integration
 async def test_snapshots_wait_for_a_running_sync(cluster: Cluster) -> None:
     """Their end changes the log: entries appended meanwhile would be lost between two lists."""
     cluster.settings = {"snapshot_count": 5, "catch_up_entries": 0}
@@ -54,6 +57,7 @@ async def test_snapshots_wait_for_a_running_sync(cluster: Cluster) -> None:
     assert len(await cluster.converged()) == 240
 
 
+@pytest.mark.integration
 async def test_a_leader_whose_sync_outlasts_the_election_timeout_steps_down(cluster: Cluster) -> None:
     await cluster.start()
     leader = await cluster.leader()

@@ -14,6 +14,8 @@ from tests.store.raft.cluster import Cluster
 from tests.store.raft.toy import Toy
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
 
 def faults(node: RaftNode) -> FaultyDisk:
     assert isinstance(node.disk, FaultyDisk)

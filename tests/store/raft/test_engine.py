@@ -11,6 +11,8 @@ from tests.ports import free_port
 from tests.store.raft.cluster import Cluster
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
 
 async def test_every_member_takes_proposals_and_answers_from_its_own_state(cluster: Cluster) -> None:
     await cluster.start()

@@ -18,6 +18,9 @@ from tests.store.raft.cluster import DEADLINE_S
 from tests.store.raft.processes import Failed, Processes, Writer
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 WRITERS = 8
 KILLS = 6
 

@@ -14,6 +14,9 @@ from store.raft.snapshot import SnapshotStore, SnapshotWriter
 from tests.store.raft.cluster import Cluster
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 KIB = 1024
 
 

@@ -17,6 +17,7 @@ from store.raft.codec import decode
 from store.raft.interface import RaftError
 from tests.store.raft.memory_disk import MemoryDisk, PowerLoss
 from tests.store.raft.simulated import Outcome, SimulatedCluster, ident, small
+from tests.tiers import later_cases_slow
 
 STEPS = 400
 TORN_BYTES = [0, 0, 7, 50, None]
@@ -187,6 +188,6 @@ class Chaos:
         assert outcome.succeeded, "the cluster works again"
 
 
-@pytest.mark.parametrize("seed", seeds())
+@pytest.mark.parametrize("seed", later_cases_slow(seeds(), 10))
 def test_random_faults(seed: int) -> None:
     Chaos(seed).run()

@@ -203,6 +203,7 @@ def test_a_snapshot_that_brings_nothing_new_forgets_nothing() -> None:
         assert b.replica.installer.received is None
 
 
+@pytest.mark.slow
 def test_power_loss_of_a_follower_at_any_step_of_installing() -> None:
     for step in range(1, 60):
         cluster = SimulatedCluster("ABC", snapshot_count=20, catch_up_entries=2, limits=small(), seed=step)
@@ -264,6 +265,7 @@ class Large(Toy):
         return Large.View(self)
 
 
+@pytest.mark.integration
 async def test_the_loop_runs_between_any_two_pieces_of_a_snapshot(cluster: Cluster) -> None:
     cluster.urls = {"a": cluster.urls["a"]}
     cluster.settings = {"snapshot_count": 50}
@@ -312,6 +314,7 @@ class Slowly(Toy):
         return (yield from super().load(chunks))
 
 
+@pytest.mark.integration
 async def test_a_member_takes_its_turns_while_it_loads_a_snapshot(cluster: Cluster) -> None:
     """It answers the leader, which needs it for a quorum."""
     cluster.settings = {"snapshot_count": 20, "catch_up_entries": 0}

@@ -19,6 +19,9 @@ from store.raft.transport import PROTOCOL_VERSION
 from tests.store.raft.cluster import Cluster, write_identity
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 ANSWER_S = 5.0
 
 

@@ -13,6 +13,9 @@ from tests.control_plane.apiserver.sample_server import GROUP, VERSION, SampleSe
 from tests.kubectl import oldest_and_newest
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
+
 __all__ = ["registered", "server"]
 
 

@@ -139,6 +139,7 @@ async def test_an_answer_of_a_webhook_is_remembered_and_an_error_is_not(world: W
     assert len(world.server.reviews) == 4
 
 
+@pytest.mark.integration
 def test_token_reviews(tmp_path: Path, issuer: Issuer, server: WebhookServer) -> None:
     """As a service would ask: a static token, and one of an issuer of the configuration file."""
     (tmp_path / "tokens.csv").write_text("static,ann,1\n")

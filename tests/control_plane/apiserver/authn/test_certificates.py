@@ -195,6 +195,7 @@ async def test_a_strangers_certificate_is_not_anonymous(
         await authenticator.authenticate(request(HEADERS if as_proxy else [], stranger))
 
 
+@pytest.mark.integration
 def test_in_a_server(tmp_path: Path) -> None:
     """Whatever certificate a client has, its token is heard; a certificate counts if an authority is behind it."""
     root = issue("root", ca=True)

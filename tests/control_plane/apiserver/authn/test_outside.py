@@ -135,6 +135,7 @@ async def test_an_authorization_webhook_that_is_broken(server: WebhookServer) ->
         await client.close()
 
 
+@pytest.mark.integration
 def test_all_of_it_in_a_server(tmp_path: Path, server: WebhookServer, issuer: Issuer, ca_file: Path) -> None:
     """A user of the issuer's and one of the token webhook's; what they may the authorization webhook says."""
 

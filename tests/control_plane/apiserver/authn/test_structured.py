@@ -147,6 +147,7 @@ def server() -> Iterator[WebhookServer]:
         yield made
 
 
+@pytest.mark.integration
 def test_over_http(server: WebhookServer, tmp_path: Path) -> None:
     outside = Issuer(server)
     path = tmp_path / "authentication.yaml"
@@ -201,6 +202,7 @@ def metrics(api: Harness) -> str:
     return "\n".join(line for line in lines if "authentication_config_controller" in line)
 
 
+@pytest.mark.integration
 def test_flags_that_contradict_it(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_bytes(document())
     flags = (

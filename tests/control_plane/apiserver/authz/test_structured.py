@@ -146,6 +146,7 @@ def outside() -> Iterator[WebhookServer]:
         yield server
 
 
+@pytest.mark.integration
 def test_over_http(outside: WebhookServer, tmp_path: Path) -> None:
     """The webhook allows reading config maps, and is asked about nothing of kube-system."""
 
@@ -179,6 +180,7 @@ def test_over_http(outside: WebhookServer, tmp_path: Path) -> None:
         until(lambda: status("kube-system", "secrets") == 200)
 
 
+@pytest.mark.integration
 def test_a_webhook_that_is_down_denies_where_it_should(tmp_path: Path) -> None:
     kubeconfig = tmp_path / "webhook.kubeconfig"
     with WebhookServer() as gone:
@@ -192,6 +194,7 @@ def test_a_webhook_that_is_down_denies_where_it_should(tmp_path: Path) -> None:
         assert api.request("GET", "/api/v1/nodes", headers={"Impersonate-User": "joe"}).status == 200
 
 
+@pytest.mark.integration
 def test_flags_that_contradict_it(tmp_path: Path) -> None:
     (tmp_path / "a.yaml").write_bytes(document(RBAC))
     flags = (f"--authorization-config={tmp_path}/a.yaml", "--authorization-mode=RBAC")

@@ -11,6 +11,9 @@ from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.samples import cron_tab, definition
 from tests.control_plane.apiserver.preparation import Answer
 
+pytestmark = pytest.mark.integration
+
+
 APPLY = {"Content-Type": "application/apply-patch+yaml"}
 
 Apply = Callable[..., Answer]

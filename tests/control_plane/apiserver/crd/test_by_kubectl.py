@@ -17,7 +17,10 @@ from tests.control_plane.apiserver.crd.samples import spec_schema, with_schema
 from tests.control_plane.apiserver.harness import Harness
 from tests.kubectl import for_commands
 
-pytestmark = pytest.mark.skipif(not for_commands(), reason="no kubectl on this machine")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(not for_commands(), reason="no kubectl on this machine"),
+]
 
 Kubectl = Callable[..., subprocess.CompletedProcess[str]]
 

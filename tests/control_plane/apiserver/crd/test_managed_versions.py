@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.crd.conftest import Custom
 from tests.control_plane.apiserver.crd.converter import Converter, obj, paths
@@ -47,6 +49,7 @@ def test_versions_that_differ_in_name(api: Harness, custom: Custom, namespace: s
     assert found["spec"] == {"cronSpec": "2 2", "image": "i"}
 
 
+@pytest.mark.slow
 def test_versions_that_a_webhook_converts(
     api: Harness, converted: Object, hook: Converter, namespace: str
 ) -> None:

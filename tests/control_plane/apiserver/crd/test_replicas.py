@@ -11,6 +11,8 @@ from tests.control_plane.apiserver.crd.samples import cron_tab, definition
 from tests.control_plane.apiserver.harness import Harness
 from tests.waiting import until
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.fixture
 def other(api: Harness) -> Iterator[Harness]:

@@ -52,17 +52,20 @@ PATCHES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(DOCUMENTS, PATCHES)
 def test_applying_twice_is_applying_once(document: Any, patch: Any) -> None:
     once = apply_merge_patch(document, patch)
     assert apply_merge_patch(once, patch) == once
 
 
+@pytest.mark.slow
 @given(DOCUMENTS, DOCUMENTS)
 def test_a_diff_gives_the_target(source: Any, target: Any) -> None:
     assert apply_merge_patch(source, create_merge_patch(source, target)) == target
 
 
+@pytest.mark.slow
 @given(DOCUMENTS)
 def test_no_difference_is_an_empty_patch_and_changes_nothing(document: Any) -> None:
     assert create_merge_patch(document, document) == {}

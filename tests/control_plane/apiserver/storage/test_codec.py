@@ -84,6 +84,7 @@ _values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(st.text(max_size=12), _values, max_size=4),
     st.dictionaries(st.text(max_size=12), _values, max_size=4),

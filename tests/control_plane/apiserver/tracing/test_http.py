@@ -78,6 +78,7 @@ def traced(tmp_path_factory: pytest.TempPathFactory, collector: Collector) -> It
         yield harness
 
 
+@pytest.mark.integration
 def test_a_trace_goes_on_through_the_server(traced: Harness, collector: Collector) -> None:
     with WebhookServer() as webhook:
         configuration = {
@@ -123,6 +124,7 @@ def test_a_trace_goes_on_through_the_server(traced: Harness, collector: Collecto
     assert attributes["audit-id"]
 
 
+@pytest.mark.integration
 def test_who_is_no_administrator_begins_no_trace_here(traced: Harness, collector: Collector) -> None:
     other = TRACE[::-1]
     headers = {"traceparent": f"00-{other}-{PARENT}-01"}

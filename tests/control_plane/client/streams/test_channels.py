@@ -16,12 +16,14 @@ from control_plane.client.streams.errors import NotAnUpgrade, ProtocolError
 from tests.control_plane.client.streams.pipes import joined
 
 
+@pytest.mark.slow
 @given(st.sampled_from(sorted(CODECS)), st.integers(0, 9), st.binary(max_size=100))
 def test_what_is_encoded_is_decoded(name: str, channel: int, data: bytes) -> None:
     codec = CODECS[name]
     assert codec.decode(codec.encode(channel, data)) == Message(channel, data)
 
 
+@pytest.mark.slow
 @given(st.sampled_from(sorted(CODECS)), st.binary(max_size=50))
 def test_any_message_is_understood_or_refused(name: str, message: bytes) -> None:
     with contextlib.suppress(ProtocolError):

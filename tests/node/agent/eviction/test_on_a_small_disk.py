@@ -21,6 +21,9 @@ from tests.node.agent.whole_agent import Node
 from tests.node.runtime.no_network import NoNetwork
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 DISK = "96m"
 DEADLINE_S = 20.0
 

@@ -35,6 +35,7 @@ from tests.node.network.egress.conftest import (
 from tests.waiting import eventually
 
 
+@pytest.mark.integration
 async def test_a_pod_and_its_node_reach_the_outside_as_their_machine(world: World) -> None:
     node = await world.node()
     pod = await node.setup_pod("pod")
@@ -42,6 +43,7 @@ async def test_a_pod_and_its_node_reach_the_outside_as_their_machine(world: Worl
         assert await ask(namespace, SERVER, 80, b"x" * 500_000) == "x" * 500_000 + f" from {HOST}"
 
 
+@pytest.mark.integration
 async def test_strict_checks_of_sources(world: World) -> None:
     """Namespaces inherit them from the machine; some distributions switch them on."""
     await world.echo_datagrams(world.outside, 53)
@@ -60,6 +62,7 @@ async def test_strict_checks_of_sources(world: World) -> None:
         client.close()
 
 
+@pytest.mark.integration
 async def test_the_hosts_loopback_has_one_address(world: World) -> None:
     node = await world.node()
     assert node.host_address == HOST_ADDRESS
@@ -71,6 +74,7 @@ async def test_the_hosts_loopback_has_one_address(world: World) -> None:
                 await ask(namespace, address, 5432)
 
 
+@pytest.mark.integration
 async def test_a_failure_is_the_one_that_the_machine_has(world: World) -> None:
     node = await world.node()
     pod = await node.setup_pod("pod")
@@ -83,6 +87,7 @@ async def test_a_failure_is_the_one_that_the_machine_has(world: World) -> None:
         await connect(node.host_netns_path, "10.98.0.1", 80)
 
 
+@pytest.mark.integration
 async def test_silence_is_silence_and_can_end(world: World) -> None:
     """A firewall outside drops the first packets."""
     node = await world.node()
@@ -101,6 +106,7 @@ async def test_silence_is_silence_and_can_end(world: World) -> None:
     assert await asking == f"? from {HOST}"
 
 
+@pytest.mark.integration
 async def test_either_side_may_end_first(world: World) -> None:
     async def ends_first(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"hello")
@@ -119,6 +125,7 @@ async def test_either_side_may_end_first(world: World) -> None:
     assert await heard == b"still here"
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("egress", "offline", "reached"),
     [
@@ -147,6 +154,7 @@ async def test_what_is_closed_is_refused_at_once(
             assert failure.value.errno == unreachable
 
 
+@pytest.mark.integration
 async def test_what_is_the_clusters_stays_inside(world: World) -> None:
     """Even if the machine has a neighbour of that address."""
     node = await world.node()
@@ -159,6 +167,7 @@ async def test_what_is_the_clusters_stays_inside(world: World) -> None:
     assert failure.value.errno in (errno.ENETUNREACH, errno.EHOSTUNREACH)
 
 
+@pytest.mark.integration
 async def test_datagrams(world: World) -> None:
     await world.echo_datagrams(world.outside, 53)
     await world.echo_datagrams(world.host, 53)
@@ -175,6 +184,7 @@ async def test_datagrams(world: World) -> None:
             client.close()
 
 
+@pytest.mark.integration
 async def test_a_server_of_datagrams_may_start_later(world: World) -> None:
     node = await world.node()
     pod = await node.setup_pod("pod")
@@ -187,6 +197,7 @@ async def test_a_server_of_datagrams_may_start_later(world: World) -> None:
     client.close()
 
 
+@pytest.mark.integration
 async def test_flows_of_datagrams_have_a_bound(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(udp, "MAX_FLOWS", 2)
     await world.echo_datagrams(world.outside, 53)
@@ -199,6 +210,7 @@ async def test_flows_of_datagrams_have_a_bound(world: World, monkeypatch: pytest
         client.close()
 
 
+@pytest.mark.integration
 async def test_connections_have_a_bound(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tcp, "MAX_CONNECTIONS", 2)
     await world.serve(world.outside, 81, greet)
@@ -211,6 +223,7 @@ async def test_connections_have_a_bound(world: World, monkeypatch: pytest.Monkey
         client.close()
 
 
+@pytest.mark.integration
 async def test_many_at_once(world: World) -> None:
     node = await world.node()
     pod = await node.setup_pod("pod")
@@ -218,6 +231,7 @@ async def test_many_at_once(world: World) -> None:
     assert set(answers) == {f"? from {HOST}"}
 
 
+@pytest.mark.integration
 async def test_the_next_agent_goes_on(world: World) -> None:
     node = await world.node()
     pod = await node.setup_pod("pod")
@@ -233,6 +247,7 @@ async def test_the_next_agent_goes_on(world: World) -> None:
     old.close()
 
 
+@pytest.mark.integration
 async def test_br_netfilter_may_be_loaded_later(
     world: World, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -253,6 +268,7 @@ async def test_br_netfilter_may_be_loaded_later(
     assert await ask(pod.netns_path, SERVER, 80) == f"? from {HOST}"
 
 
+@pytest.mark.integration
 async def test_a_kernel_that_holds_no_packets(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise FilterError("packets cannot be held")
@@ -269,6 +285,7 @@ async def test_a_kernel_that_holds_no_packets(world: World, monkeypatch: pytest.
         connected.close()
 
 
+@pytest.mark.integration
 async def test_a_kernel_without_a_packet_filter(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(_: Batch) -> None:
         raise FilterError("Operation not supported")
@@ -295,6 +312,7 @@ def test_doctor_finds_out_by_trying(monkeypatch: pytest.MonkeyPatch) -> None:
     assert fabrics.without_way_out(allowed) == "Operation not supported"
 
 
+@pytest.mark.integration
 async def test_a_network_that_was_not_told_of_an_outside_has_none(fabric: Fabric) -> None:
     node = NetnsNetwork(fabric.directory, "node-1", fabric.node_address(1), "10.244.1.0/24")
     await node.start()

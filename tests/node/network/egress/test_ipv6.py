@@ -31,6 +31,7 @@ async def wide(world: World) -> World:
     return world
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_a_pod_and_its_node_reach_the_outside_by_both(wide: World) -> None:
     node = await wide.node(second=second_of(1))
@@ -43,6 +44,7 @@ async def test_a_pod_and_its_node_reach_the_outside_by_both(wide: World) -> None
             assert await ask_datagram(client, b"again") == f"again from {HOST_6}"
 
 
+@pytest.mark.integration
 @needs_ipv6
 async def test_failures_are_the_machines(wide: World) -> None:
     node = await wide.node(second=second_of(1))
@@ -53,6 +55,7 @@ async def test_failures_are_the_machines(wide: World) -> None:
     assert await error_of(pod.netns_path, "2001:db9::2") == errno.ENETUNREACH  # the second is told, too
 
 
+@pytest.mark.integration
 @needs_ipv6
 @pytest.mark.parametrize(
     "closed",

@@ -29,6 +29,9 @@ from node.network.netfilter.expressions import (
 )
 from node.network.netfilter.held_packets import HeldPackets
 
+pytestmark = pytest.mark.integration
+
+
 TABLE, CHAIN, SET = "test", "out", "closed"
 NETWORKS = [IPv4Network("127.1.0.0/16"), IPv4Network("127.1.128.0/17"), IPv4Network("127.2.0.7/32")]
 

@@ -16,6 +16,9 @@ from node.network.netfilter import flows
 from node.network.netfilter.batch import CHAINS, NUMBER, Batch, Hook, tables
 from node.network.netfilter.expressions import WORDS, destination, destination_port, follow, lead_to
 
+pytestmark = pytest.mark.integration
+
+
 TABLE = "test"
 WANTED = ("127.1.0.1", 80)
 

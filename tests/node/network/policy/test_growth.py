@@ -37,6 +37,7 @@ def add_application(node: Node, namespace: str, number: int, app: str) -> None:
     node.api.create(gvr.NETWORK_POLICIES, {"metadata": metadata, "spec": spec})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spaces", [1, 1000])
 async def test_a_client_that_comes_and_goes(networks, virtual_time, monkeypatch, spaces: int) -> None:
     monkeypatch.setattr(connections, "HERE", networks.directory)
@@ -77,6 +78,7 @@ async def test_a_client_that_comes_and_goes(networks, virtual_time, monkeypatch,
     assert_no_growth(*costs)
 
 
+@pytest.mark.slow
 def test_a_table_that_is_kept_decides_like_a_new_one() -> None:
     draw, addresses = random.Random(1), [IPv4Address(f"10.244.0.{each}") for each in range(4)]
 

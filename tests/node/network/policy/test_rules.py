@@ -94,6 +94,7 @@ async def pair(fabric: Fabric, request: pytest.FixtureRequest) -> AsyncIterator[
     await network.close()
 
 
+@pytest.mark.integration
 async def test_who_may_come_in(pair: Pair) -> None:
     for isolation, expected in (
         (Walls(ingress=()), False),
@@ -110,6 +111,7 @@ async def test_who_may_come_in(pair: Pair) -> None:
         assert await pair.is_open() == expected, isolation
 
 
+@pytest.mark.integration
 async def test_who_may_go_out(pair: Pair) -> None:
     for isolation, expected in (
         (Walls(egress=()), False),
@@ -121,6 +123,7 @@ async def test_who_may_go_out(pair: Pair) -> None:
         assert await pair.is_open() == expected, isolation
 
 
+@pytest.mark.integration
 async def test_datagrams(pair: Pair) -> None:
     assert await pair.hears(b"1")
     pair.isolate(Walls(ingress=(), egress=()))
@@ -129,6 +132,7 @@ async def test_datagrams(pair: Pair) -> None:
     assert await pair.hears(b"3")
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("first", [0, 1], ids=["the client speaks", "the server speaks"])
 async def test_existing_connections(pair: Pair, first: int) -> None:
     ends = await pair.connection()
@@ -166,6 +170,7 @@ def test_who_has_connected_is_read_from_what_listens() -> None:
     ]
 
 
+@pytest.mark.integration
 async def test_rules_with_many_addresses(pair: Pair) -> None:
     """More than one message takes; the client's address comes in the last one."""
     client = ip_address(pair.client)

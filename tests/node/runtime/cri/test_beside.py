@@ -15,6 +15,8 @@ from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.cri.conftest import Node
 from tests.node.runtime.pods import Pods
 
+pytestmark = pytest.mark.integration
+
 
 @contextlib.asynccontextmanager
 async def agent(node: Node, root: Path, has_pods: bool = False) -> AsyncIterator[Any]:

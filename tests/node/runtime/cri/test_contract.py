@@ -2,4 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.node.runtime.test_contract import *  # noqa: F403
+
+pytestmark = pytest.mark.integration

@@ -16,6 +16,8 @@ from tests.node.images.test_hosts import write
 from tests.node.images.test_packed import load
 from tests.node.runtime.cri.conftest import Node
 
+pytestmark = pytest.mark.integration
+
 
 async def local_id(runtime: CriRuntime, image: str) -> str:
     found = await runtime.image_status(image, False)

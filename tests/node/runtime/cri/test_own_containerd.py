@@ -33,6 +33,9 @@ from tests.node.runtime.cri.conftest import Node, running
 from tests.node.runtime.pods import Pods, is_alive
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.integration
+
+
 CGROUPS = Path("/sys/fs/cgroup")
 
 

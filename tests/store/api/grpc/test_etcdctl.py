@@ -22,6 +22,7 @@ from .etcdctl import COMMAND_TIMEOUT_S, Etcdctl, kill, masked, transcript
 from .etcdctl_scripts import AUTH_SCRIPTS, SCRIPTS
 
 pytestmark = [
+    pytest.mark.integration,
     needs_etcd,
     pytest.mark.skipif(shutil.which("etcdctl") is None, reason="no etcdctl on this machine"),
     pytest.mark.asyncio(loop_scope="module"),

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
 from hpack import Decoder, Encoder, HPACKError
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from store.api.grpc.hpack_decoder import TABLE_BYTES, BadBlock, HpackDecoder
+
+pytestmark = pytest.mark.slow
+
 
 MAX_LIST_BYTES = 64 * 1024
 

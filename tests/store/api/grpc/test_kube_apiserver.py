@@ -24,7 +24,7 @@ TIMEOUT_S = 20.0
 REQUIRE_LEADER = (("hasleader", "true"),)
 UNLIMITED = [("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1)]
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
 
 @dataclass

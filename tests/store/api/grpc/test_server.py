@@ -22,7 +22,7 @@ from ...conftest import BalsaCluster, TlsFiles, balsa_cluster
 
 TIMEOUT_S = 10.0
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio(loop_scope="module")]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
