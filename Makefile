@@ -9,7 +9,7 @@ ARGS ?=
 # Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status check test coverage test-integration test-e2e test-upgrade test-all test-peers test-machines
+.PHONY: help up down status check test coverage guards test-integration test-e2e test-upgrade test-all test-peers test-machines
 .PHONY: sim sim-membership chaos interruptions shortages gallery gallery-chaos fuzz mutants pictures kubernetes-api format bench clean
 
 help: ## list the targets
@@ -73,6 +73,9 @@ test: .venv/.dev ## run the quick tests, which need only Python (chosen ones of 
 
 coverage: .venv/.dev ## run the quick tests, and fail on code that they leave out (some files: ARGS=certs/ca.py)
 	@$(BIN)/python -m tests.reach $(if $(filter-out -%,$(ARGS)),,$(PARALLEL)) $(ARGS)
+
+guards: .venv/.dev ## fail if a mutant of a file that guards trust or data survives (some files: ARGS=store/raft)
+	@$(BIN)/python -m tests.guards $(ARGS)
 
 test-integration: .venv/.dev ## run the tests with real stores, API servers, containers and registries
 	@$(BIN)/pytest --tier=integration $(PARALLEL) $(ARGS)

@@ -16,9 +16,11 @@ import struct
 import subprocess
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 COPY = "BALSA_MUTANTS_COPY"  # tells the second process where the copy is
+_NAMESPACES = "BALSA_MUTANTS_NAMESPACES"
 NOT_COPIED = shutil.ignore_patterns(".git", ".venv", ".balsa", ".*_cache", ".hypothesis")
 EMPTIED = ("/tmp", "/var/tmp", "/run", "/dev/shm")
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
@@ -29,21 +31,33 @@ def is_inside() -> bool:
 
 
 def has_namespaces() -> bool:
-    return is_inside() and os.getpid() == 1
+    return is_inside() and _NAMESPACES in os.environ
 
 
-def run_again() -> int:
-    """Run this command in a copy of the working directory, and return its exit status."""
+def run_again(module: str = "tests.mutation", shared: Path | None = None) -> int:
+    """Run this command in a copy of the working directory, and return its exit status.
+
+    The folder `shared` is not copied: what the command writes there stays.
+    """
     for number in (signal.SIGTERM, signal.SIGHUP):  # as after Ctrl-C, the run ends and the copy goes
         signal.signal(number, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="mutants-") as scratch:
-        copy = shutil.copytree(Path.cwd(), Path(scratch, "tree"), symlinks=True, ignore=NOT_COPIED)
+        copy = shutil.copytree(Path.cwd(), Path(scratch, "tree"), symlinks=True, ignore=_not_copied)
         kept = {name: value for name, value in os.environ.items() if not name.startswith(("XDG_", "KUBE"))}
         environment, unshare = kept | {COPY: str(copy), "HOME": scratch}, _unshare()
-        if not unshare:
-            environment["PYTHONPATH"] = str(copy)
-        command = [*unshare, sys.executable, "-m", "tests.mutation", *sys.argv[1:]]
+        environment |= {_NAMESPACES: "1"} if unshare else {"PYTHONPATH": str(copy)}
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)
+        if shared:
+            shared.mkdir(parents=True, exist_ok=True)
+            (copy / shared).parent.mkdir(exist_ok=True)
+            if not unshare:
+                (copy / shared).symlink_to(shared.resolve())
+        command = [*unshare, sys.executable, "-m", module, *sys.argv[1:]]
         return subprocess.run(command, cwd=None if unshare else copy, env=environment, check=False).returncode
+
+
+def _not_copied(folder: str, names: list[str]) -> set[str]:
+    return NOT_COPIED(folder, names) | ({"build"} if Path(folder) == Path.cwd() else set())
 
 
 def _unshare() -> list[str]:
@@ -56,7 +70,7 @@ def _unshare() -> list[str]:
     return []
 
 
-def enter() -> None:
+def enter(shared: Path | None = None) -> None:
     """Arrange the namespaces, if there are any."""
     if not has_namespaces():
         return
@@ -66,10 +80,12 @@ def enter() -> None:
     tree, copy, venv = Path.cwd(), Path(os.environ[COPY]), Path(sys.prefix)
     if venv.is_relative_to(tree):
         _mount("--bind", "--mkdir", venv, copy / venv.relative_to(tree))
+    if shared:
+        _mount("--bind", "--mkdir", shared, copy / shared)
     _mount("--rbind", copy, tree)
     os.chdir(tree)
     for point in {line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()}:
-        if point not in (str(tree), "/proc", "/dev/pts"):
+        if point not in (str(tree), str(tree / (shared or "")), "/proc", "/dev/pts"):
             _mount("-o", "remount,bind,ro", point, check=False)  # some lie hidden below others
     for each in EMPTIED:
         if Path(each).is_dir() and not (tree.is_relative_to(each) or venv.is_relative_to(each)):
@@ -77,6 +93,13 @@ def enter() -> None:
 
     os.environ["TMPDIR"] = tempfile.tempdir = next(each for each in EMPTIED if os.access(each, os.W_OK))
     os.environ["HOME"] = tempfile.mkdtemp(prefix="home-")
+
+
+def end_the_others() -> None:
+    """Kill all other processes of our PID namespace, if we are its first."""
+    if has_namespaces() and os.getpid() == 1:
+        with suppress(ProcessLookupError):
+            os.kill(-1, signal.SIGKILL)
 
 
 def _mount(*arguments: str | Path, check: bool = True) -> None:

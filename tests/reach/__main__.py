@@ -1,4 +1,4 @@
-"""Run the quick tier, and fail if it leaves a source file or the branches of a guard out.
+"""Run the quick tier, and fail if it leaves a source file out.
 
     python -m tests.reach [FILE_OR_FOLDER…] [tests/…] [OPTIONS OF PYTEST]
 
@@ -14,15 +14,16 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.reach import calls, guards, measurement, verdict
+from tests.guards import table
+from tests.reach import calls, measurement, verdict
 
 EXCEPTIONS = Path("tests/reach/exceptions.txt")
 
 
 def main(arguments: list[str]) -> int:
-    named = [each for each in arguments if Path(each).exists() and each.split("/")[0] in guards.PACKAGES]
+    named = [each for each in arguments if Path(each).exists() and each.split("/")[0] in table.PACKAGES]
     for_pytest = [each for each in arguments if each not in named]
-    files = source_files(named or guards.PACKAGES)
+    files = table.source_files(named or table.PACKAGES)
     has_tests = any(each.startswith("tests") for each in for_pytest)
     if has_tests and not named:
         sys.exit(__doc__)
@@ -36,15 +37,10 @@ def main(arguments: list[str]) -> int:
     return _report(reached, is_whole=not named)
 
 
-def source_files(paths: list[str] | tuple[str, ...]) -> list[str]:
-    found = (file for each in map(Path, paths) for file in ([each] if each.is_file() else each.rglob("*.py")))
-    return sorted({str(each) for each in found if "_build" not in each.parts})
-
-
 def own_tests(files: list[str]) -> list[str]:
-    """List the tests that guards.py names for these files, and for another file those of the nearest folder."""
-    beginnings = tuple(each for file in files for each in guards.tests_of(file) or [_nearest_tests(file)])
-    return sorted(str(each) for each in Path("tests").rglob("test_*.py") if str(each).startswith(beginnings))
+    """List the tests of these guards, and for another file those of the nearest folder."""
+    beginnings = tuple(each for file in files for each in table.tests_of(file) or [_nearest_tests(file)])
+    return table.tests_beginning(beginnings)
 
 
 def _nearest_tests(file: str) -> str:
@@ -67,8 +63,7 @@ def _report(reached: list[verdict.Reach], is_whole: bool) -> int:
             print(f"{each.file}: {each.of_functions()}; {each.of_branches()}")
     for each in problems:
         print(f"FAILED {each}")
-    count = sum(each.is_guard for each in reached)
-    print(f"coverage of {len(reached)} files, {count} of them guards: {len(problems)} failed")
+    print(f"coverage of {len(reached)} files: {len(problems)} failed")
     return 1 if problems else 0
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from coverage import Coverage
 
-from tests.reach import calls, guards
+from tests.reach import calls
 from tests.reach.verdict import Reach
 
 NAMED = (
@@ -25,7 +25,7 @@ def tracer(results: Path, root: Path, beginnings: Iterable[str]) -> Coverage:
 
 
 def reached(results: Path, root: Path, files: Iterable[str], with_all_branches: bool) -> list[Reach]:
-    """Say what was reached of each file. Branches are counted in guards, or in all files."""
+    """Say what was reached of each file. Branches are counted only where they are asked for."""
     record, traced = calls.load(results), Coverage(results / "branches", branch=True, config_file=False)
     for option in ("exclude_lines", "partial_branches"):  # no comment exempts a line
         traced.set_option(f"report:{option}", [])
@@ -44,12 +44,10 @@ def _reach(root: Path, file: str, record: calls.Record, traced: Coverage, with_b
         for place, each in defined.items()
         if place not in record.called and place not in record.at_import
     ]
-    is_guard = guards.is_guard(file)
-    branches = traced.branch_stats(str(root / file)) if is_guard or with_branches else {}
+    branches = traced.branch_stats(str(root / file)) if with_branches else {}
     lines = {line for each in (*called, *uncalled) for line in range(each.lineno, each.end_lineno + 1)}
     return Reach(
         file,
-        is_guard,
         is_imported=file in record.imported or (file.endswith("/__main__.py") and not defined),
         called=[each.name for each in called],
         uncalled=[each.name for each in uncalled],

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.reach import calls, guards, measurement
+from tests.reach import calls, measurement
 
 calls.begin_if_asked()
 _named = os.environ[measurement.NAMED].split()
-_tracer = measurement.tracer(Path(os.environ[calls.RESULTS]), Path.cwd(), _named or guards.GUARDS)
+_tracer = measurement.tracer(Path(os.environ[calls.RESULTS]), Path.cwd(), _named)
 _is_tracing = False
 _installing = threading.RLock()
 
@@ -24,8 +24,8 @@ def pytest_configure() -> None:
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
-    _trace(bool(_named) or guards.is_traced(item.nodeid))
+def pytest_runtest_protocol() -> Iterator[None]:
+    _trace(bool(_named))
     return (yield)
 
 

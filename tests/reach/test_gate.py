@@ -1,4 +1,4 @@
-"""The gate fails a file that is only imported, a guard with branches left out, and a needless exception."""
+"""The gate fails a file that is only imported, and a needless exception."""
 
 import os
 import subprocess
@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.reach import guards, verdict
+from tests.guards import table
+from tests.reach import verdict
 from tests.reach.verdict import Reach
 
 ROOT = Path(__file__).parents[2]
-MAX_EXCEPTIONS = 17  # with the files that are no guards; lower it when one goes, and never raise it
+MAX_EXCEPTIONS = 7  # lower it when one goes, and never raise it
 
 
 @pytest.mark.parametrize(
@@ -25,11 +26,6 @@ MAX_EXCEPTIONS = 17  # with the files that are no guards; lower it when one goes
             "1 of 3 functions called (not g, h); 50 % are needed",
         ),
         (Reach("a.py", branches={3: (2, 0)}), ""),
-        (Reach("a.py", is_guard=True, branches={3: (8, 8), 7: (2, 1)}), ""),
-        (
-            Reach("a.py", is_guard=True, branches={3: (7, 7), 7: (2, 1)}),
-            "8 of 9 branches taken (not all at lines 7); a guard needs 90 %",
-        ),
     ],
 )
 def test_the_rules(reach, shortfall):
@@ -53,14 +49,8 @@ def test_an_exception_needs_a_reason():
 
 def test_the_exceptions_only_shrink():
     exceptions = verdict.parse_exceptions((ROOT / "tests/reach/exceptions.txt").read_text())
-    count = len(exceptions) + len(guards.NO_GUARDS)
+    count = len(exceptions)
     assert count == MAX_EXCEPTIONS, "a new file gets no exception; if one has gone, lower MAX_EXCEPTIONS"
-
-
-def test_the_table_of_guards_names_only_what_exists():
-    """A guard that is renamed would be none any more."""
-    named = {*guards.GUARDS, *guards.NO_GUARDS, *(each for tests in guards.GUARDS.values() for each in tests)}
-    assert [each for each in named if not any(ROOT.glob(f"{each}*"))] == []
 
 
 BRANCHING = '''
@@ -108,9 +98,11 @@ def test_in_a_fork():
 }
 
 
+@pytest.mark.slow
 def test_the_whole_gate_on_a_small_project(tmp_path):
     own = {f"tests/reach/{each.name}": each.read_text() for each in Path(__file__).parent.glob("*.py")}
-    packages = {f"{each}/__init__.py": "" for each in (*guards.PACKAGES, "tests")}
+    own["tests/guards/table.py"] = Path(table.__file__).read_text()
+    packages = {f"{each}/__init__.py": "" for each in (*table.PACKAGES, "tests")}
     for name, text in (own | packages | PROJECT).items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
@@ -122,7 +114,6 @@ def test_the_whole_gate_on_a_small_project(tmp_path):
     ]
     assert (failed, done.returncode) == (
         [
-            "certs/half_tested.py: 1 of 2 branches taken (not all at lines 4); a guard needs 90 %",
             "node/called_at_import.py: 0 of 1 functions called (not unused); 50 % are needed",
             "node/forgotten.py: no quick test imports it",
             "node/only_imported.py: 0 of 1 functions called (not sign); 50 % are needed",
@@ -130,3 +121,9 @@ def test_the_whole_gate_on_a_small_project(tmp_path):
         ],
         1,
     ), done.stdout + done.stderr
+    named = [*command, "certs/half_tested.py", "certs/tested.py"]
+    done = subprocess.run(named, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (
+        "half_tested.py: 1 of 1 functions called; 1 of 2 branches taken (not all at lines 4)" in done.stdout
+    )
+    assert "certs/tested.py: 1 of 1 functions called; 2 of 2 branches taken" in done.stdout

@@ -1,7 +1,7 @@
 """The rules of `make coverage`. Pure.
 
-The quick tier imports each source file and calls at least half of its functions. In a guard it also takes 90 % of
-the branches. A function that runs only at import builds a table, and counts neither way.
+The quick tier imports each source file and calls at least half of its functions. A function that runs only at
+import builds a table, and counts neither way.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 LEAST_FUNCTIONS_PERCENT = 50
-LEAST_BRANCHES_PERCENT = 90
 
 
 @dataclass(frozen=True)
@@ -18,7 +17,6 @@ class Reach:
     """What the tests have reached of one file. `branches`: by line, how many there are and were taken."""
 
     file: str
-    is_guard: bool = False
     is_imported: bool = True
     called: Sequence[str] = ()
     uncalled: Sequence[str] = ()
@@ -30,9 +28,6 @@ class Reach:
             return "no quick test imports it"
         if 100 * len(self.called) < LEAST_FUNCTIONS_PERCENT * (len(self.called) + len(self.uncalled)):
             return f"{self.of_functions()}; {LEAST_FUNCTIONS_PERCENT} % are needed"
-        total, taken = self._branch_counts()
-        if self.is_guard and 100 * taken < LEAST_BRANCHES_PERCENT * total:
-            return f"{self.of_branches()}; a guard needs {LEAST_BRANCHES_PERCENT} %"
         return ""
 
     def of_functions(self) -> str:

@@ -1,0 +1,169 @@
+"""Try every mutant of the guards, and fail if one survives that is not listed as equivalent.
+
+    make guards                                          all guards
+    make guards ARGS=store/raft/wal.py                   some files or folders
+    make guards ARGS="--again store/raft tests/store/raft/test_wal.py"
+                                                         only the last run's survivors, with these tests only
+
+Mutants run in a copy of the tree, away from the machine (see tests/mutation/confinement.py).
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import math
+import mmap
+import os
+import sys
+import tempfile
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.guards import clauses, table
+from tests.guards.clauses import Mutant
+from tests.mutation import confinement, probes
+
+_RESULTS = Path("build/guards")  # for each file, the killer of each mutant in the last run, or ""
+_OPTIONS = (
+    "--tier=quick",
+    "-p",
+    "no:cacheprovider",
+    "-p",
+    "no:xdist",
+    "-p",
+    "no:benchmark",
+    "-qq",
+    "--tb=short",
+)
+_SURVIVED = 1
+
+
+def main() -> int:
+    args = _arguments()
+    tests = [each for each in args.paths if each.startswith("tests")]
+    named = [each for each in args.paths if each not in tests]
+    files = list(filter(table.is_guard, table.source_files(named or table.PACKAGES)))
+    if not files:
+        sys.exit(f"no guard is in {' '.join(named)}; tests/guards/files/ lists them")
+    if not args.report:
+        if not confinement.is_inside():
+            return confinement.run_again("tests.guards", shared=_RESULTS)
+        confinement.enter(shared=_RESULTS)
+        by_tests = defaultdict(list)
+        for file in files:
+            by_tests[table.tests_of(file)].append(file)
+        statuses = [
+            _in_a_fork(group, tests or table.tests_beginning(own), args) for own, group in by_tests.items()
+        ]
+        return max(_verdict(files), *statuses)
+    return _verdict(files)
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.guards",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "paths", nargs="*", metavar="PATH", help="source, and tests in place of the listed ones"
+    )
+    parser.add_argument("--again", action="store_true", help="leave out the mutants that the last run killed")
+    parser.add_argument("--report", action="store_true", help="run nothing, and print the last run's verdict")
+    parser.add_argument(
+        "--budget", type=float, default=math.inf, metavar="SECONDS", help="of tests for each mutant"
+    )
+    args = parser.parse_args()
+    if missing := [each for each in args.paths if not Path(each.partition("::")[0]).exists()]:
+        parser.error(f"not found: {' '.join(missing)}")
+    return args
+
+
+def _in_a_fork(files: Sequence[str], tests: Sequence[str], args: argparse.Namespace) -> int:
+    """Try these files in a process that has imported none of the source."""
+    sys.stdout.flush()
+    if not (pid := os.fork()):
+        status = 2
+        try:
+            status = _try(files, tests, args)
+        except Exception:
+            sys.excepthook(*sys.exc_info())
+        finally:
+            sys.stdout.flush()
+            os._exit(status)
+    while (ended := os.wait())[0] != pid:  # in a PID namespace the orphans are this process's too
+        pass
+    confinement.end_the_others()
+    return abs(os.waitstatus_to_exitcode(ended[1]))
+
+
+def _try(files: Sequence[str], tests: Sequence[str], args: argparse.Namespace) -> int:
+    killers, equivalent = {file: _last_killers(file) for file in files}, table.equivalent()
+    last = {name: killer for each in killers.values() for name, killer in each.items()}
+
+    def tell(mutant: Mutant, killer: str) -> None:
+        killers[mutant.file][mutant.name] = killer
+        _results_of(mutant.file).write_text(json.dumps(killers[mutant.file], indent=0))
+
+    with _switches_in(files) as (mutants, switches):
+        wanted = [each for each in mutants if each.name not in equivalent]
+        wanted = [each for each in wanted if not (args.again and last.get(each.name))]
+        if not wanted:
+            return 0
+        print(f"{len(wanted)} mutants of {' '.join(sorted({each.file for each in wanted}))}", flush=True)
+        import pytest
+
+        from tests.guards.trials import Trials
+
+        status = pytest.main([*_OPTIONS, *tests], [Trials(wanted, switches, last, args.budget, tell)])
+    return 2 if status else 0
+
+
+@contextmanager
+def _switches_in(files: Sequence[str]) -> Iterator[tuple[list[Mutant], mmap.mmap]]:
+    texts, mutants = {}, []
+    with tempfile.NamedTemporaryFile(prefix="switches-") as bytes_file:
+        for file in files:
+            texts[Path(file)], more = clauses.with_switches(
+                file, Path(file).read_text(), len(mutants), bytes_file.name
+            )
+            mutants += more
+        bytes_file.truncate((len(mutants) + 1) * clauses.BYTES_EACH)
+        with mmap.mmap(bytes_file.fileno(), 0) as switches, probes.replaced(texts):
+            yield mutants, switches
+
+
+def _results_of(file: str) -> Path:
+    return _RESULTS / f"{file.replace('/', '.')}.json"
+
+
+def _last_killers(file: str) -> dict[str, str]:
+    try:
+        return json.loads(_results_of(file).read_text())
+    except (OSError, ValueError):
+        return {}
+
+
+def _verdict(files: Sequence[str]) -> int:
+    equivalent, killed, listed, survived = table.equivalent(), 0, 0, 0
+    for file in files:
+        killers = _last_killers(file)
+        for mutant in clauses.mutants_of(file, Path(file).read_text()):
+            if mutant.name in equivalent:
+                listed += 1
+            elif killers.get(mutant.name):
+                killed += 1
+            else:
+                survived += 1
+                print(
+                    f"{'survived' if mutant.name in killers else 'untried '} {mutant.line:>4}  {mutant.name}"
+                )
+    print(f"{len(files)} guards: {killed} mutants killed, {listed} equivalent, {survived} survived")
+    return _SURVIVED if survived else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
