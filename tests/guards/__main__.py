@@ -29,6 +29,7 @@ from tests.mutation import confinement, probes
 _RESULTS = Path("build/guards")  # for each file, the killer of each mutant in the last run, or ""
 _OPTIONS = (
     "--tier=quick",
+    "--all-tiers",
     "-p",
     "no:cacheprovider",
     "-p",

@@ -61,6 +61,9 @@ class Trials:
         if report.failed:
             self._failed.add(report.nodeid)
 
+    def pytest_report_teststatus(self, report: pytest.TestReport) -> tuple[str, str, str] | None:
+        return None if report.failed else ("", "", "")
+
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
         if session.testsfailed:  # in its collection
             return True
