@@ -66,12 +66,14 @@ class PodSecurity(Plugin):
             self._namespace(request)
         elif kind == ("", "pods") and request.subresource not in IGNORED_SUBRESOURCES:
             if request.operation is Operation.CREATE or _is_significant(request):
-                self._check(request, enforce=True)
+                await self._check(request, enforce=True)
         elif kind in CONTROLLERS and not request.subresource:
-            self._check(request, enforce=False)
+            await self._check(request, enforce=False)
 
-    def _check(self, request: AdmissionRequest, enforce: bool) -> None:
-        namespace = self._reader.get("", "namespaces", "", request.namespace)
+    async def _check(self, request: AdmissionRequest, enforce: bool) -> None:
+        key = ("", "namespaces", "", request.namespace)
+        # Another API server may have created the namespace a moment ago.
+        namespace = self._reader.get(*key) or await self._reader.get_live(*key)
         pod = levels.pod_of(request.object or {}, request.resource)
         if namespace is None or pod is None:
             return

@@ -11,6 +11,7 @@ from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins import pod_security
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity, Policy, policies_of
 from control_plane.apiserver.admission.pod_security_standards.levels import applicable, describe, evaluate
+from tests import builders
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 
@@ -266,3 +267,9 @@ async def test_a_stricter_level_warns_of_the_pods_that_it_has_checked(monkeypatc
     )
     await PodSecurity(dependencies(reader)).validate(asked)
     assert [each[: len(start)] for each, start in zip(asked.warnings, expected, strict=True)] == expected
+
+
+async def test_a_namespace_that_is_too_new_for_the_cache_is_enforced_too() -> None:
+    (reader := FakeReader()).live["", "namespaces"] = [namespace(enforce="baseline")]
+    with pytest.raises(StatusError, match="violates PodSecurity"):
+        await PodSecurity(dependencies(reader)).validate(request("pods", builders.pod(hostNetwork=True)))
