@@ -23,14 +23,19 @@ def remove(path: Path) -> None:
         raise VolumeError(f"cannot remove {path}: {error.strerror}") from error
 
 
-def _make_writable(function: Callable[..., object], name: str, _why: object) -> None:
+def _make_writable(
+    function: Callable[..., object], name: str, why: tuple[object, BaseException, object]
+) -> None:
     """Handle an error of `rmtree` by restoring the directory's permissions and trying once more."""
     parent = Path(name).parent
     parent.chmod(parent.stat().st_mode | 0o700)
     if Path(name).is_dir() and not Path(name).is_symlink():
         was_closed = Path(name).stat().st_mode & 0o700 != 0o700
         Path(name).chmod(0o700)
-        if was_closed and function in (os.scandir, os.open, os.listdir):
+        # lstat fails where the parent may be listed but not entered, and rmtree then skips the directory.
+        if was_closed or function is os.lstat:
             shutil.rmtree(name, onerror=_make_writable)  # its subdirectories may be inaccessible too
             return
+    if function not in (os.unlink, os.rmdir):
+        raise why[1]
     function(name)

@@ -1,26 +1,32 @@
 from __future__ import annotations
 
+import errno
+import os
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
+
+import pytest
 
 from node import linux
+from node.agent.errors import VolumeError
 from node.agent.volumes.cleanup import remove
 
 
-def test_directories_that_nobody_may_enter_go_too(tmp_path: Path) -> None:
-    """An overlay leaves such, one in another."""
+def remove_without_capabilities(path: Path) -> None:
+    with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=(0, 0, 0)) as thread:
+        thread.submit(remove, path).result()
+
+
+@pytest.mark.parametrize("mode", [0, 0o644], ids=oct)
+def test_directories_that_nobody_may_enter_go_too(tmp_path: Path, mode: int) -> None:
+    """An overlay leaves such, one in another, and so does `chmod -R 644`."""
     root = tmp_path / "layer"
     inner = root / "work" / "work" / "incompat"
     inner.mkdir(parents=True)
     for each in (inner, inner.parent, inner.parent.parent):
-        each.chmod(0)
-
-    def remove_without_capabilities() -> None:
-        linux.set_capabilities(0, 0, 0)  # of this thread
-        remove(root)
-
-    with ThreadPoolExecutor(1) as thread:
-        thread.submit(remove_without_capabilities).result()
+        each.chmod(mode)
+    remove_without_capabilities(root)
     assert not root.exists()
 
 
@@ -30,7 +36,8 @@ def test_a_link_goes_and_what_it_leads_to_stays(tmp_path: Path) -> None:
     (tmp_path / "volume").mkdir()
     for link in ("link", "volume/link"):
         (tmp_path / link).symlink_to(tmp_path / "outside")
-    for name in ("link", "volume", "absent"):
+    (tmp_path / "plain").touch()
+    for name in ("link", "volume", "plain", "absent"):
         remove(tmp_path / name)
     assert sorted(each.name for each in tmp_path.rglob("*")) == ["file", "outside"]
 
@@ -41,6 +48,34 @@ def test_the_entries_of_a_read_only_directory_go_too(tmp_path: Path) -> None:
     (tmp_path / "volume/other/file").touch()
     for each in (tmp_path / "volume").iterdir():
         each.chmod(0o500)
-    with ThreadPoolExecutor(1, initializer=linux.set_capabilities, initargs=(0, 0, 0)) as thread:
-        thread.submit(remove, tmp_path / "volume").result()
+    remove_without_capabilities(tmp_path / "volume")
     assert list(tmp_path.iterdir()) == []
+
+
+def test_nothing_outside_gets_another_mode(tmp_path: Path) -> None:
+    (outside := tmp_path / "outside").mkdir()
+    (outside / "file").touch(0o400)
+    for name, link, target in (
+        ("soft", Path.symlink_to, outside),
+        ("hard", Path.hardlink_to, outside / "file"),
+    ):
+        (folder := tmp_path / "volume" / name).mkdir(parents=True)
+        link(folder / "link", target)
+        folder.chmod(0o500)
+    outside.chmod(0o500)
+    for path in (tmp_path / "volume", outside / "absent"):
+        remove_without_capabilities(path)
+    assert [each.stat().st_mode & 0o777 for each in (outside, outside / "file")] == [0o500, 0o400]
+
+
+@pytest.mark.parametrize("call", ["open", "scandir"])
+def test_a_failure_that_no_permission_cures_is_named(tmp_path: Path, call: str) -> None:
+    def fail(*_: object, **__: object) -> None:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    fake = fail if call == "scandir" else lambda path, flags, **_: fail()
+    with (
+        mock.patch.object(os, call, fake),
+        pytest.raises(VolumeError, match="Too many open files"),
+    ):
+        remove(tmp_path)
