@@ -96,6 +96,10 @@ def test_what_a_mount_may_ask_for(mount: dict, expected: str) -> None:
     assert outcome(VolumeError, subpath.wanted, mount, {"NAME": "web", "UP": "..", "EMPTY": ""}) == expected
 
 
+def test_a_mount_without_a_subpath_asks_nothing_of_its_volume(root: Path) -> None:
+    assert subpath.resolve(root / "missing", {"name": "v"}, {}) == root / "missing"
+
+
 def test_a_subpath_is_made_like_its_volume(root: Path) -> None:
     root.chmod(0o2777)
     (root / "file").touch(0o600)

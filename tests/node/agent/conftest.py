@@ -7,26 +7,27 @@ from typing import Any
 import pytest
 
 from control_plane.api.meta import Object
+from tests import builders
 
 
 def make_pod(name: str = "web", **spec: Any) -> Object:
     """A pod as the apiserver would have defaulted it; containers by name, or as dicts."""
     containers = spec.pop("containers", ["main"])
     init = spec.pop("init", [])
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "namespace": "default", "uid": f"uid-{name}", "generation": 1},
-        "spec": {
-            "restartPolicy": "Always",
-            "terminationGracePeriodSeconds": 30,
-            "nodeName": "node-1",
-            "containers": [_container(each) for each in containers],
-            **({"initContainers": [_container(each) for each in init]} if init else {}),
-            **spec,
-        },
-        "status": {"phase": "Pending"},
-    }
+    made = builders.pod(
+        name,
+        namespace="default",
+        uid=f"uid-{name}",
+        metadata={"generation": 1},
+        restartPolicy="Always",
+        terminationGracePeriodSeconds=30,
+        nodeName="node-1",
+        containers=[_container(each) for each in containers],
+        initContainers=[_container(each) for each in init] or None,
+        status={"phase": "Pending"},
+    )
+    made["spec"] |= spec
+    return made
 
 
 def _container(each: str | Object) -> Object:

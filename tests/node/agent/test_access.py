@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.oid import NameOID
 
 from certs.ca import CertificateAuthority
 from control_plane.api.meta import Object
@@ -151,3 +152,19 @@ async def test_a_certificate_of_another_authority_says_nothing(guarded: Guarded)
     assert await guarded.ask("/pods", shown=forged) == 401
     assert await guarded.ask("/metrics", "good", shown=forged) == 200
     assert await guarded.ask("/pods", "good", shown=forged) == 403
+
+
+@pytest.mark.parametrize("header", ["Basic good", "good", "Bearer", "Bearer  "])
+async def test_only_a_bearer_token_is_shown_to_the_api_server(guarded: Guarded, header: str) -> None:
+    with pytest.raises(Unauthorized):
+        await guarded.access.check("GET", "/metrics", (), header)
+    assert guarded.reviewer.asked == []
+
+
+async def test_a_certificate_without_a_name_is_nobodys(
+    guarded: Guarded, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(NameOID, "COMMON_NAME", NameOID.LOCALITY_NAME)
+        nameless = guarded.certificate("admin", access.ADMIN_GROUP)
+    assert await guarded.ask("/pods", shown=nameless) == 401

@@ -60,6 +60,28 @@ def asked(whole: Object, own: Object, is_default: bool = False) -> SecurityConte
             SecurityContext(no_new_privs=True, read_only_root=True, run_as_group=7),
             id="more",
         ),
+        pytest.param({"fsGroup": 0}, {}, SecurityContext(supplemental_groups=(0,)), id="the-group-of-root"),
+        pytest.param({"runAsGroup": 5}, {}, SecurityContext(run_as_group=5), id="the-group-of-the-pod"),
+        pytest.param({"runAsGroup": 5}, {"runAsGroup": 0}, SecurityContext(run_as_group=0), id="own-group"),
+        pytest.param({}, {"allowPrivilegeEscalation": True}, SecurityContext(), id="escalation"),
+        pytest.param(
+            {},
+            {"privileged": True, "allowPrivilegeEscalation": False},
+            SecurityContext(privileged=True),
+            id="privileged",
+        ),
+        pytest.param(
+            {},
+            {"capabilities": {"add": ["NET_ADMIN"], "drop": ["ALL"]}},
+            SecurityContext(add_capabilities=["NET_ADMIN"], drop_capabilities=["ALL"]),
+            id="capabilities",
+        ),
+        pytest.param(
+            {"appArmorProfile": {"type": "Unconfined"}},
+            {"appArmorProfile": DEFAULT},
+            SecurityContext(apparmor=RUNTIME_DEFAULT),
+            id="apparmor-of-the-container",
+        ),
     ],
 )
 def test_what_the_runtime_is_told(whole: Object, own: Object, expected: SecurityContext) -> None:

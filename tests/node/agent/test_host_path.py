@@ -6,6 +6,7 @@ import os
 import stat
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,11 +15,12 @@ from control_plane.api.meta import Object
 from node.agent import container_files
 from node.agent.errors import VolumeError
 from node.agent.plugins.places import Places
-from node.agent.volumes import host_mounts
+from node.agent.volumes import host_mounts, host_path, node_paths
 from node.agent.volumes.interface import Volume
 from node.agent.volumes.manager import VolumeManager
 from node.agent.volumes.node_paths import NodePaths
 from node.runtime.interface import ContainerConfig, Mount
+from tests import builders
 from tests.node.agent.conftest import make_pod
 from tests.node.agent.test_volumes import Cluster, as_root, pod_with
 
@@ -36,9 +38,8 @@ def cluster(places: Places) -> Cluster:
 
 
 def claim(cluster: Cluster, **source: Any) -> Object:
-    metadata = {"name": "c", "uid": "u"}
-    cluster.claims["c"] = {"metadata": metadata, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
-    cluster.persistent["pv"] = {"metadata": {"name": "pv"}, "spec": {**source, "claimRef": {"uid": "u"}}}
+    cluster.claims["c"] = builders.claim("c", uid="u", volumeName="pv", status={"phase": "Bound"})
+    cluster.persistent["pv"] = builders.build("v1", "PersistentVolume", "pv", claimRef={"uid": "u"}, **source)
     return {"persistentVolumeClaim": {"claimName": "c"}}
 
 
@@ -76,11 +77,29 @@ async def test_a_file_is_made_only_in_a_directory_that_exists(cluster: Cluster, 
         await cluster.mount({"hostPath": {"path": str(tmp_path / "none/file"), "type": "FileOrCreate"}})
 
 
-async def test_what_the_machine_has_is_used_and_left_alone(cluster: Cluster, tmp_path: Path) -> None:
+@pytest.mark.parametrize("kind", ["File", "Directory", "Socket"])
+async def test_a_type_that_only_checks_makes_nothing(
+    cluster: Cluster, places: Places, tmp_path: Path, kind: str
+) -> None:
+    with pytest.raises(VolumeError, match=f"check failed: {tmp_path}/none is not a"):
+        await cluster.mount({"hostPath": {"path": str(tmp_path / "none"), "type": kind}})
+    assert not places.host.exists()
+    with pytest.raises(VolumeError, match=f"check failed: {tmp_path}/none is not a"):
+        host_path.check(tmp_path / "none", kind)
+
+
+def test_a_node_without_directories_of_its_own_has_the_machines() -> None:
+    assert host_path.find("/var/log/pods", SimpleNamespace(places=None)) == Volume(Path("/var/log/pods"))
+
+
+@pytest.mark.parametrize("kind", ["", "FileOrCreate"])
+async def test_what_the_machine_has_is_used_and_left_alone(
+    cluster: Cluster, tmp_path: Path, kind: str
+) -> None:
     file = tmp_path / "file"
     file.touch()
     os.utime(file, (1, 1))
-    assert await cluster.mount({"hostPath": {"path": str(file), "type": "FileOrCreate"}}) == file
+    assert await cluster.mount({"hostPath": {"path": str(file), "type": kind}}) == file
     assert file.stat().st_mtime == 1
 
 
@@ -105,6 +124,33 @@ async def test_var_log_has_the_logs_of_the_nodes_pods(cluster: Cluster, places: 
     assert (
         await cluster.mount({"hostPath": {"path": "/var/log"}}, subPath="containers") == places.container_logs
     )
+
+
+def test_var_log_shows_the_machines_logs_and_follows_no_link(
+    places: Places, tmp_path: Path, monkeypatch
+) -> None:
+    monkeypatch.setattr(node_paths, "LOGS", logs := tmp_path / "log")
+    (logs / "journal").mkdir(parents=True)
+    for name in ("syslog", "messages"):
+        (logs / name).touch()
+    (logs / "link").symlink_to(tmp_path)
+    (own := places.host / logs.relative_to("/")).mkdir(parents=True)
+    (own / "messages").symlink_to(tmp_path / "of-the-machine")
+    assert NodePaths(places).find(str(logs)).inner.keys() == {
+        "journal",
+        "syslog",
+        "messages",
+        "pods",
+        "containers",
+    }
+    assert ((own / "journal").is_dir(), (own / "syslog").is_file()) == (True, True)
+    assert not (tmp_path / "of-the-machine").exists()
+
+
+def test_the_kubelets_directory_is_the_nodes_also_behind_a_link(places: Places, tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(missing := "/var/lib/kubelet/of-no-machine")
+    for path in (missing, str(tmp_path / "link")):
+        assert NodePaths(places).find(path) == Volume(places.kubelet / "of-no-machine", of_node=True)
 
 
 def test_a_containers_log_has_a_link_while_its_pod_is_there(places: Places) -> None:
@@ -170,7 +216,20 @@ def test_sys_has_the_interfaces_of_the_node(places: Places, monkeypatch: pytest.
         name: places.sysfs / name for name in ("class/net", "devices/virtual/net")
     }
     assert paths.find("/sys/class/net").path == places.sysfs / "class/net"
-    assert paths.find("/sys/fs") == Volume(Path("/sys/fs"))
+    assert paths.find("/sys/class/net/eth7").path == places.sysfs / "class/net/eth7"
+
+
+@pytest.mark.parametrize(
+    ("path", "netns", "mounted"),
+    [("/sys/fs", "/netns", []), ("/", "/netns", []), ("/sys", None, []), ("/sys", "/refused", ["/refused"])],
+    ids=["no interfaces", "the root", "the machine's network", "it cannot be mounted"],
+)
+def test_otherwise_sys_is_the_machines(
+    places: Places, monkeypatch, path: str, netns: str | None, mounted: list
+) -> None:
+    tried = []
+    monkeypatch.setattr("node.agent.plugins.mounts.mount_sysfs", lambda it, _: tried.append(it))
+    assert (NodePaths(places, netns).find(path), tried) == (Volume(Path(path)), mounted)
 
 
 @pytest.mark.parametrize(

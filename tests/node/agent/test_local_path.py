@@ -14,6 +14,7 @@ from control_plane.client.errors import ConnectionFailed
 from node.agent.errors import VolumeError
 from node.agent.volumes import local_path
 from node.agent.volumes.local_path import LocalVolumes
+from tests import builders
 from tests.node.agent import whole_agent
 from tests.waiting import eventually
 
@@ -21,11 +22,15 @@ from tests.waiting import eventually
 def volume(
     path: str, *, policy: str = "Delete", phase: str = "Released", deleting: bool = True
 ) -> dict[str, Any]:
-    return {
-        "metadata": {"name": Path(path).name, **({"deletionTimestamp": "now"} if deleting else {})},
-        "spec": {"hostPath": {"path": path}, "persistentVolumeReclaimPolicy": policy},
-        "status": {"phase": phase},
-    }
+    return builders.build(
+        "v1",
+        "PersistentVolume",
+        Path(path).name,
+        metadata={"deletionTimestamp": "now"} if deleting else None,
+        hostPath={"path": path},
+        persistentVolumeReclaimPolicy=policy,
+        status={"phase": phase},
+    )
 
 
 def test_a_directory_is_made_for_everybody(tmp_path: Path) -> None:
@@ -46,6 +51,7 @@ def test_other_paths_are_not_ours(tmp_path: Path, path: str) -> None:
     [
         pytest.param({"deleting": False, "phase": "Bound"}, True, "v", id="in use"),
         pytest.param({}, False, "", id="released, to be deleted"),
+        pytest.param({"deleting": False}, True, "v", id="released, not being deleted"),
         pytest.param({"policy": "Retain"}, True, "v", id="retained"),
         pytest.param({"phase": "Bound"}, True, "v", id="deleted while bound"),
         pytest.param(None, True, "", id="volume is gone: its data was retained"),
@@ -137,6 +143,8 @@ def test_a_provisioned_volume_is_looked_for_in_the_nodes_own_directory(tmp_path:
     provisioned = Node(tmp_path / "old").volume
     assert local_path.moved(provisioned, tmp_path / "new") == tmp_path / "new/v"
     assert local_path.moved(provisioned, tmp_path / "old") is None
+    assert local_path.moved(provisioned, None) is None
+    assert local_path.moved(provisioned | {"spec": {"csi": {}}}, tmp_path / "new") is None
     assert local_path.moved(volume("/of/a/user"), tmp_path) is None
 
 
@@ -150,20 +158,13 @@ async def test_the_agent_makes_no_directory_for_a_lost_volume_of_an_earlier_rele
 ) -> None:
     node = whole_agent.Node(tmp_path)
     lost = Node(tmp_path / local_path.DIRECTORY).volume
-    claim = {
-        "metadata": {"name": "c", "namespace": "default"},
-        "spec": {"volumeName": "v"},
-        "status": lost["status"],
-    }
+    claim = builders.claim("c", namespace="default", volumeName="v", status=lost["status"])
     lost["spec"]["claimRef"] = {
         "uid": node.api.create(gvr.PERSISTENT_VOLUME_CLAIMS, claim)["metadata"]["uid"]
     }
     lost["metadata"]["creationTimestamp"] = created
     node.api.create(gvr.PERSISTENT_VOLUMES, lost)
-    node.api.create(
-        gvr.NODES,
-        {"metadata": {"name": "node-1", "annotations": {local_path.HELD_ANNOTATION: held}}, "spec": {}},
-    )
+    node.api.create(gvr.NODES, builders.node(annotations={local_path.HELD_ANNOTATION: held}))
     container = {"name": "main", "image": "db", "volumeMounts": [{"name": "d", "mountPath": "/d"}]}
     volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "c"}}]
     node.api.create(gvr.PODS, whole_agent.wanted(containers=[container], volumes=volumes))
@@ -187,3 +188,36 @@ async def test_a_volume_that_was_never_mounted_gets_its_directory(
     node.volume["metadata"]["creationTimestamp"] = "2000-01-01T00:00:00Z"
     node.volume["metadata"]["annotations"] |= annotations
     assert (await node.mount()).is_dir()
+
+
+async def test_a_users_own_volume_that_is_older_than_its_node_gets_its_directory(tmp_path: Path) -> None:
+    node = Node(tmp_path, 2e9)
+    node.volume["metadata"] = {"name": "v", "creationTimestamp": "2000-01-01T00:00:00Z"}
+    assert (await node.mount()).is_dir()
+
+
+async def test_only_a_new_directory_waits_for_the_nodes_annotation(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    await node.mount()
+    node.held, node.volume = None, lost_volumes.with_data(node.volume)
+    assert await node.mount() == node.directory
+    assert await node.volumes.directory(volume("/of/a/user")) is None
+
+
+@pytest.mark.parametrize("held", [None, ""], ids=["unknown", "unchanged"])
+async def test_a_node_that_has_nothing_new_to_say_writes_no_annotation(
+    tmp_path: Path, held: str | None
+) -> None:
+    node = Node(tmp_path / "never-made")
+    node.held, node.refusal = held, AssertionError("it reports")
+    await node.volumes.look()
+    assert node.held == held
+
+
+async def test_a_name_in_the_annotation_deletes_nothing_outside(tmp_path: Path) -> None:
+    for each in ("volumes", "outside"):
+        (tmp_path / each).mkdir()
+    node = Node(tmp_path / "volumes")
+    node.held, node.volume = "../outside", volume(str(node.directory))
+    await node.volumes.look()
+    assert ((tmp_path / "outside").exists(), node.held) == (True, "")

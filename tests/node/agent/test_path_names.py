@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from node.agent import path_names
 from node.agent.errors import VolumeError
 from node.agent.manager import PodManager
 from node.agent.volumes import csi
@@ -34,6 +35,11 @@ async def test_such_a_pod_gets_no_worker(tmp_path: Path, field: str) -> None:
     manager.updated(pod, pod)
     manager.deleted(pod)
     assert manager.workers() == []
+
+
+def test_the_refusal_names_the_first_unsafe_name_and_no_safe_one() -> None:
+    assert path_names.refusal(make_pod(volumes=[{"name": "v"}])) == ""
+    assert path_names.refusal(named("volumes")) == f"its volume {UP!r} cannot be the name of a file"
 
 
 @pytest.mark.parametrize("uid", ["../../outside", "..", "", "/"])

@@ -19,9 +19,14 @@ from node.agent.errors import VolumeError
 from node.agent.pod_certificates import PodCertificates
 from node.agent.volumes import projected
 from node.agent.volumes.interface import Request, Volume
+from tests.builders import pod
 from tests.control_plane.api.test_pod_certificates import SOURCE, ended, issued
 from tests.control_plane.apiserver.admission.test_pod_certificates import REQUESTS, add_pod
 from tests.control_plane.apiserver.local import Local
+from tests.tables import Clock
+from tests.tiers import later_cases_slow
+
+POD = "/api/v1/namespaces/default/pods/web?gracePeriodSeconds=0"
 
 
 @dataclass
@@ -30,6 +35,7 @@ class Node:
     pod: Object
     certificates: PodCertificates
     directory: Path
+    clock: Clock  # the node's, which moves only when a test sets it
 
     def set_up(self, **source: Any) -> Volume:
         sources = [{"podCertificate": SOURCE | {"keyPath": "key", "certificateChainPath": "chain"} | source}]
@@ -52,17 +58,27 @@ class Node:
         self.api.patch(f"{REQUESTS}/{request['metadata']['name']}/status", {"status": status})
 
 
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[Node]:
-    with Local(tmp_path) as api:
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Local, Client]]:
+    with Local(tmp_path_factory.mktemp("api")) as api:
         files = ((api.pki / name).read_bytes() for name in ("ca.crt", "node-1.crt", "node-1.key"))
         client = Client(KubeConfig(f"https://127.0.0.1:{api.port}", *files))
         api.run(client.__aenter__())
-        yield Node(api, add_pod(api), PodCertificates(client, client.clock, "node-1"), tmp_path / "volume")
+        yield api, client
         api.run(client.__aexit__(None, None, None))
 
 
-@pytest.mark.parametrize("key_type", ["ED25519", "ECDSAP384", "RSA3072"])
+@pytest.fixture
+def node(server: tuple[Local, Client], tmp_path: Path) -> Iterator[Node]:
+    api, client = server
+    clock = Clock(api.now_s)
+    certificates = PodCertificates(client, SimpleNamespace(wall=clock, sleep=client.clock.sleep), "node-1")
+    yield Node(api, add_pod(api), certificates, tmp_path / "volume", clock)
+    api.request("DELETE", REQUESTS)
+    api.request("DELETE", POD)
+
+
+@pytest.mark.parametrize("key_type", later_cases_slow(["ED25519", "ECDSAP384", "RSA3072"], 2))
 def test_the_volume_has_the_key_and_its_certificate(node: Node, key_type: str) -> None:
     node.answer(node.waiting(keyType=key_type))
     node.set_up()
@@ -71,20 +87,18 @@ def test_the_volume_has_the_key_and_its_certificate(node: Node, key_type: str) -
     assert (x509.load_pem_x509_certificate(chain).public_key(), both) == (public, key + chain)
 
 
-@pytest.mark.slow
 def test_the_old_certificate_stays_until_the_new_one_is_issued(node: Node) -> None:
     node.answer(node.waiting())
     due_s, first = node.set_up().renew_at_s, (node.directory / "p").read_bytes()
     assert (node.set_up().renew_at_s, len(node.api.get(REQUESTS)["items"])) == (due_s, 1)
-    node.api.wait(due_s - node.api.now_s + 1)
-    assert node.set_up().renew_at_s < node.api.now_s + 60
+    node.clock.now_s = due_s
+    assert due_s < node.set_up().renew_at_s < due_s + 60
     assert (node.directory / "p").read_bytes() == first
     node.answer(node.open_request())
     node.set_up()
     assert (node.directory / "p").read_bytes() != first
 
 
-@pytest.mark.slow
 def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
     node.answer(node.waiting(), ended("Denied"))
     for _ in range(2):
@@ -95,10 +109,44 @@ def test_a_refusal_is_final_for_the_pod(node: Node) -> None:
     node.waiting()
 
 
-@pytest.mark.slow
 def test_a_request_that_was_deleted_is_made_again(node: Node) -> None:
     node.waiting()
     node.api.request("DELETE", REQUESTS)
     with pytest.raises(VolumeError, match="was deleted"):
         node.set_up()
     node.waiting()
+
+
+def test_a_later_pod_of_the_same_name_gets_a_key_of_its_own(node: Node) -> None:
+    node.answer(node.waiting())
+    node.set_up()
+    first = (node.directory / "key").read_bytes()
+    node.api.request("DELETE", POD)
+    node.pod = add_pod(node.api)
+    request = node.waiting()
+    assert request["spec"]["podUID"] == node.pod["metadata"]["uid"]
+    node.answer(request)
+    node.set_up()
+    assert (node.directory / "key").read_bytes() != first
+
+
+@pytest.mark.parametrize("place", [("v", 1), ("other", 0)], ids=["another source", "another volume"])
+def test_two_sources_of_a_pod_share_no_key(node: Node, place: tuple[str, int]) -> None:
+    node.answer(node.waiting())
+    node.set_up()
+    with pytest.raises(VolumeError, match="waits for the signer"):
+        node.api.run(node.certificates.get(node.pod, place, SOURCE))
+
+
+def test_the_request_names_the_pods_own_account(node: Node) -> None:
+    node.api.create("/api/v1/namespaces/default/serviceaccounts", {"metadata": {"name": "shop"}})
+    node.api.request("DELETE", POD)
+    spec = node.pod["spec"] | {"serviceAccountName": "shop"}
+    node.pod = node.api.create("/api/v1/namespaces/default/pods", pod("web", **spec))
+    assert node.waiting()["spec"]["serviceAccountName"] == "shop"
+
+
+def test_an_unknown_type_of_key_asks_nobody(node: Node) -> None:
+    with pytest.raises(VolumeError, match='unknown key type "DSA"'):
+        node.set_up(keyType="DSA")
+    assert node.api.get(REQUESTS)["items"] == []

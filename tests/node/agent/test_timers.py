@@ -13,16 +13,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from control_plane.client.errors import ClientError
-from node.agent import image_keeper, metrics, times
-from node.agent.errors import AgentError, VolumeError
+from node.agent import image_keeper, metrics
+from node.agent.errors import AgentError
 from node.agent.eviction import manager, usage
 from node.agent.eviction.ranking import ContainerUse, PodUse
 from node.agent.eviction.thresholds import parse_thresholds
 from node.agent.image_keeper import CollectionPolicy, ImageKeeper
 from node.agent.node_object import Disk
 from node.agent.plugins.watcher import Watcher
-from node.agent.tokens import TokenCache
 from node.agent.volumes.refresher import Refresher
 from node.images.interface import HeldImage
 from node.runtime.interface import DiskUsage
@@ -94,35 +92,6 @@ async def test_images_are_listed_twice_a_minute_and_collected_every_five(clock: 
         "(96% of 20.0 GiB used). Failed to free sufficient space by deleting unused images (freed 1073741831 bytes)"
         in warnings[0]
     )
-
-
-@pytest.mark.parametrize(("life_s", "renewed_s"), [(1000, 800), (200_000, 86_400)])
-async def test_a_token_is_renewed_early_and_serves_until_it_expires(life_s: int, renewed_s: int) -> None:
-    async def create(_kind: Any, request: dict[str, Any], *place: str) -> dict[str, Any]:
-        assert (place, request["spec"]["audiences"]) == (("default", "token", "default"), ["vault"])
-        return {"status": {"token": now(), "expirationTimestamp": times.rfc3339(now() + life_s)}}
-
-    async def token_at(at_s: int, pod: str = "web") -> Any:
-        now.now_s = 1000 + at_s
-        found = await awaited(VolumeError, cache.get(make_pod(pod), "vault", life_s))
-        return found if isinstance(found, str) else found.value - 1000
-
-    now, client = Clock(), SimpleNamespace(create=create)
-    cache = TokenCache(client, SimpleNamespace(wall=now))
-    assert [await token_at(each) for each in (0, renewed_s - 1, renewed_s)] == [0, 0, renewed_s]
-    for other in "az":
-        await token_at(renewed_s, other)
-    client.create, end_s = AsyncMock(side_effect=ClientError("down")), renewed_s + life_s
-    assert [await token_at(end_s + each) for each in (-1, 0, 1)] == [
-        renewed_s,
-        *["failed to fetch token: down"] * 2,
-    ]
-    cache.forget("uid-web")
-    assert [await token_at(renewed_s, each) for each in ("a", "web", "z")] == [
-        renewed_s,
-        "failed to fetch token: down",
-        renewed_s,
-    ]
 
 
 async def test_volumes_are_refreshed_after_a_change_and_when_they_are_due(clock: Any) -> None:

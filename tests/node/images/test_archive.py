@@ -5,16 +5,19 @@ from __future__ import annotations
 import gzip
 import io
 import json
+import os
 import tarfile
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from node.images import archive
+from node.images import archive, disk
 from node.images.errors import ImagesError
+from node.images.layers import Info
 from node.images.manifest import MAX_INDEX_DEPTH
-from node.images.store import Store
+from node.images.store import BUILT, LOADED, Store
+from node.images.unpacker import Unpacker
 from tests.node.images.build import Image, digest, layer
 from tests.node.images.test_engines import saved
 from tests.tables import outcome
@@ -141,6 +144,7 @@ def behind_indexes(count: int) -> bytes:
         pytest.param(behind_indexes(1), "", id="an index of platforms"),
         pytest.param(behind_indexes(MAX_INDEX_DEPTH), "refers to other indexes only", id="too many indexes"),
         pytest.param(tar({"big": bytes(2000)})[:1024], "unexpected end of data", id="cut short"),
+        pytest.param(tar({"a": bytes(512)})[:1024], "neither manifest.json", id="only the padding is cut"),
         pytest.param(layout(), "the archive has no images", id="no images"),
     ],
 )  # fmt: skip
@@ -150,3 +154,63 @@ def test_links_and_indexes_lead_only_to_parts_of_the_archive(
     (file := tmp_path / "images.tar").write_bytes(data)
     found = outcome(ImagesError, lambda: archive.Archive(file).runnable())
     assert refusal in found if refusal else found.config == IMAGE.blobs[IMAGE.id]
+
+
+@pytest.mark.parametrize(("given", "names"), [("quay.io/a", ("quay.io/a:latest",)), ("latest", ())])
+def test_a_tag_alone_is_no_name(tmp_path: Path, given: str, names: tuple[str, ...]) -> None:
+    (file := tmp_path / "images.tar").write_bytes(layout({TAG: given}))
+    assert archive.Archive(file).runnable().names == names
+
+
+@pytest.fixture
+def load(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Load a plain archive without unpacking its layers' files, and return how many layers were new."""
+
+    async def unpack(_: Unpacker, __: object, diff_id: str) -> None:
+        store.layers.keep(store.layers.place_for(diff_id), diff_id, Info())
+        unpacked.append(diff_id)
+
+    async def loaded(data: bytes, **options: str) -> int:
+        unpacked.clear()
+        (file := tmp_path / "images.tar").write_bytes(data)
+        await archive.load(store, file, **options)
+        return len(unpacked)
+
+    unpacked: list[str] = []
+    monkeypatch.setattr(Unpacker, "unpack", unpack)
+    return loaded
+
+
+@pytest.mark.parametrize(("engine_id", "source"), [("", LOADED), ("built", BUILT)])
+async def test_an_image_is_kept_packed_unless_an_engine_has_it(store, load, engine_id, source) -> None:
+    await load(saved("shop", IMAGE), engine_id=engine_id)
+    kept = [store.packed_config(IMAGE.id), *map(store.packed_layer, store.diff_ids(IMAGE.id))]
+    assert ({each.exists() for each in kept}, store.names()[0].source) == ({source == LOADED}, source)
+
+
+@pytest.mark.parametrize("engine_id", ["", "built"])
+async def test_a_layer_of_which_no_further_copy_is_kept_is_not_read_again(store, load, engine_id) -> None:
+    data = with_links({"dir/second": "../data"})
+    assert await load(data, engine_id=engine_id) == 2
+    assert await load(data.replace(b"two", b"bad"), engine_id=engine_id) == 0
+    assert not any(b"bad" in each.read_bytes() for each in (store.root / "packed").iterdir())
+
+
+async def test_an_engines_image_for_another_processor_is_refused(load) -> None:
+    with pytest.raises(ImagesError, match="it is for linux/other"):
+        await load(saved("shop", Image(IMAGE.layers, processor="other")), engine_id="built")
+
+
+@pytest.mark.usefixtures("load")
+async def test_an_archive_may_come_through_a_pipe(store: Store) -> None:
+    reader, writer = os.pipe()
+    os.write(writer, saved("shop", Image(IMAGE.layers[:1])))
+    os.close(writer)
+    (loaded,) = await archive.load(store, Path(f"/proc/self/fd/{reader}"))
+    os.close(reader)
+    assert store.is_whole(loaded.id)
+
+
+async def test_a_plain_file_needs_no_room_for_a_copy(load, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disk, "check_room", lambda *_: pytest.fail("it is copied"))
+    assert await load(saved("shop", IMAGE), engine_id="built") == 2

@@ -31,6 +31,11 @@ async def review(_, asked):
 async def test_pushed_and_built_images_go_to_machines_alone(store: Store, client, tmp_path: Path) -> None:  # noqa: F811
     pushed, built = (Image([layer(("file", each))]) for each in (b"pushed", b"built"))
     await client.push(pushed)
+    store.name(
+        normalise("built"), "sha256:" + "0" * 64, "sha256:" + "1" * 64
+    )  # pulled before it was built here
+    store.name("retagged", pushed.id)
+    assert members_of(store, store.name_of("retagged")) is None, "its manifest is not known"
     engine = SimpleNamespace(
         path=tmp_path,
         identify=lambda name: built.id if name == normalise("built") else "",

@@ -76,3 +76,16 @@ def test_nothing_is_removed_or_tidied_while_another_process_adds_an_image(store)
     store.remove_unused("sha256:1")
     store.rearrange("sha256:1")
     assert (half.exists(), store.is_whole("sha256:1"), store.ids()) == (False, False, [])
+
+
+def test_a_sweep_removes_only_the_layers_that_nobody_wants(layers):
+    for name, size_bytes in (("a", 1), ("b", 2)):
+        layers.keep(unpacked(layers, f"sha256:{name}", ""), f"sha256:{name}", Info(size_bytes))
+    assert layers.sweep(["a"]) == 2
+    assert sorted(each.name for each in layers.directory.iterdir()) == ["a", "a.json", "empty"]
+
+
+def test_layers_that_describe_their_directories_need_none_between_them(layers):
+    for name in ("sha256:a", "sha256:b"):
+        layers.keep(unpacked(layers, name, ""), name, Info())
+    assert layers.arrange(["sha256:a", "sha256:b"]) == ["a", "b"]

@@ -81,6 +81,12 @@ def test_what_is_packed(head: bytes, is_packed: bool) -> None:
     assert (stream.is_packed(file), file.tell()) == (is_packed, 2)
 
 
+def test_a_read_ends_with_the_data_unless_gzip_has_more_to_say() -> None:
+    assert stream.LayerStream(io.BytesIO(DATA), 9999).read(9999) == DATA
+    cut = stream.LayerStream(io.BytesIO(gzip.compress(DATA)[:-4]), 9999)
+    assert outcome(Damaged, cut.digest) == "unexpected EOF"
+
+
 def test_a_piece_ends_where_it_should() -> None:
     piece = stream.Piece(io.BytesIO(b"0123456789"), 2, 6)
     assert [piece.read(0), piece.read(2), piece.read(), piece.read(1)] == [b"", b"23", b"4567", b""]

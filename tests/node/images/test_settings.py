@@ -1,20 +1,16 @@
-"""The machine's settings for registries, line by line, and the answers to a registry's challenge."""
+"""The machine's settings for registries, line by line, and how a registry's answers are read."""
 
 from __future__ import annotations
 
-import asyncio
 import gzip
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from node.images import answers, credentials, hosts
-from node.images.authentication import Authenticator
-from node.images.credentials import Credentials
 from node.images.errors import Damaged, PullFailed
 from node.images.hosts import Endpoint
 
@@ -189,50 +185,3 @@ async def test_a_compressed_body_ends_with_its_stream() -> None:
 )
 def test_the_reason_of_a_refusal(body: bytes, reason: str) -> None:
     assert answers.reason_of(body) == reason
-
-
-async def authorized(challenge: str, answer: Answer, known: Any = None, url: str = "") -> tuple[Any, ...]:
-    asked = []
-
-    async def send(_endpoint: Endpoint, *request: Any) -> Answer:
-        asked.extend(request)
-        return await asyncio.sleep(0, answer)
-
-    made = Authenticator(SimpleNamespace(send=send), Endpoint("https://r.test/v2", "a"), known)
-    await made.answer(challenge, False, url)
-    return (*asked, made.headers_for(url or "https://r.test/v2"))
-
-
-@pytest.mark.parametrize(
-    ("parameters", "url", "query"),
-    [
-        ("", "", "scope=repository%3Aa%3Apull"),
-        (',scope="s",service="v"', "", "scope=s&service=v"),
-        ("", "https://r.test/v2/b/blobs/d", "scope=repository%3Aa%3Apull"),
-        ("", "https://other.test/v2/b/blobs/d", "scope=repository%3Ab%3Apull"),
-        ("", "https://other.test/d", "scope=repository%3Aa%3Apull"),
-    ],
-)
-async def test_which_token_is_asked_for(parameters: str, url: str, query: str) -> None:
-    challenge = (
-        f'Another realm="x"\nZ realm="z"\nBearer realm="https://t.test/"{parameters}\nBearer realm="y"'
-    )
-    found = await authorized(challenge, Answer(200, b'{"access_token": "T"}'), url=url)
-    assert found == ("GET", f"https://t.test/?{query}", {}, None, {"Authorization": "Bearer T"})
-
-
-@pytest.mark.parametrize("body", [b"", b"{}", b"[]", b"[" * 9999], ids=["empty", "object", "list", "deep"])
-@pytest.mark.parametrize(
-    ("known", "kind"),
-    [(None, "anonymous"), (Credentials("u", "p"), "oauth"), (Credentials(identity_token="i"), "oauth")],
-)
-async def test_an_answer_without_a_token(body: bytes, known: Any, kind: str) -> None:
-    with pytest.raises(PullFailed, match=f"fetch {kind} token: authorization server did not include a token"):
-        await authorized('Bearer realm="https://t.test/"', Answer(200, body), known)
-
-
-async def test_a_token_may_fill_a_mebibyte() -> None:
-    body = b'{"token": "T"}'.ljust(1 << 20)
-    assert (await authorized('Bearer realm="t"', Answer(200, body)))[-1] == {"Authorization": "Bearer T"}
-    with pytest.raises(PullFailed, match="more than"):
-        await authorized('Bearer realm="t"', Answer(200, body, b" "))

@@ -38,11 +38,12 @@ def test_sizes_count_what_was_written(made: Tree, tmp_path: Path) -> None:
     assert (stat.S_IMODE(plain.st_mode), plain.st_mtime_ns, holes.st_mtime_ns) == (0o4751, 1_500_000_000, 0)
 
 
-def test_long_runs_of_zeros_take_no_room(made: Tree, tmp_path: Path) -> None:
+@pytest.mark.parametrize("piece_bytes", [1 << 14, 1 << 16])
+def test_long_runs_of_zeros_take_no_room(made: Tree, tmp_path: Path, piece_bytes: int) -> None:
     content = bytes(300_000) + b"x" + bytes(4 << 20)
     entry, source = tarfile.TarInfo("disk"), io.BytesIO(content)
     entry.size = len(content)
-    made.add(entry, SimpleNamespace(piece=lambda size: source.read(min(size, 1 << 16))))
+    made.add(entry, SimpleNamespace(piece=lambda size: source.read(min(size, piece_bytes))))
     assert (tmp_path / "disk").read_bytes() == content
     assert (tmp_path / "disk").stat().st_blocks * 512 < 1 << 20
 
@@ -64,7 +65,7 @@ def test_directories_that_no_entry_describes(made: Tree, tmp_path: Path) -> None
         "gone",
         "plain",
         "plain/file",
-        "./x/y/../../../top",
+        "./x/.//../top",
     ):
         add(made, name)
     add(made, "a", tarfile.DIRTYPE, mode=0o750, mtime=7)
@@ -77,7 +78,14 @@ def test_directories_that_no_entry_describes(made: Tree, tmp_path: Path) -> None
 
 @pytest.mark.parametrize(
     ("target", "place"),
-    [("c", "a/b/c"), ("../c", "a/c"), ("/c", "c"), ("../../../../c", "c"), (".//!/./c", "a/b/!/c")],
+    [
+        ("c", "a/b/c"),
+        ("../c", "a/c"),
+        ("/c", "c"),
+        ("../../../../c", "c"),
+        (".//!/./c", "a/b/!/c"),
+        (".//../c", "a/c"),
+    ],
 )
 def test_links_are_followed_inside_the_layer(made: Tree, tmp_path: Path, target: str, place: str) -> None:
     add(made, "a/b/link", tarfile.SYMTYPE, linkname=target, mtime=3)
@@ -134,3 +142,63 @@ def test_only_harmless_attributes_are_kept(made: Tree, monkeypatch: pytest.Monke
     names = ["security.apparmor", "security.capability", "security.selinux", "user.a", "user.overlay.opaque"]
     add(made, "file", pax_headers={"user.b": "", **{f"SCHILY.xattr.{name}": "v" for name in names}})
     assert kept == ["security.capability", "user.a"]
+
+
+def test_the_entry_of_the_top_describes_the_layers_own_directory(made: Tree, tmp_path: Path) -> None:
+    add(made, "./", tarfile.DIRTYPE, mode=0o751)
+    made.finish()
+    assert (stat.S_IMODE(tmp_path.stat().st_mode), list(tmp_path.iterdir())) == (0o751, [])
+
+
+def test_a_pipe_is_made_and_an_unknown_type_refused(made: Tree, tmp_path: Path) -> None:
+    add(made, "pipe", tarfile.FIFOTYPE, linkname="ignored")
+    with pytest.raises(Damaged, match="unhandled tar header type"):
+        add(made, "unknown", b"Z")
+    assert [each.is_fifo() for each in tmp_path.iterdir()] == [True]
+
+
+def test_an_ordinary_user_keeps_all_files(made: Tree, tmp_path: Path) -> None:
+    add(made, "file", uid=4321, mode=0o4755)
+    add(made, "link", tarfile.SYMTYPE, linkname="file", uid=4321)
+    assert {each.lstat().st_uid for each in tmp_path.iterdir()} == {os.geteuid()}
+    assert stat.S_IMODE((tmp_path / "file").stat().st_mode) == 0o4755
+
+
+@pytest.fixture
+def marks(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+    """The last mark of each name, where no device can be made, as in an overlay."""
+
+    def refuse(place: str, *_: object) -> None:
+        raise FileExistsError if os.path.lexists(place) else PermissionError
+
+    def note(place: str, name: str, value: bytes) -> None:
+        found[Path(place).name] = f"{name.rpartition('.')[2]}={value.decode()}"
+
+    found: dict[str, str] = {}
+    monkeypatch.setattr(tree, "os", SimpleNamespace(**vars(os) | {"mknod": refuse, "setxattr": note}))
+    return found
+
+
+@pytest.mark.parametrize(
+    ("names", "expected"),
+    [
+        pytest.param(["d/.wh.f"], {"f": "whiteout=y", "d": "opaque=x"}, id="a whiteout"),
+        pytest.param(
+            ["d/.wh..wh..opq", "d/.wh.f"], {"f": "whiteout=y", "d": "opaque=y"}, id="all is hidden already"
+        ),
+        pytest.param(["d/f", ".wh.d"], {"d": "opaque=y"}, id="a directory that was made again"),
+        pytest.param(["f", ".wh.f"], {}, id="a file that was made again"),
+        pytest.param(["d", "d/"], {}, id="a directory in the place of a file"),
+        pytest.param(["d", "d/f"], {}, id="an implied one"),
+        pytest.param(["d/.wh.", "d/.wh..", "d/.wh..."], {}, id="no name"),
+    ],
+)
+def test_only_what_a_layer_deletes_is_hidden(made: Tree, marks: dict, names: list, expected: dict) -> None:
+    for each in names:
+        add(made, each, tarfile.DIRTYPE if each.endswith("/") else tarfile.REGTYPE)
+    assert marks == expected
+
+
+def test_in_a_volume_a_whiteouts_name_is_that_of_a_file(tmp_path: Path) -> None:
+    add(Tree(str(tmp_path), Powers("user", False, ""), is_layer=False), ".wh.a", data=b"kept")
+    assert (tmp_path / ".wh.a").read_text() == "kept"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 import os
 import platform
 import shutil
@@ -17,7 +18,7 @@ import pytest
 
 from node.images import powers
 from node.images.errors import Damaged
-from node.images.unpack import unpack
+from node.images.unpack import main, unpack
 from tests.node.images.build import Entry, digest, layer
 
 OPAQUE = powers.current().mark + "opaque"
@@ -241,3 +242,28 @@ def test_a_store_that_lies_in_an_overlay(tmp_path: Path) -> None:
     ]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
     assert done.stdout == "['root/kept', 'root/new/file']\n"
+
+
+@pytest.mark.parametrize(
+    ("file", "size", "expected"),
+    [
+        ("blob", -1, {"size_bytes": 4}),
+        ("blob", 0, {"size_bytes": 0}),
+        ("missing", -1, {"error": "[Errno 2] No such file or directory: 'missing'"}),
+        ("large", -1, {"error": "[Errno 28] No space left on device: '.'"}),
+    ],
+    ids=["a whole file", "an empty part", "an error with a file's name", "one without"],
+)
+def test_the_process_that_unpacks_prints_its_result(tmp_path, monkeypatch, capsys, file, size, expected):
+    def check_room(_directory: str, _name: str, size_bytes: int) -> None:
+        if size_bytes > 9:
+            raise OSError(28, "No space left on device")
+
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "blob").write_bytes(layer(("a", b"text")))
+    (tmp_path / "large").write_bytes(layer(("a", bytes(99))))
+    monkeypatch.setattr("node.images.disk.check_room", check_room)
+    monkeypatch.setattr("node.linux.prctl", lambda *_: None)
+    monkeypatch.setattr("sys.argv", ["", file, ".", "99999", "0", str(size)])
+    main()
+    assert expected.items() <= json.loads(capsys.readouterr().out).items()

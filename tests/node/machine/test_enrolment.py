@@ -14,18 +14,15 @@ from control_plane.client.gvr import CERTIFICATE_SIGNING_REQUESTS, NODES, PODS, 
 from node.machine import nodes
 from node.machine.enrolment import Enrolment
 from node.machine.nodes import Settings
+from tests import builders
 from tests.control_plane.fakeapi import FakeApi
 
 CIDR = "10.244.0.0/16"
 
 
 def node(name, pods, address, ready="True"):
-    metadata = {"name": name, "labels": {machines.JOINED: "true"}, "annotations": {machines.ADDRESS: address}}
-    return {
-        "metadata": metadata,
-        "spec": {"podCIDR": pods},
-        "status": {"conditions": [{"type": "Ready", "status": ready}]},
-    }
+    labels, annotations = {machines.JOINED: "true"}, {machines.ADDRESS: address}
+    return builders.node(name, labels=labels, annotations=annotations, podCIDR=pods, ready=ready)
 
 
 async def answered(user, group, **annotations):
@@ -90,7 +87,7 @@ async def test_a_denial_says_why(user, group, annotations, reason) -> None:
 
 def test_ranges_are_given_from_the_top_until_the_local_nodes() -> None:
     assert nodes.free_range([node("a", "10.244.100.0/24", "")], CIDR, 3) == "10.244.99.0/24"
-    assert nodes.free_range([], "10.244.0.0/22", 2) == "10.244.3.0/24"
+    assert nodes.free_range([builders.node()], "10.244.0.0/22", 2) == "10.244.3.0/24"
     assert nodes.free_range([], "10.244.0.0/22", 3) == ""
 
 
@@ -116,6 +113,18 @@ def test_a_servers_fabric_is_reached_through_that_machine_and_no_namesake():
         "192.0.2.2": "172.30.0.233/32",
         "192.0.2.9": "10.244.99.0/24",
     }
+
+
+def test_a_worker_with_the_first_machines_name_and_address_gets_none_of_its_ranges():
+    first, namesake = machines.Server("first", "192.0.2.1"), node("first", "10.244.99.0/24", "192.0.2.1")
+    assert nodes.peers([namesake], CIDR, [], [first]) == nodes.peers([], CIDR, [], [first])
+
+
+@pytest.mark.parametrize("said", ["true", "false"])
+def test_a_peer_is_relayed_if_its_node_says_so(said):
+    there = node("b", "10.244.99.0/24", "192.0.2.2")
+    there["metadata"]["annotations"][machines.RELAYED] = said
+    assert [each.is_relayed for each in nodes.peers([there], CIDR, [])] == [said == "true"]
 
 
 def enrolment_of(api, servers=()):
@@ -157,6 +166,25 @@ async def test_nobody_takes_the_place_of_the_first_machine_or_of_a_removed_one(a
     assert api.list(NODES) == api.list(SECRETS) == []
 
 
+async def test_a_further_control_plane_machine_may_come_back_under_its_name() -> None:
+    api = FakeApi()
+    await enrolment_of(api, [machines.Server("new", "192.0.2.12", 1)]).answer(joining(api))
+    assert [meta.name_of(each) for each in api.list(NODES)] == ["new"]
+
+
+@pytest.mark.parametrize("decision", ["Denied", "Approved"])
+async def test_an_administrators_decision_stands(decision) -> None:
+    api, conditions = FakeApi(), [builders.condition(decision, reason="ByHand")]
+    request = api.update(CERTIFICATE_SIGNING_REQUESTS, joining(api) | {"status": {"conditions": conditions}})
+    await enrolment_of(api).answer(request)
+    status, is_admitted = api.get(CERTIFICATE_SIGNING_REQUESTS, "r")["status"], decision == "Approved"
+    assert (status["conditions"], "certificate" in status, bool(api.list(NODES))) == (
+        conditions,
+        is_admitted,
+        is_admitted,
+    )
+
+
 async def test_a_cluster_without_a_free_range_admits_nobody() -> None:
     api = FakeApi()
     await replace(enrolment_of(api), local_nodes=255).answer(joining(api))
@@ -194,7 +222,7 @@ async def test_a_machine_that_leaves_takes_only_its_own_pods_along() -> None:
     for each in (leaving, node("stays", "10.244.99.0/24", "192.0.2.12")):
         api.create(NODES, each)
         name = meta.name_of(each)
-        api.create(PODS, {"metadata": {"name": name, "namespace": "default"}, "spec": {"nodeName": name}})
+        api.create(PODS, builders.pod(name, namespace="default", nodeName=name))
     for _ in range(2):
         for each in api.list(NODES):
             await enrolment.look_after(each)

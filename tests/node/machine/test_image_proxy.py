@@ -19,7 +19,13 @@ GATEWAYS, OFF = ["127.0.0.1", "127.0.0.2"], None
 
 
 @pytest.fixture
-async def get(tmp_path, monkeypatch):
+def asked():
+    """The last word of each request that a machine has got."""
+    return []
+
+
+@pytest.fixture
+async def get(tmp_path, monkeypatch, asked):
     """Ask the proxy for an image while the machines answer with these statuses. They say their own address."""
     authority, port, statuses = CertificateAuthority.create("ca"), free_port(), {}
     authority.issue_server("machine", GATEWAYS).write(tmp_path / "crt", tmp_path / "key")
@@ -27,6 +33,7 @@ async def get(tmp_path, monkeypatch):
 
     async def machine(request):
         assert request.headers["Authorization"] == "Bearer secret"
+        asked.append(request.path.rpartition("/")[2])
         if (status := statuses[request.url.host]) is OFF:
             request.transport.abort()
         return web.Response(status=status or 200, text=request.url.host)
@@ -61,6 +68,7 @@ async def get(tmp_path, monkeypatch):
         ((200, 200), 200, 0),
         ((404, 200), 200, 1),
         ((OFF, 200), 200, 1),
+        ((500, 200), 200, 1),
         ((404, 500), 500, 1),
         ((OFF, 404), 404, 1),
     ],
@@ -70,14 +78,18 @@ async def test_the_image_is_better_than_an_error_and_that_than_a_denial(get, ans
     assert await get(answers) == (status, GATEWAYS[source])
 
 
-async def test_a_machine_that_was_silent_is_left_out_for_a_while(get, monkeypatch):
+async def test_a_machine_that_was_silent_is_left_out_for_a_while(get, asked, monkeypatch):
     monkeypatch.setattr(image_proxy, "LEFT_OUT_S", float("inf"))
     await get((OFF, 200))
-    assert await get((200, 200)) == (200, GATEWAYS[1])
+    asked.clear()
+    assert (await get((200, 200)), asked) == ((200, GATEWAYS[1]), ["get"])
     monkeypatch.setattr(image_proxy, "LEFT_OUT_S", 0)
     assert await get((200, 200)) == (200, GATEWAYS[0])
 
 
-@pytest.mark.parametrize(("name", "status"), [("shop", 502), ("localhost/shop", 404)])
-async def test_while_none_answers_no_name_is_left_to_a_public_registry(get, name, status):
-    assert (await get((OFF, OFF), name))[0] == status
+@pytest.mark.parametrize(("name", "status"), [("shop", 502), ("localhost/shop", 404), ("here", 404)])
+async def test_while_none_answers_no_name_is_left_to_a_public_registry(get, asked, tmp_path, name, status):
+    (store := Store(tmp_path / "images")).create()
+    store.name("here", "sha256:" + "0" * 64)
+    assert ((await get((OFF, OFF), name))[0], set(asked)) == (status, {"json"})
+    assert (await get((200, 200), name))[0] == 200, "when all were silent, none is left out"

@@ -40,6 +40,7 @@ def test_the_relay_copies_only_what_peers_send(source, copies):
 
 async def test_the_first_machines_images_are_refused_to_all_but_machines():
     async def review(_, asked):
+        assert asked["spec"]["token"], "the API server refuses a review of no token"
         return {"status": {"user": {"groups": [asked["spec"]["token"]]}}}
 
     server = ImageServer(SimpleNamespace(create=review), Mock(), Mock())

@@ -10,8 +10,10 @@ from typing import Any
 import pytest
 
 from control_plane.api.meta import Object
-from node.network.policy.model import Pod
+from node.network.addresses import of_api_server
+from node.network.policy.model import Pod, what_counts
 from node.network.policy.table import Table
+from tests import builders
 
 PODS = [f"{namespace}/{pod}" for namespace in "xyz" for pod in "abc"]
 NODE = IPv4Network("172.30.0.0/24")
@@ -29,10 +31,8 @@ def pod(name: str, **labels: str) -> Pod:
 
 def policy(namespace: str = "x", pods: Object | None = None, **spec: Any) -> Object:
     types = [each.title() for each in ("ingress", "egress") if each in spec]
-    return {
-        "metadata": {"namespace": namespace, "name": "policy"},
-        "spec": {"podSelector": pods or {}, "policyTypes": types, **spec},
-    }
+    spec = {"podSelector": pods or {}, "policyTypes": types, **spec}
+    return builders.build("networking.k8s.io/v1", "NetworkPolicy", "policy", namespace=namespace, **spec)
 
 
 def world(
@@ -219,12 +219,51 @@ def test_others_than_pods() -> None:
 )
 def test_pods_without_an_address_of_their_own(spec: Object, status: Object) -> None:
     given = {"podIP": "10.244.1.2", **status}
-    assert (
-        Pod.of(
-            {"metadata": {"namespace": "x", "name": "a"}, "spec": {"containers": [], **spec}, "status": given}
-        )
-        is None
+    made = builders.pod("a", namespace="x", status=given, **spec)
+    assert (Pod.of(made), Pod.of(what_counts(made))) == (None, None)
+
+
+def test_the_cache_keeps_of_a_pod_what_policies_need_and_no_more() -> None:
+    web = [{"name": "web", "containerPort": 80}, {"containerPort": 81}]
+    dns = [{"name": "dns", "containerPort": 53, "protocol": "UDP"}]
+    made = builders.pod(
+        "a",
+        namespace="x",
+        labels={"pod": "a"},
+        containers=[builders.container(ports=web), builders.container("silent")],
+        initContainers=[builders.container("sidecar", ports=dns)],
+        status={"podIPs": [{"ip": "fd00::2"}, {"ip": "10.244.1.2"}], "message": "unused"},
     )
+    known = Pod("x", "a", IPv4Address("10.244.1.2"), {"pod": "a"}, {("web", "TCP"): 80, ("dns", "UDP"): 53})
+    assert (Pod.of(made), Pod.of(what_counts(made))) == (known, known)
+    assert what_counts(made)["spec"]["containers"] == [{"ports": web}]
+    assert "message" not in what_counts(made)["status"]
+
+
+@pytest.mark.parametrize(
+    ("status", "given"),
+    [({"podIP": "10.244.1.2"}, ""), ({"podIP": "10.244.1.9"}, "10.244.1.2"), (None, "10.244.1.2")],
+)
+def test_the_address_that_the_node_knows_counts_before_the_status(status: Object | None, given: str) -> None:
+    made = what_counts(builders.pod("a", namespace="x", status=status))
+    assert Pod.of(made, given) == Pod("x", "a", IPv4Address("10.244.1.2"))
+
+
+@pytest.mark.parametrize(("allowed", "reached"), [(1, [1, 2]), (2, [2])], ids=["the first", "another"])
+def test_the_address_of_the_first_api_server_stands_for_all(allowed: int, reached: list[int]) -> None:
+    rule = policy(egress=[{"to": [{"ipBlock": {"cidr": f"{of_api_server(allowed)}/32"}}]}])
+    table = Table([rule], [pod("x/a")], {}, ())
+    assert [n for n in (1, 2) if table.admits(address("x/a"), str(of_api_server(n)), "TCP", 443)] == reached
+
+
+def test_a_named_port_is_open_only_at_the_rules_peers() -> None:
+    rule = {"to": [{"podSelector": named("b")}], "ports": [{"port": "serve-80-tcp"}]}
+    assert servers(world(policy(pods=named("a"), egress=[rule]))) == {"x/a", "x/b"}
+
+
+def test_rules_of_a_direction_that_is_not_among_the_types_isolate_nobody() -> None:
+    table = world(policy(egress=[{"ports": [{"port": 81}]}], policyTypes=["Egress"]))
+    assert clients(table) == {"x/a", *of("y", "z")}
 
 
 def test_the_other_ip_family_has_a_table_of_its_own() -> None:
@@ -232,8 +271,9 @@ def test_the_other_ip_family_has_a_table_of_its_own() -> None:
 
     def known(name: str) -> Pod:
         status = {"podIP": address(name), "podIPs": [{"ip": address(name)}, {"ip": six(name)}]}
-        metadata = {"namespace": name[0], "name": name[2], "labels": {"pod": name[2]}}
-        made = Pod.of({"metadata": metadata, "spec": {"containers": []}, "status": status}, version=6)
+        made = Pod.of(
+            builders.pod(name[2], namespace=name[0], labels={"pod": name[2]}, status=status), version=6
+        )
         assert made is not None
         return made
 
@@ -242,6 +282,7 @@ def test_the_other_ip_family_has_a_table_of_its_own() -> None:
 
     blocks = [
         {"ipBlock": {"cidr": "10.244.2.0/24"}},
+        {"ipBlock": {"cidr": f"{of_api_server(1)}/32"}},
         {"ipBlock": {"cidr": "fd00:10:244:3::/64", "except": [f"{six('z/c')}/128"]}},
     ]
     rule = policy(pods=named("a"), ingress=[{"from": [{"podSelector": named("b")}, *blocks]}])
@@ -249,4 +290,5 @@ def test_the_other_ip_family_has_a_table_of_its_own() -> None:
     table = Table([rule], [known(each) for each in PODS], namespaces, (), 6)
     admitted = {each for each in PODS if table.admits(six(each), six("x/a"), "TCP", 80)}
     assert admitted == {"x/a", "x/b", "z/a", "z/b"}
+    assert {each.version for it in table.walls(known("x/a").address).ingress for each in it.blocks} == {6}
     assert table.admits("2001:db8::1", six("x/b"), "TCP", 80)

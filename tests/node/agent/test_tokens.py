@@ -1,0 +1,90 @@
+"""Tokens of service accounts: whose they are, and how long they serve."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from control_plane.api import errors
+from control_plane.api.meta import Object
+from control_plane.client.errors import ClientError
+from node.agent import times
+from node.agent.errors import VolumeError
+from node.agent.tokens import TokenCache
+from tests.builders import pod
+from tests.tables import Clock, awaited
+
+WEB = pod("web", namespace="shop", uid="first")
+DOWN = "failed to fetch token: down"
+
+
+class Issuer:
+    """An API server whose tokens are numbered from 1."""
+
+    def __init__(self) -> None:
+        self.now, self.failure, self.issued = Clock(0), None, list[Object]()
+        self.cache = TokenCache(self, SimpleNamespace(wall=self.now))
+
+    async def create(self, _: Any, request: Object, namespace: str, _part: str, account: str) -> Object:
+        if self.failure:
+            raise self.failure
+        self.issued.append(request["spec"] | {"account": f"{namespace}/{account}"})
+        ends = times.rfc3339(self.now() + request["spec"]["expirationSeconds"])
+        return {"status": {"token": len(self.issued), "expirationTimestamp": ends}}
+
+    async def token(self, at_s: float = 0, of: Object = WEB, audience: str = "", life_s: int = 1000) -> Any:
+        self.now.now_s = at_s
+        found = await awaited(VolumeError, self.cache.get(of, audience, life_s))
+        return found if isinstance(found, str) else found.value
+
+
+@pytest.mark.parametrize(
+    ("account", "audience", "expected"),
+    [
+        (None, "", {"account": "shop/default"}),
+        ("builder", "vault", {"account": "shop/builder", "audiences": ["vault"]}),
+    ],
+)
+async def test_a_token_is_of_the_pods_account_and_ends_with_the_pod(account, audience, expected) -> None:
+    issuer = Issuer()
+    await issuer.token(0, pod("web", namespace="shop", uid="u", serviceAccountName=account), audience)
+    bound = {"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": "u"}
+    assert issuer.issued == [{"expirationSeconds": 1000, "boundObjectRef": bound, **expected}]
+
+
+@pytest.mark.parametrize(
+    "other",
+    [{"of": pod("web", namespace="shop", uid="second")}, {"audience": "vault"}, {"life_s": 600}],
+    ids=["a later pod of the name", "another audience", "another lifetime"],
+)
+async def test_a_token_is_not_shared(other: dict[str, Any]) -> None:
+    issuer = Issuer()
+    assert [await issuer.token(), await issuer.token(**other), await issuer.token()] == [1, 2, 1]
+
+
+@pytest.mark.parametrize(("life_s", "due_s"), [(1000, 800), (200_000, 86_400)])
+async def test_a_token_is_renewed_at_four_fifths_of_its_life_or_after_a_day(life_s: int, due_s: int) -> None:
+    issuer = Issuer()
+    assert [await issuer.token(50 + each, life_s=life_s) for each in (0, due_s - 1, due_s)] == [1, 1, 2]
+
+
+@pytest.mark.parametrize(
+    "failure", [ClientError("down"), errors.internal("down")], ids=["silent", "refusing"]
+)
+async def test_without_the_api_a_token_serves_until_it_expires(failure: Exception) -> None:
+    issuer = Issuer()
+    await issuer.token()
+    issuer.failure = failure
+    assert await issuer.token(999) == 1
+    assert await issuer.token(1000) == f"failed to fetch token: {failure}"
+
+
+async def test_only_the_tokens_of_a_pod_that_has_ended_are_forgotten() -> None:
+    issuer, pods = Issuer(), [pod(namespace="shop", uid=each) for each in "abc"]
+    for each in pods:
+        await issuer.token(of=each)
+    issuer.cache.forget("b")
+    issuer.failure = ClientError("down")
+    assert [await issuer.token(of=each) for each in pods] == [1, DOWN, 3]

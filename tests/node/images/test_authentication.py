@@ -1,0 +1,119 @@
+"""A registry's challenge: which token is asked for, and which server gets to see a password."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from node.images.authentication import DENIED, Authenticator
+from node.images.credentials import Credentials
+from node.images.errors import PullFailed
+from node.images.hosts import Endpoint
+from tests.node.images.test_settings import Answer
+from tests.tables import awaited
+
+ENDPOINT = Endpoint("https://r.test/v2", "a", headers=(("X-Key", "configured"),))
+OWN, OF_KEYRING = Credentials("own", "1"), Credentials("keyring", "2")
+BEARER, TOKEN = 'Bearer realm="https://t.test/"', b'{"access_token": "T"}'
+
+
+def authenticator(asked: list, *body: bytes, known: Credentials | None = None) -> Authenticator:
+    """The token server answers with `body`. Without one, a keyring knows the repository `a` at two hosts."""
+
+    async def send(_endpoint: Endpoint, *request: Any) -> Answer:
+        asked.extend(request)
+        return Answer(200, *body)
+
+    async def keyring(repository: str) -> Credentials | None:
+        return OF_KEYRING if repository in ("r.test/a", "known.test/a") and not body else None
+
+    return Authenticator(SimpleNamespace(send=send), ENDPOINT, known, keyring)
+
+
+@pytest.mark.parametrize(
+    ("known", "url", "shown"),
+    [
+        pytest.param(OWN, "https://r.test/v2/a/blobs/d", OWN, id="the endpoint"),
+        pytest.param(None, "https://r.test/v2/a/blobs/d", OF_KEYRING, id="the endpoint, by the keyring"),
+        pytest.param(OWN, "https://known.test/d", OF_KEYRING, id="a host with a password of its own"),
+        pytest.param(OWN, "https://other.test/d", None, id="another host"),
+        pytest.param(OWN, "https://r.test:8443/d", None, id="another port"),
+        pytest.param(OWN, "http://known.test/d", None, id="without TLS"),
+    ],
+)
+async def test_a_password_goes_only_to_the_server_that_it_is_for(known, url, shown) -> None:
+    made = authenticator([], known=known)
+    refusal = await awaited(PullFailed, made.answer('Basic realm="r"', False, url))
+    assert (made.headers_for(url).get("Authorization"), bool(refusal)) == (shown and shown.basic, not shown)
+    assert made.headers_for("https://third.test/d") == {}
+
+
+def test_configured_headers_are_for_the_endpoint_alone() -> None:
+    made = authenticator([])
+    assert (made.headers, made.headers_for("https://other.test/v2")) == ({"X-Key": "configured"}, {})
+
+
+@pytest.mark.parametrize(
+    ("challenge", "is_repeated", "url", "why"),
+    [
+        ("Negotiate", False, "", "authorization failed: no basic auth credentials"),
+        ('Bearer service="s"', False, "", "authorization failed: no basic auth credentials"),
+        (BEARER, True, "https://other.test/d", "authorization failed (redirected to https://other.test)"),
+        (
+            f'Basic realm="r"\n{BEARER},error="denied"',
+            True,
+            "",
+            "server message: denied: authorization failed",
+        ),
+    ],
+    ids=["an unknown scheme", "no token server", "refused again", "with a reason"],
+)
+async def test_a_challenge_that_cannot_be_met(challenge: str, is_repeated: bool, url: str, why: str) -> None:
+    made = authenticator(asked := [], known=OWN)
+    assert (await awaited(PullFailed, made.answer(challenge, is_repeated, url)), asked) == (
+        f"{DENIED}: {why}",
+        [],
+    )
+
+
+@pytest.mark.parametrize(
+    ("parameters", "url", "query"),
+    [
+        ('"', "", "scope=repository%3Aa%3Apull"),
+        ('?own=1",scope="s",service="v"', "", "own=1&scope=s&service=v"),
+        ('"', "https://r.test/v2/b/blobs/d", "scope=repository%3Aa%3Apull"),
+        ('"', "https://other.test/v2/b/blobs/d", "scope=repository%3Ab%3Apull"),
+        ('"', "https://other.test/d", "scope=repository%3Aa%3Apull"),
+    ],
+)
+async def test_which_token_is_asked_for(parameters: str, url: str, query: str) -> None:
+    challenge = f'Another realm="x"\nZ realm="z"\nBearer realm="https://t.test/{parameters}\nBearer realm="y"'
+    await (made := authenticator(asked := [], TOKEN)).answer(challenge, False, url)
+    assert asked == ["GET", f"https://t.test/?{query}", {}, None]
+    assert made.headers_for(url or ENDPOINT.url)["Authorization"] == "Bearer T"
+
+
+async def test_a_password_is_sent_in_a_header_and_an_identity_token_in_a_form() -> None:
+    await authenticator(asked := [], TOKEN, known=OWN).answer(BEARER, False)
+    assert (asked[0], asked[2:]) == ("GET", [{"Authorization": OWN.basic}, None])
+    await authenticator(asked := [], TOKEN, known=Credentials(identity_token="i")).answer(BEARER, False)
+    assert (asked[:3], asked[3]["refresh_token"]) == (["POST", "https://t.test/", {}], "i")
+
+
+@pytest.mark.parametrize("body", [b"", b"{}", b"[]", b"[" * 9999], ids=["empty", "object", "list", "deep"])
+@pytest.mark.parametrize(
+    ("known", "kind"), [(None, "anonymous"), (OWN, "oauth"), (Credentials(identity_token="i"), "oauth")]
+)
+async def test_an_answer_without_a_token(body: bytes, known: Any, kind: str) -> None:
+    with pytest.raises(PullFailed, match=f"fetch {kind} token: authorization server did not include a token"):
+        await authenticator([], body, known=known).answer(BEARER, False)
+
+
+async def test_a_token_may_fill_a_mebibyte() -> None:
+    body = b'{"token": "T"}'.ljust(1 << 20)
+    await (made := authenticator([], body)).answer(BEARER, False)
+    assert made.headers["Authorization"] == "Bearer T"
+    with pytest.raises(PullFailed, match="more than"):
+        await authenticator([], body, b" ").answer(BEARER, False)

@@ -1,0 +1,83 @@
+"""Which of a pod's or a user's credentials fit a repository."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from node.images import credentials
+from node.images.credentials import Credentials
+
+ENTRY, KNOWN = {"username": "u", "password": "p"}, Credentials("u", "p")
+SECRET = {"namespace": "shop", "name": "pull", "uid": "1"}
+
+
+@pytest.mark.parametrize(
+    ("key", "fits"),
+    [
+        ("r.test", True),
+        ("*.test", True),
+        ("r.test/team", True),
+        ("r.test/team/shop", True),
+        ("r.test/tea", False),
+        ("r.test/team/shop/more", False),
+        ("r.test:5000", False),
+        ("r", False),
+    ],
+)
+def test_a_key_covers_its_host_and_whole_parts_of_a_path(key: str, fits: bool) -> None:
+    assert credentials.lookup([{"auths": {key: ENTRY}}], "r.test/team/shop") == [KNOWN] * fits
+
+
+@pytest.mark.parametrize("entry", ["text", None, {}, {"auth": "a"}])
+def test_an_entry_that_says_nothing_is_passed_over(entry: object) -> None:
+    assert credentials.lookup([{"auths": {"r.test": entry}}], "r.test/a") == []
+
+
+@pytest.mark.parametrize("metadata", [SECRET, SECRET | {"uid": ""}], ids=["a Secret", "one without a UID"])
+def test_no_author_can_pass_a_secret_off_as_another(metadata: dict) -> None:
+    def fingerprints(document: dict, of: dict) -> set[str]:
+        return set(credentials.lookup([credentials.from_secret(document, of)], "r.test/a")[0].fingerprints)
+
+    theirs = credentials.from_secret({"auths": {"r.test": ENTRY}}, other := SECRET | {"uid": "2"})
+    forged = fingerprints(theirs | {"auths": {"r.test": {"username": "guess"}}}, metadata)
+    assert forged.isdisjoint(fingerprints(theirs, other))
+    assert len(forged) == (2 if metadata["uid"] else 1)
+
+
+@pytest.mark.parametrize(
+    ("config", "domain", "helpers", "found"),
+    [
+        (
+            {"credHelpers": {"r.test": "own"}, "credsStore": "all"},
+            "r.test",
+            False,
+            Credentials("own", "r.test"),
+        ),
+        ({"credsStore": "all"}, "r.test", False, None),
+        ({"credsStore": "all"}, "docker.io", True, Credentials("all", credentials.DOCKER_HUB)),
+        ({"credsStore": "<token>"}, "r.test", True, Credentials(identity_token="r.test")),
+        ({"credsStore": "missing"}, "r.test", True, None),
+        ({}, "r.test", True, None),
+        ([], "r.test", True, None),
+    ],
+    ids=["the registry's own", "not asked", "Docker Hub", "a token", "not installed", "none", "no object"],
+)
+def test_which_credential_helper_is_asked(
+    tmp_path: Path, monkeypatch, config, domain, helpers, found
+) -> None:
+    def run(command: list[str], input: bytes, **_: object) -> SimpleNamespace:
+        """Answer with the program's name as the user, and the server as the password."""
+        if (name := command[0].removeprefix("docker-credential-")) == "missing":
+            raise FileNotFoundError
+        return SimpleNamespace(stdout=json.dumps({"Username": name, "Secret": input.decode()}))
+
+    monkeypatch.setattr(subprocess, "run", run)
+    (tmp_path / "config.json").write_text(json.dumps(config))
+    documents = credentials.of_user(domain, helpers, {"HOME": str(tmp_path), "DOCKER_CONFIG": str(tmp_path)})
+    assert credentials.lookup(documents, f"{domain}/a") == ([found] if found else [])
+    assert sum("auths" in each for each in documents) == bool(found)

@@ -1,0 +1,85 @@
+"""What the image store remembers of an image, and what it never removes."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+from dataclasses import asdict
+from pathlib import Path
+
+import pytest
+
+from node.images import uses
+from node.images.errors import InUse
+from node.images.layers import Info
+from node.images.store import LOADED, PULLED, Name, Store, directory
+
+IMAGE, OTHER = "sha256:1", "sha256:2"
+
+
+def test_the_variable_names_the_directory() -> None:
+    assert directory({"BALSA_IMAGES": "/chosen", "HOME": "/home"}) == Path("/chosen")
+
+
+def test_an_image_without_layers_has_no_diff_ids_and_keeps_its_date(store: Store) -> None:
+    store.save(IMAGE, {"created": "yesterday"}, [], 0)
+    assert (store.diff_ids(IMAGE), store.document(IMAGE)["created"]) == ([], "yesterday")
+
+
+@pytest.mark.parametrize(
+    ("source", "blobs", "is_only_copy"),
+    [(PULLED, [], False), (LOADED, [], True), (PULLED, ["sha256:b"], True)],
+    ids=["pulled", "loaded", "pushed"],
+)
+def test_only_a_pull_brings_an_image_back(store: Store, source: str, blobs: list, is_only_copy: bool) -> None:
+    store.name("other", OTHER, source=LOADED)
+    store.name("own", IMAGE, source=source)
+    store.keep_blobs(IMAGE, blobs)
+    assert store.is_only_copy(IMAGE) == is_only_copy
+
+
+def test_a_second_push_keeps_the_blobs_of_the_first(store: Store) -> None:
+    store.save(IMAGE, {}, [], 0)
+    for each in ("sha256:a", "sha256:b", "sha256:c"):
+        store.pushed_blob(each).write_text("x")
+    for each in ("sha256:a", "sha256:b"):
+        store.keep_blobs(IMAGE, [each])
+    assert (store.sweep(), store.pushed_blob("sha256:c").exists()) == (1, False)
+
+
+@pytest.mark.parametrize(
+    ("pulls", "needed"),
+    [(["a", "b", "a"], ("a", "b")), (["a", ""], ()), (["", "a"], ())],
+    ids=["private", "public later", "public before"],
+)
+def test_an_image_needs_one_of_its_pull_secrets_until_a_pull_has_needed_none(store, pulls, needed) -> None:
+    store.record_pull(IMAGE, "r.test/private:1", "own")
+    for each in pulls:
+        store.record_pull(IMAGE, "r.test/a:1", each)
+    assert [store.pulled_with(IMAGE, each) for each in ("r.test/a:2", "r.test/private:1")] == [
+        needed,
+        ("own",),
+    ]
+
+
+def test_an_image_that_containers_need_stays(store: Store, tmp_path: Path) -> None:
+    store.save(IMAGE, {}, [], 0)
+    uses.Uses(store.root, tmp_path).add(IMAGE)
+    with pytest.raises(InUse, match="containers still need it"):
+        store.remove_unused(IMAGE)
+    assert store.is_whole(IMAGE)
+
+
+def test_no_layer_is_swept_away_before_its_image_is_saved(store: Store) -> None:
+    store.layers.keep(store.layers.place_for("sha256:a"), "sha256:a", Info(7))
+    with store.lock_file.open("a") as adding:
+        fcntl.flock(adding, fcntl.LOCK_SH)
+        assert (store.sweep(), store.layers.has("sha256:a")) == (0, True)
+    (store.root / "images/.1.json.4711").write_text('{"layers": ["a"]}')  # of a pull that was killed
+    assert (store.sweep(), store.layers.has("sha256:a")) == (7, False)
+
+
+def test_half_written_and_damaged_files_name_nothing(store: Store) -> None:
+    (store.root / "names/.a.json.4711").write_text(json.dumps(asdict(Name("a", IMAGE, "", 0))))
+    (store.root / "names/b.json").write_text("[1]")
+    assert store.names() == []
