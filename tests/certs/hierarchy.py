@@ -59,11 +59,12 @@ def issue(
     days: tuple[int, int] | None = None,
     extensions: tuple[tuple[x509.ExtensionType, bool], ...] = (),
     key: ec.EllipticCurvePrivateKey | None = None,
+    version: x509.Version = x509.Version.v3,
 ) -> Issued:
     """`days`: from and until, from now; authorities live longer. `issuer` None: signed by itself."""
     begin, end = days or (-1, 30 if ca else 1)
     key = key or ec.generate_private_key(ec.SECP256R1())
-    parts = [x509.NameAttribute(NameOID.COMMON_NAME, name)]
+    parts = [x509.NameAttribute(NameOID.COMMON_NAME, name)] if name else []
     if organization:
         parts.insert(0, x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization))
     subject = x509.Name(parts)
@@ -86,5 +87,6 @@ def issue(
         builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=False)
     for extension, critical in extensions:
         builder = builder.add_extension(extension, critical=critical)
+    builder._version = version
     signer = issuer.key if issuer is not None else key
     return Issued(builder.sign(signer, hashes.SHA256()), key)

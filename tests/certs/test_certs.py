@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,16 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from certs import serviceaccount
-from certs.ca import CLIENT, CertificateAuthority, KeyPair, key_hash, new_request, private_pem, public_pem
+from certs.ca import (
+    CLIENT,
+    CertificateAuthority,
+    KeyPair,
+    Validity,
+    key_hash,
+    new_request,
+    private_pem,
+    public_pem,
+)
 from certs.errors import BadRequest, Unreadable
 from certs.kubeconfig import KubeConfig
 from certs.tls import Reloader, client_context, server_context
@@ -243,3 +253,23 @@ def test_a_kubeconfig_with_a_token_is_read_as_it_was_written(tmp_path: Path) -> 
 def test_a_kubeconfig_verifies_its_server_unless_it_says_otherwise(pki: Path, insecure, verify_mode) -> None:
     context = KubeConfig("https://a", (pki / "ca.crt").read_bytes(), insecure=insecure).ssl_context()
     assert (context.verify_mode, context.check_hostname) == (verify_mode, not insecure)
+
+
+def test_a_validity_has_its_first_and_last_moment() -> None:
+    moments = [datetime(2030, 1, day, tzinfo=UTC) for day in (1, 2, 3, 4, 5)]
+    both = Validity(not_before=moments[1]) & Validity(moments[0], moments[3])
+    assert [each in both for each in moments] == [False, True, True, True, False]
+
+
+def test_a_certificate_lives_no_longer_than_it_was_asked_to() -> None:
+    issued = CertificateAuthority.create("ca").issue_client("ann", lifetime=timedelta(days=1))
+    validity, now = Validity.of(issued.cert_pem), datetime.now(UTC)
+    assert (now + timedelta(hours=12) in validity, now + timedelta(days=2) in validity) == (True, False)
+
+
+def test_a_key_of_another_kind_neither_signs_nor_verifies_tokens(tmp_path: Path) -> None:
+    key = ed25519.Ed25519PrivateKey.generate()
+    (path := tmp_path / "keys.pem").write_bytes(private_pem(key) + public_pem(key.public_key()))
+    for load in (serviceaccount.load_private_key, serviceaccount.load_public_keys):
+        with pytest.raises(Unreadable):
+            load(path)

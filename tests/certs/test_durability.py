@@ -72,3 +72,19 @@ def test_a_system_with_neither_call_syncs_everything(calls, monkeypatch):
     monkeypatch.delattr(os, "fdatasync")
     durability.sync_data(0)
     assert calls == ["fsync"]
+
+
+def test_the_full_sync_is_preferred_to_fdatasync(calls, monkeypatch):
+    monkeypatch.setattr(durability, "FULL_SYNC", F_FULLFSYNC)
+    monkeypatch.setattr(fcntl, "fcntl", lambda _, command: calls.append(command))
+    durability.sync_data(0)
+    assert calls == [F_FULLFSYNC]
+
+
+def test_a_file_is_whole_on_the_disk_before_it_gets_its_name(tmp_path, monkeypatch):
+    path, synced = tmp_path / "key", []
+    monkeypatch.setattr(
+        durability, "sync", lambda each: synced.append((os.fstat(each).st_size, path.exists()))
+    )
+    write_atomic(path, b"abc")
+    assert synced == [(3, False)]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -63,3 +64,21 @@ def test_a_directory_passes_on_no_group(tmp_path: Path, mode: int) -> None:
     tmp_path.chmod(mode)
     stop_inheritance(tmp_path)
     assert tmp_path.stat().st_mode & 0o7777 == 0o750
+
+
+def test_a_directory_that_passes_on_nothing_may_be_read_only(tmp_path: Path, monkeypatch) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError(errno.EROFS, "Read-only file system")
+
+    tmp_path.chmod(0o750)
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "chmod", refuse)
+        stop_inheritance(tmp_path)
+    assert tmp_path.stat().st_mode & 0o7777 == 0o750
+
+
+def test_an_error_names_the_file_that_is_in_the_way(tmp_path: Path) -> None:
+    (draft := tmp_path / f".key.{os.getpid()}").mkdir()
+    with pytest.raises(IsADirectoryError) as failed:
+        write_atomic(tmp_path / "key", b"x")
+    assert failed.value.filename == str(draft)

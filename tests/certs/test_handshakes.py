@@ -8,6 +8,7 @@ import ctypes.util
 import ssl
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
@@ -16,6 +17,7 @@ from certs import openssl
 from certs.client_certificates import shown_by_client
 from certs.errors import Unreadable
 from certs.key_exchange import choose_curves
+from certs.kubeconfig import KubeConfig
 from certs.tls import ask_clients, client_context, client_context_of, server_context, trust_bundle
 from tests.certs.hierarchy import Issued, issue
 from tests.tables import awaited
@@ -233,3 +235,58 @@ async def test_curves_are_chosen_only_for_an_older_openssl(
     (client := client_context_of(ROOT.pem)).set_ecdh_curve("secp384r1")
     is_refused = await awaited(OSError, shown(server, client)) != ()
     assert is_refused == (is_limited and openssl.of(server) is not None)
+
+
+@pytest.mark.parametrize("sent", [USER, STRANGER, None], ids=["a user", "a stranger", "nobody"])
+async def test_a_server_that_does_not_demand_certificates_still_asks(
+    tmp_path: Path, sent: Issued | None
+) -> None:
+    (ca := tmp_path / "ca.crt").write_bytes(ROOT.pem)
+    server = server_context(
+        pem := SERVER.write(tmp_path / "s.pem", MIDDLE), pem, ca, require_client_cert=False
+    )
+    client = sent.context(tmp_path / "user.pem", ROOT.pem) if sent else client_context_of(ROOT.pem)
+    assert await shown(server, client) == ((sent.der,) if sent else ())
+
+
+@pytest.mark.parametrize(("authorities", "mode"), [(0, ssl.CERT_NONE), (1, ssl.CERT_OPTIONAL)])
+def test_clients_are_asked_only_if_there_is_an_authority(tmp_path: Path, authorities: int, mode: int) -> None:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    assert ask_clients(context, [ROOT.write(tmp_path / "ca.pem")] * authorities) is True
+    assert context.verify_mode == mode
+
+
+def test_servers_demand_tls_1_3_and_clients_1_2_unless_told_otherwise(tmp_path: Path) -> None:
+    pem, old, new = ROOT.write(tmp_path / "root.pem"), ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
+    servers = server_context(pem, pem), server_context(pem, pem, min_tls13=False)
+    clients = client_context(pem, min_tls13=True), client_context(pem), client_context_of(ROOT.pem)
+    assert [each.minimum_version for each in (*servers, *clients)] == [new, old, new, old, old]
+
+
+async def test_a_kubeconfig_shows_its_certificate(trusting: ssl.SSLContext) -> None:
+    config = KubeConfig("https://localhost", ROOT.pem, USER.pem, USER.key_pem)
+    assert await shown(trusting, config.ssl_context()) == (USER.der,)
+
+
+def test_a_newer_python_tells_the_chain_itself() -> None:
+    tls = SimpleNamespace(
+        getpeercert=lambda binary_form: b"own", get_unverified_chain=lambda: [b"own", b"ca"]
+    )
+    assert shown_by_client(tls) == (b"own", b"ca")
+
+
+@pytest.mark.parametrize("implementation", ["cpython", "pypy"])
+def test_openssl_is_reached_only_in_cpython(monkeypatch: pytest.MonkeyPatch, implementation: str) -> None:
+    monkeypatch.setattr(openssl, "_library", openssl._library.__wrapped__)
+    monkeypatch.setattr(openssl, "sys", SimpleNamespace(implementation=SimpleNamespace(name=implementation)))
+    assert (openssl.of(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) is not None) is (implementation == "cpython")
+
+
+def test_a_context_that_is_laid_out_otherwise_is_not_handed_to_openssl() -> None:
+    class Empty:
+        __slots__ = ("address",)
+
+    class Other(ssl.SSLContext):
+        options = 0
+
+    assert openssl.of(Empty()) is openssl.of(Other(ssl.PROTOCOL_TLS_CLIENT)) is None

@@ -94,3 +94,45 @@ def test_comments_are_noticed(text: str, expected: bool) -> None:
 def test_long_values_are_not_folded() -> None:
     text = yaml.safe_dump({"users": [{"name": "a", "user": {"token": "x y " * 100}}]}, width=10_000)
     assert "x y " * 50 in kubeconfig_merge.merge(text, "b", CONFIG, make_current=True)
+
+
+def test_each_server_has_a_context_for_as_long_as_it_is_named() -> None:
+    servers = {"one": "https://127.0.0.1:11", "two": "https://127.0.0.1:12"}
+    both = merge(OTHERS, "a", CONFIG, make_current=False, servers=servers)
+    assert context(both, "a@two") == {"cluster": "a@two", "user": "a"}
+    assert yaml.safe_load(both)["clusters"][-1]["cluster"]["server"] == servers["two"]
+    assert merge(both, "a", CONFIG, make_current=False, servers=servers) is both
+    fewer = merge(both, "a", CONFIG, make_current=False, servers={"two": servers["two"]})
+    assert names(fewer, "contexts") == names(fewer, "clusters") == ["prod", "a", "a@two"]
+    assert yaml.safe_load(remove(both, "a")) == yaml.safe_load(OTHERS)
+
+
+def test_a_removed_context_is_not_the_current_one() -> None:
+    merged = merge(OTHERS, "a", CONFIG, make_current=True)
+    assert merged.count("current-context") == 1
+    assert current_context(remove(merged, "a")) == ""
+
+
+def test_removing_what_is_not_there_leaves_the_text() -> None:
+    assert remove(text := f"# mine\n{OTHERS}", "pro") is text
+
+
+@pytest.mark.parametrize(("name", "found"), [("a", "Y2E="), ("prod", ""), ("b", None)])
+def test_the_authority_is_that_of_the_named_cluster(name: str, found: str | None) -> None:
+    assert kubeconfig_merge.authority(merge(OTHERS, "a", CONFIG, make_current=False), name) == found
+
+
+def test_entries_under_former_names_are_not_made_anew() -> None:
+    merged = merge("", "a", CONFIG, make_current=False, former=FORMER)
+    assert names(merged, "clusters") == names(merged, "users") == ["a"]
+
+
+def test_entries_that_another_program_has_sorted_are_the_same() -> None:
+    text = yaml.safe_dump(yaml.safe_load(merge("", "a", CONFIG, make_current=True)), sort_keys=True)
+    assert merge(text, "a", CONFIG, make_current=True) is text
+
+
+def test_an_empty_list_takes_the_style_of_the_file_and_another_keeps_its_own() -> None:
+    merged = merge("clusters: []\nusers: [{name: me}]\n", "a", CONFIG, make_current=True)
+    assert merged.startswith("clusters:\n- name: a\n")
+    assert "\nusers: [{name: me}, " in merged

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import ssl
+import time
 from contextlib import suppress
 from types import SimpleNamespace
 
@@ -11,6 +12,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from certs import server_certificates
 from certs.server_certificates import context_for
 from tests.certs.hierarchy import CLIENT, SERVER, issue
 
@@ -42,6 +44,7 @@ def connect(tmp_path, shown, anchor=ROOT, host=HOST, begin=lambda client: client
         with pytest.raises(ssl.SSLWantReadError):
             step()
     begin(client)
+    return client
 
 
 @pytest.mark.parametrize(
@@ -71,6 +74,7 @@ def test_trusted(tmp_path, shown, anchor, host) -> None:
         (leaf("*.svc"), ROOT, HOST, "valid for"),
         (leaf("h*.default.svc"), ROOT, HOST, "valid for"),
         (leaf("*."), ROOT, "hook", "valid for"),
+        (issue("server", ROOT, sans=(x509.UniformResourceIdentifier(HOST),)), ROOT, HOST, "any names"),
         (leaf(), ROOT, "192.0.2.1", "any IP SANs"),
         (leaf("192.0.2.2"), ROOT, "192.0.2.1", "valid for 192.0.2.2"),
         (leaf(), ROOT, None, "no name"),
@@ -101,3 +105,9 @@ def test_a_verified_server_gets_data(tmp_path) -> None:
     sent = []
     connect(tmp_path, leaf(), begin=send_twice)
     assert sent == [4, 4]
+
+
+def test_a_connection_outlasts_the_certificate_that_began_it(tmp_path, monkeypatch) -> None:
+    client, later_s = connect(tmp_path, leaf()), time.time() + 3 * 86400
+    monkeypatch.setattr(server_certificates, "time", SimpleNamespace(time=lambda: later_s))
+    assert client.write(b"data") == 4

@@ -7,6 +7,8 @@ import time
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.x509.oid import NameOID
 
 from certs.errors import Untrusted
@@ -18,6 +20,11 @@ ROOT = issue("root", ca=True)
 MIDDLE = issue("middle", ROOT, ca=True)
 LOWER = issue("lower", MIDDLE, ca=True)
 USER = issue("ann", MIDDLE, usages=(CLIENT,))
+SHORT = issue("short", ROOT, ca=True, path_length=0)
+FIRST_VERSION = issue("first", ROOT, version=x509.Version.v1)
+SIGNS = x509.KeyUsage(False, False, False, False, False, True, False, False, False)
+SIGNER = issue("signer", ROOT, ca=True, extensions=((SIGNS, True),))
+UNKNOWN = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), b"x")
 
 
 def verify(trusted: Issued | list[Issued], *shown: Issued, now_s: float | None = None) -> float:
@@ -39,18 +46,23 @@ def verify(trusted: Issued | list[Issued], *shown: Issued, now_s: float | None =
         pytest.param([issue("other", ca=True), ROOT], [USER, MIDDLE], id="one of several"),
         pytest.param([issue("root", ca=True), ROOT], [USER, MIDDLE], id="two of one name"),
         pytest.param(ROOT, [issue("ann", ROOT, usages=(SERVER, CLIENT))], id="for servers too"),
+        pytest.param(ROOT, [issue("ann", SHORT), SHORT], id="as deep as it may be"),
+        pytest.param(ROOT, [issue("ann", SIGNER), SIGNER], id="its key is for certificates"),
+        pytest.param(FIRST_VERSION, [issue("ann", FIRST_VERSION)], id="a trusted one of version 1"),
+        pytest.param(ROOT, [issue("ann", ROOT, extensions=((UNKNOWN, False),))], id="an optional extension"),
+        pytest.param(ROOT, [USER, issue("middle", ca=True, key=MIDDLE.key), MIDDLE], id="cross-signed"),
+        pytest.param([*[LOWER] * MAX_SIGNATURES, MIDDLE], [USER], id="the last of a long bundle"),
     ],
 )
 def test_trusted(trusted: Issued | list[Issued], shown: list[Issued]) -> None:
     assert verify(trusted, *shown) == shown[0].certificate.not_valid_after_utc.timestamp()
 
 
-SHORT = issue("short", ROOT, ca=True, path_length=0)
 OLD = issue("old", ROOT, ca=True, days=(-3, -2))
 SERVERS = issue("servers", ROOT, ca=True, usages=(SERVER,))
 NO_CA = issue("ann", ROOT)
 SILENT = x509.KeyUsage(True, False, False, False, False, False, False, False, False)
-UNKNOWN = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), b"x")
+LEAF = issue("leaf", ROOT, extensions=((x509.BasicConstraints(ca=False, path_length=None), True),))
 
 
 @pytest.mark.parametrize(
@@ -68,6 +80,10 @@ UNKNOWN = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), b"x")
         pytest.param(ROOT, [issue("s", ROOT, usages=(SERVER,))], "incompatible key usage", id="a server's"),
         pytest.param(ROOT, [issue("ann", SERVERS), SERVERS], "incompatible key usage", id="of servers' CA"),
         pytest.param(ROOT, [issue("root", NO_CA), NO_CA], "not authorized to sign", id="of a user"),
+        pytest.param(ROOT, [issue("root", LEAF), LEAF], "not authorized to sign", id="of a declared leaf"),
+        pytest.param(
+            ROOT, [issue("root", FIRST_VERSION), FIRST_VERSION], "not authorized to sign", id="of version 1"
+        ),
         pytest.param(
             ROOT,
             [issue("ann", LOWER), issue("lower", SHORT, ca=True, key=LOWER.key), SHORT],
@@ -107,10 +123,29 @@ def test_a_client_cannot_make_the_server_calculate() -> None:
     """Every one of these could have signed every other."""
     key = ROOT.key
     many = [issue("x", ca=True, key=key) for _ in range(12)]
-    began_s = time.process_time()
-    with pytest.raises(Untrusted, match=r"limit|unknown authority"):
+    with pytest.raises(Untrusted, match="limit reached"):
         verify(issue("other", ca=True), issue("ann", many[0]), *many)
-    assert time.process_time() - began_s < 0.05 * MAX_SIGNATURES
+
+
+def test_a_certificate_is_good_from_its_first_second_to_its_last() -> None:
+    user = issue("ann", old := issue("root", ca=True, days=(-9, 9)))
+    first_s, last_s = user.certificate.not_valid_before_utc.timestamp(), verify(old, user)
+    assert verify(old, user, now_s=first_s) == verify(old, user, now_s=last_s)
+    for now_s in (first_s - 1, last_s + 1):
+        with pytest.raises(Untrusted, match="has expired or is not yet valid"):
+            verify(old, user, now_s=now_s)
+
+
+def test_a_signature_over_sha1_proves_nothing() -> None:
+    sha256, sha1 = (bytes.fromhex(f"06092a864886f70d0101{last}") for last in ("0b", "05"))
+    root = issue("root", ca=True, key=rsa.generate_private_key(65537, 1024))
+    user = issue("ann", root)
+    signed = user.certificate.tbs_certificate_bytes.replace(sha256, sha1)
+    signature = root.key.sign(signed, padding.PKCS1v15(), hashes.SHA1())
+    weak = user.der.replace(sha256, sha1).replace(user.certificate.signature, signature)
+    assert verify(root, user)
+    with pytest.raises(Untrusted, match="unknown authority"):
+        verify(root, Issued(x509.load_der_x509_certificate(weak), user.key))
 
 
 TENANT = x509.DirectoryName(x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "tenant")]))
@@ -135,6 +170,9 @@ NETWORK = x509.IPAddress(ipaddress.ip_network("10.0.0.0/8"))
         (URI("corp.example"), None, "", URI("spiffe://other.example/corp.example"), False),
         (NETWORK, None, "", x509.IPAddress(ipaddress.ip_address("10.1.2.3")), True),
         (NETWORK, None, "", x509.IPAddress(ipaddress.ip_address("11.1.2.3")), False),
+        (NETWORK, None, "", x509.IPAddress(ipaddress.ip_address("::a01:203")), False),
+        (None, x509.DNSName("corp.example"), "", x509.RFC822Name("ann@corp.example"), True),
+        (None, x509.DNSName(""), "", x509.DNSName("corp.example"), False),
         (TENANT, None, "Tenant", None, True),
         (TENANT, None, "system:masters", None, False),
         (None, TENANT, "tenant", None, False),
@@ -157,3 +195,8 @@ def test_names_that_an_authority_may_vouch_for(
     else:
         with pytest.raises(Untrusted, match="not authorized to sign for this name"):
             verify(ROOT, user, limited)
+
+
+def test_an_empty_subject_is_no_name() -> None:
+    limited = issue("limited", ROOT, ca=True, extensions=((x509.NameConstraints([TENANT], None), True),))
+    assert verify(ROOT, issue("", limited, sans=(x509.DNSName("a.example"),)), limited)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from certs.yaml_text import decode, dump, load, load_all, load_settings
+from certs.yaml_text import BadYaml, Loader, decode, dump, load, load_all, load_settings
 
 VALUES: dict[str, Any] = {
     "12:30": "12:30",
@@ -184,3 +184,58 @@ def test_aliases_may_expand_to_400_000_nodes() -> None:
     assert len(load(document(999))) == 999 + 399
     with pytest.raises(yaml.YAMLError, match="excessive aliasing"):
         load(document(1000))
+
+
+@pytest.mark.parametrize(
+    ("text", "value"),
+    [
+        ("-0x8000000000000000", -(2**63)),
+        ("-0x8000000000000001", "-0x8000000000000001"),
+        ("0xffffffffffffffff", 2**64 - 1),
+        ("0x10000000000000000", "0x10000000000000000"),
+    ],
+)
+def test_an_integer_has_64_bits(text: str, value: Any) -> None:
+    assert load(text) == value
+
+
+def test_a_tag_accepts_only_values_of_its_type() -> None:
+    assert load("[!!bool yes, !!null ~, !!float 1.5]") == [True, None, 1.5]
+    for text in ("!!int 1e3", "!!int 0x10000000000000000", "!!bool 1"):
+        with pytest.raises(BadYaml, match="cannot decode"):
+            load(text)
+
+
+def test_an_alias_of_the_merge_key_merges_nothing() -> None:
+    assert load("[&x <<, {*x : {a: 1}}]") == ["<<", {"<<": {"a": 1}}]
+
+
+def test_a_last_line_that_has_its_end_gets_no_other() -> None:
+    assert list(load_all("a: |+\n  b\n")) == [{"a": "b\n"}]
+
+
+def test_nothing_after_a_json_object_is_passed_over() -> None:
+    with pytest.raises(BadYaml):
+        list(load_all('{"a": 1}\nb: 2\n'))
+
+
+def test_the_loader_reads_at_most_one_document_for_pyyaml() -> None:
+    assert [yaml.load(text, Loader) for text in ("", "a: no")] == [None, {"a": False}]
+    with pytest.raises(yaml.YAMLError, match="another document"):
+        yaml.load("a\n---\nb", Loader)
+
+
+def test_in_settings_a_merge_may_override_and_a_tag_makes_text() -> None:
+    assert load_settings("{a: 1, <<: {a: 2}, b: ! ~}") == {"a": "2", "b": "~"}
+
+
+def test_only_strings_that_would_be_misread_are_quoted() -> None:
+    assert dump({"a": "b", "c": "n"}) == "a: b\nc: 'n'\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "end"), [("[a", r"\(while parsing a flow sequence\)$"), ("*a", "referenced$")]
+)
+def test_an_error_says_what_was_being_read_if_that_is_known(text: str, end: str) -> None:
+    with pytest.raises(BadYaml, match=end):
+        load(text)
