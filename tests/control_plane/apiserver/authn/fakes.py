@@ -9,6 +9,7 @@ from multidict import CIMultiDict
 
 from control_plane.api.meta import Object
 from control_plane.apiserver.messages import Connection, Request
+from store.client.errors import Unavailable
 
 NOW_S = 1_700_000_000.0
 
@@ -50,6 +51,16 @@ class FakeReader:
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
         live = _find(self.live.get((group, resource), []), namespace, name)
         return live or self.get(group, resource, namespace, name)
+
+
+class WithoutStore(FakeReader):
+    """A cache whose store is away."""
+
+    async def catch_up(self) -> None:
+        raise Unavailable("no leader")
+
+    async def get_live(self, *_: str) -> Object | None:
+        raise Unavailable("no leader")
 
 
 def _find(objects: Iterable[Object], namespace: str, name: str) -> Object | None:

@@ -12,7 +12,7 @@ import pytest
 
 from certs.ca import CertificateAuthority
 from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
-from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator
+from control_plane.apiserver.authn.front_proxy import FrontProxyAuthenticator, FrontProxyHeaders
 from control_plane.apiserver.authn.interface import Unauthenticated
 from control_plane.apiserver.authn.x509 import X509Authenticator, load_authorities
 from tests.certs.hierarchy import SERVER, Issued, issue
@@ -249,3 +249,27 @@ async def test_a_bad_token_is_not_anonymous(options: AuthenticationOptions) -> N
 async def test_anonymous_can_be_turned_off() -> None:
     off = build_authenticator(AuthenticationOptions(anonymous_auth=False), FakeReader()).authenticator
     assert await off.authenticate(request()) is None
+
+
+async def test_a_certificate_without_a_common_name_names_nobody() -> None:
+    nameless = issue("", root := issue("root", ca=True), organization="system:masters")
+    assert await X509Authenticator([root.certificate]).authenticate(request((), nameless.der)) is None
+
+
+async def test_an_open_connection_is_good_until_the_last_second_of_its_certificate() -> None:
+    ann = issue("ann", root := issue("root", ca=True))
+    now, sent = [ann.certificate.not_valid_after_utc.timestamp()], request((), ann.der)
+    authenticator = X509Authenticator([root.certificate], lambda: now[0])
+    assert [(await authenticator.authenticate(sent)).name for _ in range(2)] == ["ann", "ann"]
+    now[0] += 1
+    with pytest.raises(Unauthenticated, match="expired"):
+        await authenticator.authenticate(sent)
+
+
+async def test_a_proxy_is_heard_only_in_the_configured_headers() -> None:
+    authenticator = FrontProxyAuthenticator(
+        authorities(FRONT_PROXY), headers=FrontProxyHeaders(user=("Who",))
+    )
+    proxy = issued(FRONT_PROXY, "proxy")
+    assert await authenticator.authenticate(request(HEADERS, proxy)) is None
+    assert (await authenticator.authenticate(request([*HEADERS, ("Who", "bob")], proxy))).name == "bob"

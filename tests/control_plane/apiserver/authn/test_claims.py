@@ -348,6 +348,11 @@ async def test_the_flags_add_an_authenticator(web: Web, tmp_path, monkeypatch) -
     assert trusted == ["pem"]
 
 
+async def test_an_issuer_needs_no_authority_of_its_own(web: Web) -> None:
+    authenticator = oidc.OIDCAuthenticator(oidc.OIDCOptions(URL, "us", signing_algorithms=["ES256"]))
+    assert (await authenticator.authenticate_token(token(), ())).user == UserInfo(f"{URL}#ann")
+
+
 def expression(text: str) -> Source:
     return Source(expression=cel.compile_expression(text, CLAIMS))
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from control_plane.api.errors import StatusError
@@ -9,6 +11,7 @@ from control_plane.apiserver.authn.impersonation import Impersonation, impersona
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from tests.control_plane.apiserver.authn.fakes import request
+from tests.tables import awaited
 
 ADMIN = UserInfo("admin")
 
@@ -157,3 +160,24 @@ async def test_a_constraint_allows_only_its_action(mode: str, wanted: Impersonat
 async def test_whom_a_constraint_never_allows(mode: str, requestor: UserInfo, wanted: Impersonation) -> None:
     with pytest.raises(StatusError, match="cannot impersonate"):
         await impersonate_for(Attributes(requestor, "list", resource="pods"), wanted, Constrained(mode))
+
+
+@pytest.mark.parametrize(
+    ("mode", "wanted", "granted", "is_allowed"),
+    [
+        ("associated-node", N1, ("nodes", "*"), True),
+        ("associated-node", N1, ("nodes", "n1"), False),
+        ("arbitrary-node", N2, ("nodes", "n2"), True),
+        ("arbitrary-node", N2, ("nodes", "n1"), False),
+        ("arbitrary-node", N2, ("users", N2.user), False),
+    ],
+)
+async def test_a_node_is_granted_by_its_name_unless_it_is_ones_own(mode, wanted, granted, is_allowed) -> None:
+    async def authorize(a: Attributes) -> tuple[Decision, str]:
+        is_granted = a.verb == f"impersonate:{mode}" and (a.resource, a.name) == granted
+        return Decision.ALLOW if is_granted or a.verb == f"impersonate-on:{mode}:list" else Decision.DENY, ""
+
+    asked = impersonate_for(
+        Attributes(AGENT, "list", resource="pods"), wanted, SimpleNamespace(authorize=authorize)
+    )
+    assert isinstance(await awaited(StatusError, asked), tuple) is is_allowed

@@ -14,7 +14,7 @@ from certs.serviceaccount import create_key, key_id, load_private_key
 from control_plane.api import errors, meta
 from control_plane.api.errors import StatusError
 from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, day
-from control_plane.apiserver.authn import oidc_discovery
+from control_plane.apiserver.authn import oidc_discovery, service_account_tokens
 from control_plane.apiserver.authn import token_claims as rules
 from control_plane.apiserver.authn.build import AuthenticationOptions, build_authenticator
 from control_plane.apiserver.authn.interface import TokenResult, Unauthenticated
@@ -24,7 +24,8 @@ from control_plane.apiserver.authn.token_issuer import TokenIssuer, TokenRequest
 from control_plane.apiserver.authn.token_signatures import TokenSignatures, issuer_of
 from control_plane.apiserver.authn.token_usage import TokenUsage
 from store.client.errors import Unavailable
-from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, obj
+from tests import builders
+from tests.control_plane.apiserver.authn.fakes import NOW_S, FakeReader, WithoutStore, obj
 from tests.tables import awaited, outcome, parsed
 
 KEY, OTHER_KEY = (ec.derive_private_key(each, ec.SECP256R1()) for each in (1234, 5678))
@@ -397,3 +398,61 @@ async def test_a_token_is_bound_to_a_secret_that_only_the_store_has() -> None:
     answer = await requests.create(ACCOUNT, {"spec": {"boundObjectRef": {"kind": "Secret", "name": "s"}}})
     claims = jwt.decode(answer["status"]["token"], options={"verify_signature": False})
     assert claims["kubernetes.io"]["secret"] == {"name": "s", "uid": "uid-of-s"}
+
+
+async def test_a_legacy_token_ends_with_its_secret() -> None:
+    assert (
+        await verdict(jwt.encode(LEGACY, KEY, "ES256"), FakeReader(serviceaccounts=[ACCOUNT])) == INVALIDATED
+    )
+
+
+async def test_a_server_without_a_writer_accepts_legacy_tokens_and_one_without_keys_leaves_them(
+    tmp_path,
+) -> None:
+    create_key(tmp_path / "sa.key", tmp_path / "sa.pub")
+    token = jwt.encode(LEGACY, load_private_key(tmp_path / "sa.key"), "ES256")
+    secret = builders.secret("s", namespace="ns", text={"token": token})
+    reader = FakeReader(serviceaccounts=[ACCOUNT], secrets=[secret])
+    with_keys = build_authenticator(
+        AuthenticationOptions(service_account_key_files=[tmp_path / "sa.pub"]), reader
+    )
+    assert (await with_keys.tokens.authenticate_token(token, ())).user.uid == "uid-5"
+    await writes_end()
+    assert (
+        await build_authenticator(AuthenticationOptions(), reader).tokens.authenticate_token(token, ())
+        is None
+    )
+
+
+async def test_what_the_cache_has_is_issued_and_accepted_without_the_store() -> None:
+    pod = builders.pod("web", namespace="ns", uid="uid-5", serviceAccountName="robot", nodeName="gone")
+    reader = WithoutStore(serviceaccounts=[ACCOUNT], pods=[pod])
+    answer = await TokenRequests(TokenIssuer(KEY, "us", lambda: NOW_S), ["api"], reader).create(
+        ACCOUNT, {"spec": POD}
+    )
+    token = answer["status"]["token"]
+    assert await verdict(token, reader) == ("robot", "api")
+    claims = jwt.decode(token, options={"verify_signature": False})
+    assert BoundToken.read(claims).node == Reference("gone", "")
+
+
+def test_forged_tokens_push_no_good_one_out_of_the_cache() -> None:
+    signatures = TokenSignatures([KEY.public_key()], max_remembered=1)
+    claims = signatures.verify(good := jwt.encode({"a": 1}, KEY, "ES256"))
+    assert signatures.verify(jwt.encode({"a": 1}, OTHER_KEY, "ES256")) is None
+    assert signatures.remembered(good) is claims
+
+
+async def test_only_so_many_tokens_are_kept_parsed(monkeypatch) -> None:
+    monkeypatch.setattr(service_account_tokens, "_MAX_READ_TOKENS", 2)
+    issuer, reader = TokenIssuer(KEY, "us", lambda: NOW_S), FakeReader(serviceaccounts=[ACCOUNT])
+    authenticator = ServiceAccountAuthenticator(
+        TokenSignatures([KEY.public_key()]), ["us"], ["api"], reader, lambda: NOW_S
+    )
+    kept = []
+    for lifetime_s in range(600, 605):
+        await authenticator.authenticate_token(
+            issuer.issue(BoundToken("ns", ROBOT), ["api"], lifetime_s)[0], ()
+        )
+        kept.append(len(authenticator._read_claims))
+    assert max(kept) == 2

@@ -9,6 +9,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz import rules
 from control_plane.apiserver.authz.bootstrap.policy import rule
 from control_plane.apiserver.authz.build import build_authorizer
+from control_plane.apiserver.authz.escalation import EscalationCheck
 from control_plane.apiserver.authz.forbidden import forbidden_error
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.rbac import GROUP, RBACAuthorizer, aggregate, build_policy
@@ -247,3 +248,23 @@ def test_a_review_of_rules(modes: list, user: UserInfo, lines, is_incomplete: bo
 )
 def test_the_words_of_a_refusal(fields: dict, reason: str, ending: str) -> None:
     assert str(forbidden_error(Attributes(ANN, "get", **fields), reason)).endswith(ending)
+
+
+async def test_masters_grant_what_no_role_of_theirs_holds() -> None:
+    reader = cluster()
+    rbac = RBACAuthorizer(reader)
+    check = EscalationCheck(rbac, rbac, reader).check
+    await check(UserInfo("root", groups=("system:masters",)), "roles", "ns", role("r", SECRETS), None)
+    with pytest.raises(StatusError, match=REFUSED):
+        await check(UserInfo("system:masters"), "roles", "ns", role("r", SECRETS), None)
+
+
+@pytest.mark.parametrize(("wanted", "is_held"), [("/logs", True), ("/logs/a", False), ("/log", False)])
+def test_a_url_without_a_star_covers_only_itself(wanted: str, is_held: bool) -> None:
+    held, asked = ([{"verbs": ["get"], "nonResourceURLs": [url]}] for url in ("/logs", wanted))
+    assert (not rules.uncovered(held, asked)) is is_held
+
+
+def test_a_role_binding_without_a_namespace_grants_nothing_in_the_whole_cluster() -> None:
+    policy = build_policy([role("mm", PODS)], [], [], [binding("ClusterRole", "mm")])
+    assert policy.rules(ANN, "") == []

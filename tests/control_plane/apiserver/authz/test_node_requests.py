@@ -8,6 +8,7 @@ from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz import pod_references
 from control_plane.apiserver.authz.interface import Attributes, Decision
 from control_plane.apiserver.authz.node import NodeAuthorizer, node_name_of
+from tests import builders
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 from tests.tables import parsed
 
@@ -242,3 +243,24 @@ def test_a_volumes_secret_lies_beside_its_claim_unless_it_says_otherwise() -> No
         "csi": source | {"aSecretRef": "", "b": {}},
     }
     assert pod_references.volume_secrets({"spec": spec}) == {("ns", "a"), ("x", "b")}
+
+
+@pytest.mark.parametrize(("verb", "decision"), [("get", Decision.ALLOW), ("delete", Decision.NO_OPINION)])
+async def test_what_the_cache_can_decide_needs_no_store(verb: str, decision: Decision) -> None:
+    async def fail() -> None:
+        raise TimeoutError
+
+    reader = cluster()
+    reader.catch_up = fail
+    assert (await NodeAuthorizer(reader, []).authorize(attributes(verb, "secrets", "ns/mm")))[0] is decision
+
+
+@pytest.mark.parametrize(("name", "decision"), [("mm", Decision.ALLOW), ("zz", Decision.NO_OPINION)])
+async def test_a_namespace_changes_nothing_for_a_resource_slice(name: str, decision: Decision) -> None:
+    assert (await AUTHORIZER.authorize(attributes("get", "resourceslices", f"ns/{name}")))[0] is decision
+
+
+@pytest.mark.parametrize("names", [[], ["made"]])
+def test_a_pod_refers_to_the_claim_that_was_made_for_its_extended_resources(names: list[str]) -> None:
+    status = {"extendedResourceClaimStatus": {"resourceClaimName": names[0]}} if names else {}
+    assert list(pod_references.resource_claims(builders.pod(status=status))) == names

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from control_plane.api import errors
+from control_plane.api import errors, names
 from control_plane.apiserver.authz.bootstrap import policy, reconcile
 from control_plane.apiserver.authz.bootstrap.policy import rule
 from tests.tables import parsed
@@ -148,3 +148,8 @@ async def test_at_most_128_writes_are_under_way(monkeypatch) -> None:
     monkeypatch.setattr(policy, "cluster_roles", lambda: [{} for _ in range(200)])
     await reconcile.ensure_default_policy(Storage(None))
     assert max(counts) == 128
+
+
+def test_default_roles_have_only_labels_that_the_api_accepts() -> None:
+    keys = {key for each in policy.cluster_roles() for key in each["metadata"].get("labels", ())}
+    assert [key for key in keys if names.label_key(key)] == []

@@ -127,6 +127,7 @@ BAD: list[tuple[bytes, str]] = [
     (document(webhook(Path("relative"))), "must be an absolute path"),
     (document(webhook(HERE.with_name("none"))), "must be a regular file"),
     (document(webhook(HERE, connectionInfo={"type": "InClusterConfig"})), "supported values: KubeConfigFile"),
+    (document(webhook(HERE, connectionInfo=None)), "connectionInfo.type: Required value"),
     (document(webhook(HERE, matchConditions=[{"expression": "request.usr == ''"}])), "undefined field 'usr'"),
     (document(webhook(HERE, matchConditions=[{"expression": "'x'"}])), "must evaluate to bool"),
     (document(webhook(HERE, matchConditions=[{"expression": "true"}] * 2)), "Duplicate value"),
