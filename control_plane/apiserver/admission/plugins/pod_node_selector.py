@@ -17,26 +17,28 @@ class PodNodeSelector(Plugin):
         self._reader = dependencies.reader
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        wanted = self._wanted(request)
+        wanted = await self._wanted(request)
         if wanted:
             assert request.object is not None
             spec = request.object.setdefault("spec", {})
             spec["nodeSelector"] = {**(spec.get("nodeSelector") or {}), **wanted}
 
     async def validate(self, request: AdmissionRequest) -> None:
-        self._wanted(request)
+        await self._wanted(request)
 
-    def _wanted(self, request: AdmissionRequest) -> dict[str, str]:
+    async def _wanted(self, request: AdmissionRequest) -> dict[str, str]:
         if request.operation is not Operation.CREATE or not is_resource(request, "", "pods"):
             return {}
-        namespace = self._reader.get("", "namespaces", "", request.namespace)
+        key = ("", "namespaces", "", request.namespace)
+        # Another API server may have created the namespace a moment ago.
+        namespace = self._reader.get(*key) or await self._reader.get_live(*key)
         if namespace is None:
             return {}
         wanted = parse_selector(meta.annotations(namespace).get(ANNOTATION, ""))
         if wanted is None:
             raise forbidden(request, f"the annotation {ANNOTATION} of the namespace cannot be parsed")
         present = ((request.object or {}).get("spec") or {}).get("nodeSelector") or {}
-        if any(present.get(key, value) != value for key, value in wanted.items()):
+        if any(present.get(label, value) != value for label, value in wanted.items()):
             raise forbidden(
                 request, "pod node label selector conflicts with its namespace node label selector"
             )

@@ -20,15 +20,16 @@ from control_plane.apiserver.admission.priority_classes import (
     ensure_system_priority_classes,
     system_priority_classes,
 )
+from tests import builders
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
-from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
+from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
 from tests.control_plane.apiserver.authz.test_bootstrap import FakeStorage
 
 MOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
 def pod(**spec: Any) -> Object:
-    return obj("web", spec={"containers": [{"name": "c"}], **spec})
+    return builders.pod("web", **spec)
 
 
 async def admit(plugin: Any, made: Object, **more: Any) -> Object:
@@ -86,6 +87,49 @@ class TestServiceAccount:
         assert spec["imagePullSecrets"] == [{"name": "pull"}]
         spec = await admit(self.plugin(), pod(serviceAccountName="robot", imagePullSecrets=[{"name": "x"}]))
         assert spec["imagePullSecrets"] == [{"name": "x"}]
+
+    async def test_the_older_field_names_the_account_too(self) -> None:
+        assert (await admit(self.plugin(), pod(serviceAccount="robot")))["serviceAccountName"] == "robot"
+
+    async def test_a_second_round_mounts_the_same_token_in_a_container_that_was_added(self) -> None:
+        own = {"name": "data", "mountPath": "/data"}
+        made = pod(volumes=[{"name": "data", "emptyDir": {}}])
+        await admit(plugin := self.plugin(), made)
+        made["spec"]["containers"].append({"name": "sidecar", "volumeMounts": [own]})
+        spec = await admit(plugin, made)
+        _, token = spec["volumes"]
+        mount = {"name": token["name"], "readOnly": True, "mountPath": MOUNT}
+        assert [each["volumeMounts"] for each in spec["containers"]] == [[mount], [own, mount]]
+
+    @pytest.mark.parametrize(("name", "strict"), [("robot", "robot"), ("", "default")])
+    async def test_validation_asks_the_account_that_the_pod_has_by_then(self, name: str, strict: str) -> None:
+        enforcing = {"annotations": {"kubernetes.io/enforce-mountable-secrets": "true"}}
+        accounts = [
+            obj(each, "ns", metadata=enforcing if each == strict else {}) for each in ("default", "robot")
+        ]
+        made = pod(serviceAccountName=name, imagePullSecrets=[{"name": "s"}])
+        with pytest.raises(StatusError, match=f"service account {strict} does not reference"):
+            await ServiceAccount(dependencies(FakeReader(serviceaccounts=accounts))).validate(
+                request("pods", made)
+            )
+
+    async def test_validation_refuses_an_account_that_a_mirror_pod_got_later(self) -> None:
+        mirror = builders.pod(annotations={"kubernetes.io/config.mirror": "x"}, serviceAccountName="robot")
+        with pytest.raises(StatusError, match="may not reference service accounts"):
+            await self.plugin().validate(request("pods", mirror))
+
+    async def test_only_the_default_account_is_awaited(self) -> None:
+        reader = FakeReader()
+
+        async def sleep(_: float) -> None:
+            reader.add("serviceaccounts", obj("robot", "ns"))
+
+        with pytest.raises(StatusError, match="not found"):
+            await admit(ServiceAccount(dependencies(reader, sleep=sleep)), pod(serviceAccountName="robot"))
+
+    async def test_a_cached_account_needs_no_store(self) -> None:
+        plugin = ServiceAccount(dependencies(WithoutStore(serviceaccounts=[obj("default", "ns")])))
+        assert (await admit(plugin, pod()))["serviceAccountName"] == "default"
 
     async def test_an_unknown_account(self) -> None:
         with pytest.raises(StatusError) as caught:
@@ -309,6 +353,11 @@ class TestPodNodeSelector:
     async def test_conflict(self) -> None:
         with pytest.raises(StatusError, match="conflicts with its namespace node label selector"):
             await admit(self.plugin("env=prod"), pod(nodeSelector={"env": "test"}))
+
+    async def test_a_namespace_that_is_too_new_for_the_cache_confines_its_pods_too(self) -> None:
+        annotations = {"scheduler.alpha.kubernetes.io/node-selector": "env=prod"}
+        (reader := FakeReader()).live["", "namespaces"] = [builders.namespace("ns", annotations=annotations)]
+        assert (await admit(PodNodeSelector(dependencies(reader)), pod()))["nodeSelector"] == {"env": "prod"}
 
     def test_parse(self) -> None:
         assert parse_selector("") == {}
