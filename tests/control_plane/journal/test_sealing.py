@@ -1,9 +1,11 @@
 """The journal's key is made once and whole, and what it seals opens only under the same key and name."""
 
+import os
 import resource
 
 import pytest
 
+from certs import durability
 from control_plane.journal.sealing import NoKey, Seal
 
 
@@ -35,3 +37,23 @@ def test_a_key_that_could_not_be_written_is_made_the_next_time(tmp_path):
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     Seal.load(tmp_path / "a.key", create=True)
     assert [each.stat().st_size for each in tmp_path.iterdir()] == [32]
+
+
+def test_a_key_that_is_there_is_loaded_on_a_full_disk(tmp_path):
+    sealed = Seal.load(tmp_path / "a.key", create=True).close(b"value", "a")
+    limits = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (8, limits[1]))
+    try:
+        seal = Seal.load(tmp_path / "a.key", create=True)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    assert seal.open(sealed, "a") == b"value"
+
+
+def test_a_key_is_whole_on_the_disk_before_it_gets_its_name(tmp_path, monkeypatch):
+    path, synced = tmp_path / "a.key", []
+    monkeypatch.setattr(
+        durability, "sync", lambda each: synced.append((os.fstat(each).st_size, path.exists()))
+    )
+    Seal.load(path, create=True)
+    assert synced[0] == (32, False)

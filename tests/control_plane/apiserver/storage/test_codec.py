@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from control_plane.api import protobuf
 from control_plane.apiserver.storage import codec
+from tests import builders
 
 OBJECT = {
     "kind": "ConfigMap",
@@ -108,3 +109,33 @@ def test_any_object_survives(fields: dict[str, Any], metadata: dict[str, Any], r
 )
 def test_the_kind_is_found_in_any_order_of_fields(raw: bytes) -> None:
     assert codec.kind_of(raw) == ("apps/v1", "Set")
+
+
+@pytest.mark.parametrize("key", ["resourceVersion", "selfLink"])
+def test_what_the_server_adds_is_neither_stored_nor_compared(key: str) -> None:
+    plain, served = builders.config_map(), builders.config_map(metadata={key: "7"})
+    assert codec.encode(served) == codec.encode(plain)
+    assert (
+        codec.content(served) == codec.content(plain) != codec.content(builders.config_map(labels={"a": "b"}))
+    )
+
+
+@pytest.mark.parametrize("metadata", [{}, {"name": "a"}])
+def test_a_cached_object_gives_back_the_stored_bytes(metadata: dict[str, str]) -> None:
+    stored = codec.encode({**OBJECT, "metadata": metadata})
+    assert codec.without_revision(codec.with_revision(stored, 7)) == stored
+
+
+def test_field_sets_of_an_earlier_release_are_put_in_order_once() -> None:
+    managed = [{"fieldsV1": {"f:b": {}, "f:a": {}}}]
+    ordered = codec.in_order(codec.encode(builders.config_map(metadata={"managedFields": managed})))
+    assert b'{"f:a":{},"f:b":{}}' in ordered
+    assert codec.in_order(ordered) is ordered
+
+
+@pytest.mark.parametrize("missing", ["apiVersion", "kind", "metadata"])
+def test_an_object_needs_its_version_kind_and_metadata(missing: str) -> None:
+    stored = orjson.dumps({key: value for key, value in builders.config_map().items() if key != missing})
+    for read in (codec.with_revision, codec.decode_stored):
+        with pytest.raises(codec.Undecodable):
+            read(stored, 7)

@@ -32,7 +32,9 @@ class FakeStore:
             self.revision += 1
             return TxnResponse(self.revision, True, [PutResponse(self.revision)])
         held: Any = KeyValue(KEY, b"1", self.revision, 1, self.version, 0)
-        return TxnResponse(self.revision, False, [RangeResponse(self.revision, [held])])
+        return TxnResponse(
+            self.revision, False, [RangeResponse(self.revision, [held] if self.version else [])]
+        )
 
     async def compact(self, revision: int, physical: bool = False) -> int:
         if self.compacted and revision <= self.compacted[-1]:
@@ -56,6 +58,13 @@ async def test_one_of_two_compacts_to_where_the_store_stood_before() -> None:
         assert store.compacted[-1] == before
         assert len(store.compacted) == round_ + 1
         assert seen_one == seen_other
+
+
+@pytest.mark.parametrize("version", [0, 5], ids=["the key is gone", "another has compacted"])
+async def test_who_has_missed_something_compacts_nothing(version: int) -> None:
+    store: Any = FakeStore()
+    store.version = version
+    assert (await Compactor(store, 300.0).compact(Seen(3, 7)), store.compacted) == (Seen(version, 10), [])
 
 
 async def test_what_is_compacted_already() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from control_plane.api import resources
 from control_plane.api.registry import Registry
-from control_plane.apiserver.storage import keys
+from control_plane.apiserver.storage import keys, prefix
 
 PLACES = """
     configmaps                                                      /registry/configmaps/ns/a
@@ -120,3 +120,18 @@ def test_what_is_no_object_of_ours(key: str) -> None:
 def test_a_key_of_a_former_format_has_its_owner() -> None:
     assert keys.owner(b"/registry/core/secrets/ns/a") == ("", "secrets")
     assert keys.owner(b"/registry/networking.k8s.io/ingresses/ns/a") == ("networking.k8s.io", "ingresses")
+
+
+@pytest.mark.parametrize("key", [b"/registry/tokenreviews/a", b"/registry/unknown/things/a"])
+def test_only_stored_kinds_and_groups_with_a_dot_have_a_place(key: bytes) -> None:
+    assert keys.owner(key) is None
+
+
+def test_a_namespaces_prefix_covers_no_longer_name() -> None:
+    assert (keys.item_prefix("ns"), keys.item_prefix("")) == ("ns/", "")
+
+
+def test_another_prefix_moves_objects_and_the_marker_but_not_the_compaction_key() -> None:
+    assert prefix.renaming("/registry") is None
+    stored = map(prefix.renaming("/shop").stored, (b"/registry/pods/a", b"balsa_format", b"compact_rev_key"))
+    assert list(stored) == [b"/shop/pods/a", b"/shop.balsa_format", b"compact_rev_key"]

@@ -59,6 +59,7 @@ async def test_requests_and_failures_are_counted() -> None:
 
 async def test_the_time_of_a_request_is_observed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(metrics.STORE_DURATIONS, "values", {})
+    monkeypatch.setattr("control_plane.apiserver.storage.measuring._known", {})
     monkeypatch.setattr("control_plane.apiserver.storage.measuring.perf_counter", iter([1.5, 4.0]).__next__)
     await measured("update", KEY, sent())
     assert metrics.STORE_DURATIONS.values[LABELS].total == 2.5

@@ -105,7 +105,6 @@ async def test_a_kill_after_each_transaction(store: Cluster) -> None:
         assert client.values.check() is None
 
 
-@pytest.mark.slow
 async def test_several_at_once_and_the_price_of_the_next_start(store: Cluster) -> None:
     async with client_of(store) as client:
         await fill(client)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from control_plane.api.registry import Registry, Resource
+from control_plane.apiserver import metrics
 from control_plane.apiserver.storage.leases import MAX_KEYS_PER_LEASE, EventLeases
 from control_plane.apiserver.storage.objects import Also, AlsoFailed, Changed, Objects
 from store.client.types import (
@@ -20,6 +21,7 @@ from store.client.types import (
     RangeResponse,
     TxnResponse,
 )
+from tests import builders
 
 
 class FakeStore:
@@ -30,7 +32,7 @@ class FakeStore:
         self.kvs: dict[bytes, KeyValue] = {}
         self.leases = 0
 
-    async def range(self, key: bytes, **_: Any) -> RangeResponse:
+    async def range(self, key: bytes, *_: Any, **__: Any) -> RangeResponse:
         found = self.kvs.get(key)
         return RangeResponse(self.revision, [found] if found else [])
 
@@ -54,7 +56,9 @@ class FakeStore:
 
     def _apply(self, operation: Operation) -> None:
         if isinstance(operation, PutOp):
-            self.kvs[operation.key] = KeyValue(operation.key, operation.value, mod_revision=self.revision)
+            self.kvs[operation.key] = KeyValue(
+                operation.key, operation.value, mod_revision=self.revision, lease=operation.lease
+            )
         elif isinstance(operation, DeleteOp):
             self.kvs.pop(operation.key, None)
 
@@ -77,7 +81,7 @@ def resource() -> Resource:
 
 
 def obj(**data: str) -> dict[str, Any]:
-    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data}
+    return builders.config_map("a", data=data)
 
 
 async def test_a_lost_race_tells_the_winner(stored: Objects, resource: Resource) -> None:
@@ -107,7 +111,7 @@ async def test_events_share_leases(store: FakeStore) -> None:
     leases = EventLeases(store, 3600, lambda: now_s)  # type: ignore[arg-type]
     assert {await leases.lease() for _ in range(MAX_KEYS_PER_LEASE)} == {1}
     assert await leases.lease() == 2
-    now_s = 61.0
+    now_s = 60.0
     assert await leases.lease() == 3
 
 
@@ -126,3 +130,42 @@ async def test_only_writes_that_succeed_are_reported(stored: Objects, resource: 
     swapped = await stored.swap(resource, "ns", "a", created, obj(x="1"))
     removed = await stored.remove(resource, "ns", "a", swapped)
     assert [each[1:] for each in reported] == [(created, False), (swapped, True), (removed, False)]
+
+
+@pytest.mark.parametrize(
+    ("group", "name", "lease"), [("", "events", 1), ("events.k8s.io", "events", 1), ("", "secrets", 0)]
+)
+async def test_only_events_expire(
+    stored: Objects, store: FakeStore, group: str, name: str, lease: int
+) -> None:
+    resource = Registry.builtin().find(group, name)
+    key, created = stored.key(resource, "ns", "a"), await stored.create(resource, "ns", "a", obj())
+    assert store.kvs[key].lease == lease
+    await stored.swap(resource, "ns", "a", created, obj(x="1"))
+    assert store.kvs[key].lease == lease
+
+
+async def test_only_what_the_encryption_calls_stale_is(
+    stored: Objects, store: FakeStore, resource: Resource
+) -> None:
+    async def is_stale(key: bytes) -> bool:
+        return key == b"/registry/configmaps/ns/old"
+
+    encrypted = Objects(store, EventLeases(store), is_stale)
+    assert [await encrypted.is_stale(resource, "ns", name) for name in ("old", "new")] == [True, False]
+    assert not await stored.is_stale(resource, "ns", "old")
+
+
+@pytest.mark.parametrize(("asked", "listed"), [(0, 9), (5, 5)])
+async def test_a_list_has_the_revision_that_it_was_read_at(
+    stored: Objects, store: FakeStore, asked, listed
+) -> None:
+    store.revision, prefix = 9, b"/registry/configmaps/"
+    assert (await stored.list_at(prefix, prefix, b"\0", 0, asked))[1] == listed
+
+
+async def test_each_write_is_counted_as_what_it_is(stored: Objects, resource: Resource, monkeypatch) -> None:
+    monkeypatch.setattr(metrics.STORE_REQUESTS, "values", {})
+    created = await stored.create(resource, "ns", "a", obj())
+    await stored.remove(resource, "ns", "a", await stored.swap(resource, "ns", "a", created, obj()))
+    assert [labels[0] for labels in metrics.STORE_REQUESTS.values] == ["create", "update", "delete"]

@@ -14,6 +14,7 @@ import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from control_plane.apiserver.storage.encryption import reload
+from control_plane.apiserver.storage.encryption.client import EncryptingClient, Values
 from control_plane.apiserver.storage.encryption.errors import CannotDecrypt
 from control_plane.apiserver.storage.encryption.kms import RETRY_S, SEED_TTL_S, STATUS_S, KmsProvider
 from control_plane.apiserver.storage.encryption.kms_service import GrpcService
@@ -26,10 +27,14 @@ from control_plane.apiserver.storage.encryption.kms_wire import (
     encode_object,
     one,
 )
+from control_plane.apiserver.storage.encryption.transformer import Scope, Transformer, Transformers
 from store.client.errors import Unavailable
+from store.client.types import Op
 from store.component.protobuf import Malformed, delimited, fields
 from tests.control_plane.apiserver.local import Local
 from tests.control_plane.apiserver.storage.encryption.test_http import SECRETS
+from tests.store.in_memory import MemoryStore
+from tests.tables import outcome
 
 PATH, VALUE = b"/registry/secrets/default/a", b'{"kind":"Secret"}'
 
@@ -251,3 +256,70 @@ async def test_a_service_is_asked_for_its_status_only_when_that_is_due(tmp_path:
             reload.Encryption(path).run(lambda: asyncio.sleep(0)), 7 * reload.RELOAD_INTERVAL_S
         )
     assert [round((each - asked_at[0]) / reload.RELOAD_INTERVAL_S) for each in asked_at] == [0, 3, 6]
+
+
+async def test_a_seed_lasts_as_long_as_the_services_key() -> None:
+    writer = provider(FakeService(), [0.0])
+    seeds = set()
+    for _ in range(2):
+        await writer.refresh()
+        seeds.add(decode_object(writer.encrypt(VALUE, PATH))[1].source)
+    assert len(seeds) == 1
+
+
+async def test_a_value_whose_seed_is_its_key_is_read_and_is_stale_once_there_is_a_seed() -> None:
+    """kube-apiserver 1.27 wrote those."""
+    key, nonce, reader = bytes(range(32)), bytes(12), provider(service := FakeService(), [0.0])
+    data = nonce + AESGCM(key).encrypt(nonce, VALUE, PATH)
+    value = encode_object(data, await service.encrypt("", key)).removesuffix(b"\x28\x01")
+    await reader.prepare(value)
+    assert (reader.decrypt(value, PATH), reader.is_stale(value)) == (VALUE, False)
+    await reader.refresh()
+    assert reader.is_stale(value)
+
+
+async def test_the_oldest_seed_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("control_plane.apiserver.storage.encryption.kms.MAX_SEEDS", 2)
+    writer, values = provider(service := FakeService(), [0.0]), []
+    for name in "abc":
+        service.key_id = name
+        await writer.refresh()
+        values.append(writer.encrypt(VALUE, PATH))
+    assert writer.decrypt(values[1], PATH) == VALUE
+    with pytest.raises(CannotDecrypt):
+        writer.decrypt(values[0], PATH)
+
+
+async def test_what_a_transaction_reads_is_opened_by_its_own_service_alone(monkeypatch) -> None:
+    MemoryStore(monkeypatch)
+    service, other = FakeService(), FakeService()
+
+    def client(*providers: KmsProvider) -> EncryptingClient:
+        values = Values(Transformers([(Scope.parse("secrets"), Transformer(providers))], providers))
+        return EncryptingClient(["http://127.0.0.1:1"], None, values)
+
+    await (first := provider(service, [0.0])).refresh()
+    other.health = "down"
+    async with (
+        client(first) as writer,
+        client(KmsProvider("kms2", "", 1, other), provider(service, [0.0])) as reader,
+    ):
+        await writer.put(PATH, VALUE)
+        [found] = (await reader.txn(success=[Op.range(PATH)])).responses
+    assert found.kvs[0].value == VALUE
+
+
+@pytest.mark.parametrize(
+    ("key_id_bytes", "annotation_bytes", "is_valid"),
+    [(1024, 32768, True), (1025, 1, False), (1, 32769, False)],
+)
+def test_the_sizes_that_the_protocol_allows(key_id_bytes: int, annotation_bytes: int, is_valid: bool) -> None:
+    sealed = Sealed(b"s", "k" * key_id_bytes, {"a": bytes(annotation_bytes - 1)})
+    assert (outcome(KmsFailed, sealed.check) is None) is is_valid
+
+
+def test_an_unknown_kind_of_seed_is_refused_and_a_field_of_another_type_is_skipped() -> None:
+    encoded = encode_object(b"data", sealed := Sealed(b"s", "k"))
+    assert decode_object(encoded + b"\x10\x07\x20\x07") == (b"data", sealed, 1)
+    with pytest.raises(Malformed):
+        decode_object(encoded + b"\x28\x02")

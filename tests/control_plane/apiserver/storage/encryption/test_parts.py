@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from base64 import b64encode
 from pathlib import Path
 
@@ -10,13 +11,24 @@ import yaml
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from control_plane.api.meta import Object
+from control_plane.apiserver.reloading import RELOAD_INTERVAL_S
+from control_plane.apiserver.storage.encryption import client
 from control_plane.apiserver.storage.encryption.client import Values
 from control_plane.apiserver.storage.encryption.configuration import load
 from control_plane.apiserver.storage.encryption.errors import BadConfiguration, CannotDecrypt
 from control_plane.apiserver.storage.encryption.providers import AesCbc, AesGcm, Identity, Provider, Secretbox
 from control_plane.apiserver.storage.encryption.reload import Encryption
 from control_plane.apiserver.storage.encryption.transformer import Transformer
-from store.client.types import Event, KeyValue, Op, PutOp, RangeResponse, TxnResponse
+from store.client.types import (
+    DeleteRangeResponse,
+    Event,
+    KeyValue,
+    Op,
+    PutOp,
+    PutResponse,
+    RangeResponse,
+    TxnResponse,
+)
 
 PATH = b"/registry/secrets/default/a"
 VALUE = b'{"apiVersion":"v1","kind":"Secret","data":{"a":"Y29ycmVjdCBob3JzZQ=="}}'
@@ -107,6 +119,7 @@ IDENTITY: Object = {"identity": {}}
         (["deployments.apps"], "deployments/x/a", True),
         (["*.apps"], "deployments/x/a", True),
         (["*.apps"], "jobs/x/a", False),
+        (["secrets", "configmaps", "*.apps"], "configmaps/x/a", True),
         (["*."], "minions/a", True),
         (["*."], "deployments/x/a", False),
         (["*.*"], "example.com/foos/x/a", True),
@@ -153,6 +166,31 @@ BAD: list[tuple[Object, str]] = [
     (configuration((["secrets", "secrets"], [IDENTITY])), "multiple times"),
     (configuration((["events.events.k8s.io"], [IDENTITY])), "Use 'events' instead"),
     (configuration((["jobs.*"], [IDENTITY])), "across groups"),
+    (configuration((["secrets", "*.*"], [IDENTITY])), "overlapping"),
+    (configuration((["apiserveripinfo"], [IDENTITY])), "do not have REST API"),
+    (configuration((["jobs.extensions"], [IDENTITY])), "has been removed"),
+    (configuration((["secrets"], [{"kms": {**KMS, "name": ""}}])), "name is a mandatory field for a kms"),
+    (configuration((["secrets"], [{"kms": {**KMS, "cachesize": 1}}])), "cachesize is not supported"),
+    (configuration((["secrets"], [{"kms": {**KMS, "timeout": "0s"}}])), "timeout: Invalid value"),
+    (configuration((["secrets"], [aesgcm(name="")])), "keys[0].name: Required"),
+    *(
+        (
+            configuration((["secrets"], [{"aesgcm": {"keys": [{"name": "k", "secret": each}]}}])),
+            "secret: Required",
+        )
+        for each in ("", 1)
+    ),
+    # values of the wrong type
+    ({**configuration(), "resources": "secrets"}, "resources: Required value: at least one resources is"),
+    ({**configuration(), "resources": ["secrets"]}, "resources[0]: must be an object"),
+    (configuration(("pod", [IDENTITY])), "resources[0].resources: Required"),
+    (configuration(([1], [IDENTITY])), "at least one resources[0].resources"),
+    (configuration((["secrets"], IDENTITY)), "resources[0].providers: Required"),
+    (configuration((["secrets"], ["kms"])), "providers[0]: provider does not contain"),
+    (configuration((["secrets"], [{"kms": "k"}])), "kms.name: Required"),
+    (configuration((["secrets"], [{"aesgcm": "k"}])), "aesgcm.keys: Required"),
+    (configuration((["secrets"], [{"aesgcm": {"keys": "k"}}])), "keys: Required"),
+    (configuration((["secrets"], [{"aesgcm": {"keys": ["k"]}}])), "keys[0].name"),
 ]
 
 
@@ -206,3 +244,67 @@ def test_a_bad_file_keeps_the_keys_that_there_are(tmp_path: Path) -> None:
     assert encryption.values.encrypt(PATH, VALUE).startswith(b"k8s:enc:aesgcm:v1:key2:")
     path.unlink()
     assert not encryption.check()
+
+
+def test_the_reason_is_that_of_the_key_that_was_tried() -> None:
+    stored = Transformer([AesGcm("k", KEY)]).encrypt(VALUE, PATH)
+    with pytest.raises(CannotDecrypt, match="not of this key"):
+        Transformer([AesGcm("k", KEY[::-1]), Identity()]).decrypt(stored, PATH)
+
+
+def test_previous_values_are_decrypted_too() -> None:
+    known, plain = values(), KeyValue(PATH, VALUE)
+    kv = KeyValue(PATH, known.encrypt(PATH, VALUE))
+    assert known.answered(PutResponse(1, kv)).prev_kv == plain
+    assert known.answered(DeleteRangeResponse(1, 1, [kv])).prev_kvs == [plain]
+
+
+def test_a_key_without_its_value_and_a_plain_resource_are_neither_unreadable_nor_stale() -> None:
+    known = Values(load(yaml.safe_dump(configuration((["secrets"], [aesgcm()]))).encode()))
+    for kv in (KeyValue(PATH), KeyValue(b"/registry/pods/ns/a", VALUE)):
+        assert (known.decrypted(kv), known.is_stale(kv), known.check()) == (kv, False, None)
+
+
+def test_only_so_many_unreadable_keys_are_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(client, "MAX_UNREADABLE", 2)
+    (known := values()).read([KeyValue(PATH + name, b"k8s:enc:lost") for name in (b"1", b"2", b"3")])
+    assert len(known.unreadable) == 2
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize("reloads", [True, False])
+@pytest.mark.parametrize("is_changed", [True, False])
+@pytest.mark.parametrize("has_unreadable", [True, False])
+async def test_the_store_is_read_again_if_new_keys_may_help(
+    tmp_path, reloads, is_changed, has_unreadable
+) -> None:
+    async def refill() -> None:
+        refills.append(encryption.values.check())
+
+    (path := tmp_path / "encryption.yaml").write_text(
+        yaml.safe_dump(configuration((["secrets"], [aesgcm()])))
+    )
+    encryption, refills = Encryption(path, reloads=reloads), []
+    if has_unreadable:
+        encryption.values.decrypted(KeyValue(PATH, VALUE))
+    if is_changed:
+        path.write_text(yaml.safe_dump(configuration((["secrets"], [IDENTITY]))))
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(encryption.run(refill), 1.5 * RELOAD_INTERVAL_S)
+    assert (encryption.values.encrypt(PATH, VALUE) == VALUE) is (reloads and is_changed)
+    assert refills == [None] * (reloads and is_changed and has_unreadable)
+
+
+def with_services(*settings: Object) -> bytes:
+    return yaml.safe_dump(configuration((["secrets"], [{"kms": KMS | each} for each in settings]))).encode()
+
+
+def test_a_reload_keeps_only_the_services_that_are_unchanged() -> None:
+    before = load(with_services({"name": "a"}, {"name": "b"})).services
+    after = load(with_services({"name": "a", "endpoint": "unix:///moved"}, {"name": "b"}), before).services
+    assert [each in before for each in after] == [False, True]
+
+
+def test_a_service_that_has_not_answered_makes_the_server_unhealthy(tmp_path: Path) -> None:
+    (path := tmp_path / "encryption.yaml").write_bytes(with_services({}))
+    assert Encryption(path).healthy() == "kmsv2 provider k: it has not been asked yet"
