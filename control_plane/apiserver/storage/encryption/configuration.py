@@ -113,7 +113,7 @@ def _problems(document: Object) -> Iterator[str]:
     services = [
         str(_map(provider.get("kms")).get("name") or "")
         for entry in entries
-        for provider in _map(entry).get("providers") or ()
+        for provider in _list(_map(entry).get("providers"))
         if isinstance(provider, dict) and "kms" in provider
     ]
     for name in sorted({name for name in services if services.count(name) > 1}):
@@ -219,3 +219,7 @@ def _bad_keys(given: Any, path: str, sizes: tuple[int, ...]) -> Iterator[str]:
 
 def _map(value: Any) -> Object:
     return value if isinstance(value, dict) else {}
+
+
+def _list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else []

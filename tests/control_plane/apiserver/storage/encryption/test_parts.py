@@ -186,6 +186,7 @@ BAD: list[tuple[Object, str]] = [
     (configuration(("pod", [IDENTITY])), "resources[0].resources: Required"),
     (configuration(([1], [IDENTITY])), "at least one resources[0].resources"),
     (configuration((["secrets"], IDENTITY)), "resources[0].providers: Required"),
+    (configuration((["secrets"], 1)), "at least one resources[0].providers"),
     (configuration((["secrets"], ["kms"])), "providers[0]: provider does not contain"),
     (configuration((["secrets"], [{"kms": "k"}])), "kms.name: Required"),
     (configuration((["secrets"], [{"aesgcm": "k"}])), "aesgcm.keys: Required"),
