@@ -122,9 +122,6 @@ def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> l
         return [*items, mark] if is_exact or is_reached else [*items, Gap(_CHANGING_BYTES, is_garbled=False)]
     while place and isinstance(items[place - 1], Gap):  # a gap here may reach beyond the mark
         place -= 1
-    last = items[place - 1] if place else None
-    if isinstance(last, Found) and (last.batch, last.remaining) != (mark.batch, 0):
-        return [*items[:place], Gap(_CHANGING_BYTES, is_garbled=False), mark, *items[place:]]
     return [*items[:place], mark, *items[place:]]
 
 

@@ -1,0 +1,166 @@
+"""What a member can tell of its promises from a damaged WAL and its mark.
+
+A pattern has a letter for each record of `BATCHES`: "." is intact, "x" garbled, "0" zeroed, "/" cut in half,
+and "-" missing. The mark is that of a batch, and is exact or may be old.
+"""
+
+import struct
+from pathlib import Path
+
+import msgpack
+import pytest
+
+from store.raft import small_file, watermark
+from store.raft.errors import Corrupted
+from store.raft.record import Kind, Record, pack_batch, pack_header
+from store.raft.repair import salvage
+from store.raft.repair.pool import UNKNOWN
+from store.raft.wal import segment_path
+from store.raft.watermark import Mark
+from tests.store.raft.memory_disk import MemoryDisk
+
+DIRECTORY = Path("/member/wal")
+
+
+def vote(term):
+    return Record(Kind.HARD_STATE, msgpack.packb((term, 77)))
+
+
+def commit(index):
+    return Record(Kind.COMMIT, struct.pack("<Q", index))
+
+
+def pair(kind, index, term, data=b""):
+    return Record(kind, struct.pack("<QQ", index, term) + data)
+
+
+def entry(index, term, data=b"\0data"):
+    return pair(Kind.ENTRY, index, term, data)
+
+
+OPENING = [Record(Kind.METADATA, b"whose"), vote(1), pair(Kind.START, 1, 0)]
+BATCHES = [
+    OPENING,
+    [entry(2, 1), vote(2)],
+    [entry(3, 2), commit(2), entry(4, 2)],
+    [vote(3), entry(5, 3), entry(6, 3)],
+]
+SYNCED = [(1, (0, 1)), (2, (1, 2)), (2, (2, 4)), (3, (3, 6))]  # the term and the log's end after each batch
+
+
+def read(pattern, mark="none", batches=BATCHES, floor=(0, 0), spare=b""):
+    disk, data = MemoryDisk(), pack_header(0)
+    for number, (records, letters) in enumerate(zip(batches, pattern.split(), strict=True)):
+        for at, letter in enumerate(letters):
+            whole = pack_batch(number, records[at:]).removesuffix(pack_batch(number, records[at + 1 :]))
+            forms = {
+                ".": whole,
+                "x": bytes([whole[0] ^ 1]) + whole[1:],
+                "0": bytes(len(whole)),
+                "/": whole[:22],
+                "-": b"",
+            }
+            data += forms[letter]
+    disk.create(segment_path(DIRECTORY, 0)).write(data)
+    if mark != "none":
+        age, batch = mark.split()
+        term, last = SYNCED[int(batch)]
+        boot_id = disk.boot_id() if age == "exact" else b"another boot"
+        disk.create(watermark.path_of(DIRECTORY)).write(
+            Mark(boot_id, int(batch), term, 77, last, floor).pack()
+        )
+    if spare:
+        small_file.write(disk, small_file.spare_metadata(DIRECTORY.parent), spare)
+    return salvage.read(disk, DIRECTORY)
+
+
+def known(pattern, mark):
+    """Return the term and the last index that the member has promised, or None if it cannot tell."""
+    try:
+        found = read(pattern, mark)
+    except Corrupted:
+        return None
+    return found.promises.term, found.end[1]
+
+
+CASES = {
+    "no damage": ("... .. ... ...", "none", (3, 6)),
+    "a later record states the vote again": (".x. .. ... ...", "none", (3, 6)),
+    "later records state the end again": ("... .. ..0 ...", "none", (3, 6)),
+    "a torn last write promised nothing": ("... .. ... ..-", "none", (2, 4)),
+    "nor did one torn in its first record": ("... .. ... /--", "none", (2, 4)),
+    "nor one torn behind an old mark": ("... .. ... /--", "old 2", (2, 4)),
+    "nor anything behind an exact mark": ("... .. ..x ...", "exact 2", (2, 4)),
+    "even if a segment is cut short before it": ("... .. ..- ...", "exact 2", (2, 4)),
+    "a garbled write behind an old mark may have": ("... .. ..x ...", "old 2", (3, 6)),
+    "a gap may reach beyond an old mark": ("... .. ..0 ...", "old 2", None),
+    "the last vote is garbled": ("... .. ... x..", "none", None),
+    "and an old mark does not tell it": ("... .. ... x..", "old 2", None),
+    "the mark of its own write does": ("... .. ... 0..", "old 3", (3, 6)),
+    "an exact mark tells the end": ("... .. ... ..x", "exact 3", (3, 6)),
+    "an old one that the log does not reach does not": ("... .. ... ..-", "old 3", None),
+    "damage before a torn write may be anywhere": ("... .. ..x .--", "none", None),
+    "a segment is cut short before a torn write": ("... .. ..- .--", "none", None),
+    "a gap follows the last record of such a write": ("... .. ..0 ../", "none", None),
+    "earlier damage does not keep a torn write": (".x. .. ... ..-", "none", (2, 4)),
+    "nor does it drop a whole one": ("... .x ... ...", "exact 2", (3, 6)),
+}
+
+
+@pytest.mark.parametrize(("pattern", "mark", "expected"), CASES.values(), ids=CASES)
+def test_what_was_promised(pattern, mark, expected):
+    assert known(pattern, mark) == expected
+
+
+def test_the_rest_of_what_is_known():
+    found = read("... .. ... ---", "exact 3", floor=(3, 9), spare=b"spare")
+    assert (found.metadata, found.floor, found.commit, found.last_batch) == (b"whose", (3, 9), 2, 3)
+    assert (read("... .. ... .--").last_batch, read("... .. ... ...").floor) == (3, (0, 0))
+
+
+def test_the_spare_copy_stands_in_for_lost_metadata():
+    assert read("x.. .. ... ...", spare=b"spare").metadata == b"spare"
+    assert read("--- -- --- ---", "exact 3", spare=b"spare").end == (3, 6)
+    with pytest.raises(Corrupted, match="whose log it is"):
+        read("x.. .. ... ...")
+    with pytest.raises(Corrupted, match="what the member has promised"):
+        read("--- -- --- ---", spare=b"spare")
+
+
+@pytest.mark.parametrize(
+    ("records", "end"),
+    [
+        pytest.param([pair(Kind.TRUNCATE, 3, 1)], (1, 2), id="a truncation"),
+        pytest.param([pair(Kind.RESET, 9, 2)], (2, 9), id="a reset"),
+        pytest.param([Record(Kind.METADATA, b"whose")], (2, 4), id="metadata"),
+    ],
+)
+def test_where_a_record_leaves_the_end(records, end):
+    assert read("... .. ... .", batches=[*BATCHES[:3], records]).end == end
+
+
+@pytest.mark.parametrize(
+    ("pattern", "last", "previous_term"),
+    [
+        pytest.param("... ..", entry(3, 2), 1, id="it follows"),
+        pytest.param("... x.", entry(3, 2), UNKNOWN, id="after a gap"),
+        pytest.param("... ..", entry(4, 2), UNKNOWN, id="it does not follow"),
+        pytest.param("... x.", entry(3, 2, b"\1" + struct.pack("<Q", 1)), 1, id="a no-op names it"),
+    ],
+)
+def test_the_term_before_an_entry_is_never_guessed(pattern, last, previous_term):
+    found = read(f"{pattern} .", batches=[*BATCHES[:2], [last]])
+    assert next(found.pool.down_from(9))[3] == previous_term
+
+
+def test_a_gap_that_is_too_small_for_an_entry_leaves_the_end_known():
+    assert read("... .. ... x.", batches=[*BATCHES[:3], [commit(3), vote(3)]]).end == (2, 4)
+
+
+def test_the_start_of_a_segment_tells_that_its_term_had_begun():
+    found = read(
+        "... x.",
+        batches=[[*OPENING[:2], pair(Kind.START, 5, 2)], [vote(2), entry(7, 2, b"\1")]],
+        mark="exact 1",
+    )
+    assert found.pool.assemble((0, 1), (2, 7)).wanted == 6
