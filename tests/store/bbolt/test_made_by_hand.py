@@ -9,6 +9,7 @@ import pytest
 
 from store.bbolt.pages import BadFile, Meta
 from store.bbolt.reader import Reader
+from store.bbolt.writer import NODE_BYTES, Writer
 from tests.tables import outcome
 
 SIZE = 512
@@ -172,3 +173,26 @@ def test_a_meta_page_is_written_as_bbolt_writes_it() -> None:
 )
 def test_what_is_no_meta_page(data: bytes, why: str) -> None:
     assert outcome(BadFile, Meta.unpack, data) == why
+
+
+def test_a_reader_finds_nothing_beyond_its_size_or_its_buckets(tmp_path: Path) -> None:
+    (tmp_path / "db").write_bytes(data := file(leaf(3, ENTRY)))
+    with Reader(tmp_path / "db", len(data) - 1) as reader:
+        assert outcome(BadFile, list, reader.entries(b"b")) == "there is no page 3"
+        assert list(reader.entries(b"another")) == []
+
+
+def test_a_value_that_looks_like_a_meta_page_is_none(tmp_path: Path) -> None:
+    data = file(leaf(3, ENTRY)).ljust(4096, b"\0") + meta(1, 4, root=3, txid=9)
+    assert read(tmp_path / "db", data) == [1, 1]
+
+
+def test_without_a_meta_page_the_fault_of_the_first_is_named(tmp_path: Path) -> None:
+    assert outcome(BadFile, read, tmp_path / "db", meta(0, 3, version=3)).startswith("version 3")
+
+
+@pytest.mark.parametrize(("more_bytes", "pages"), [(0, 4 + 8), (1, 4 + 1 + 1 + 8)])
+def test_a_leaf_is_filled_to_its_last_byte(more_bytes: int, pages: int) -> None:
+    writer = Writer({b"b": lambda: [[(b"a", b""), (b"b", bytes(NODE_BYTES - 50 + more_bytes))]]})
+    list(writer.plan())
+    assert len(b"".join(writer.pages())) == writer.size_bytes == pages * 4096

@@ -24,6 +24,13 @@ CASES: dict[str, tuple[list[Chunk], str]] = {
     "the deletion of nothing": ([HEADER, Log([Record(b"k", b"", 0, 4, 0)]), End(1, 0)], "never was"),
     "a later format": ([Header(2, 5, 3, 0, 4), End(0, 0)], "has format 2"),
     "another hash": ([HEADER, Log([NEW]), End(1, 0)], "hash does not match"),
+    "a change before the first revision": (
+        [HEADER, Log([Record(b"k", b"", 0, 0, 1)]), End(1, 0)],
+        "revision 0",
+    ),
+    "no header": ([Log([NEW]), End(1, 0)], "does not begin with its header"),
+    "a lost chunk": ([HEADER, Base([OLD]), End(2, 0)], "not complete"),
+    "a header in place of the end": ([HEADER, HEADER], "not complete"),
     "no end": ([HEADER, Log([NEW])], "ends too early"),
 }
 

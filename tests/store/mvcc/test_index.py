@@ -44,10 +44,7 @@ def watched(index: KeyIndex) -> list[object]:
 def test_it_is_taken_apart_in_steps() -> None:
     index = KeyIndex()
     index.load(Record(b"%d" % number, b"", 1, 1, 1) for number in range(100))
-    steps = 1
-    while index.drop_some(30):
-        steps += 1
-    assert steps == 4
+    assert [index.drop_some(33) for _ in range(4)] == [True, True, True, False]
     assert b"1" not in index
 
 
@@ -81,3 +78,29 @@ def test_changes_that_are_added_together_hash_as_they_do_one_by_one() -> None:
         together.extend(part, together.checksums(part))
     assert (together.last_hash, together.last_revision) == (one_by_one.last_hash, 7)
     assert (together.slice(2, 5), together.slice(3, 5)) == (records[2:], [])
+
+
+def test_a_deleted_key_is_known_but_not_live() -> None:
+    index = KeyIndex()
+    index.load(Record(key, b"", 1, 1, 1) for key in (b"a", b"b", b"c"))
+    index.insert(Record(b"b", b"", 0, 2, 0))
+    assert [list(index.live_keys(key, b"")) for key in (b"a", b"b")] == [[b"a"], []]
+    assert (list(index.known_keys(b"a", b"c")), index.count_live(b"a", b"c")) == ([b"a", b"b"], 1)
+    assert index.slice(b"a", b"z", 9) == ([b"a", b"c"], None)
+
+
+def test_a_history_keeps_what_is_after_a_compaction_and_takes_no_record_of_before() -> None:
+    index, records = KeyIndex(), [Record(b"k", b"v", 5, revision, revision - 4) for revision in (5, 6, 7)]
+    for each in records[1:]:
+        index.insert(each)
+    assert index.compact(b"k", 5) == 0
+    for each in (records[0], other_form := Record(b"k", b"v", 5, 6, 2)):
+        index.replace(each)
+    assert (index.since(b"k", 1, 9), index.at(b"k", 6) is other_form) == (records[1:], True)
+
+
+def test_a_log_holds_a_change_in_the_form_that_it_is_given() -> None:
+    log, first, other_form = RevisionLog(), Record(b"k", b"v", 5, 5, 1), Record(b"k", b"v", 5, 6, 2)
+    log.append(first)
+    log.append(Record(b"k", b"v", 5, 6, 2), other_form)
+    assert (log.first_revision, log.slice(0, 1), log.slice(1, 1)[0] is other_form) == (5, [first], True)

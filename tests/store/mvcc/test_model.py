@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable
 
 import hypothesis.strategies as st
@@ -211,3 +212,20 @@ class StoreAgainstModel(RuleBasedStateMachine):
 
 StoreAgainstModel.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
 TestStoreAgainstModel = pytest.mark.slow(StoreAgainstModel.TestCase)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_fixed_history_agrees_with_the_model(seed: int) -> None:
+    both, draw = StoreAgainstModel(), random.Random(seed)
+    for step in range(120):
+        both.put(draw.choice(KEYS), b"%d" % step)
+        both.txn(draw.choice(KEYS), draw.choice(KEYS), b"", draw.randrange(3))
+        if step % 3 == 0:
+            both.delete(draw.choice(KEYS), draw.choice(ENDS))
+            both.compact(draw.randrange(7))
+        if step % 10 == 0:
+            both.load_view() if both.views else both.take_view()
+        both.release(draw.randrange(3))
+        both.read(draw.choice(KEYS), draw.choice(ENDS), draw.randrange(6), draw.randrange(3))
+        both.history(draw.randrange(10))
+        both.current_state_is_the_model()

@@ -1,0 +1,82 @@
+"""A snapshot's view holds its records, and cuts them into chunks; a store that is replaced is taken apart."""
+
+import msgspec
+import pytest
+
+from store.lease.table import LeaseTable
+from store.mvcc import snapshot
+from store.mvcc.index import RECORD_OVERHEAD_BYTES
+from store.mvcc.messages import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, Record
+from store.mvcc.snapshot import MvccView, finished, loading, rebuild
+from store.mvcc.store import MvccStore
+
+ALL = RangeRequest(b"\0", b"\0")
+
+
+def filled(*keys, value=b"v"):
+    store = MvccStore(LeaseTable())
+    for key in keys:
+        store.put(PutRequest(key, value))
+    return store
+
+
+def release(store):
+    store.compact(CompactionRequest(store.revision))
+    while store.release_some(2):
+        pass
+
+
+def kinds(store):
+    return " ".join(msgspec.msgpack.decode(each)[0] for each in MvccView(store).chunks())
+
+
+def test_a_snapshot_has_only_the_parts_that_it_needs():
+    assert (kinds(filled()), kinds(filled(b"a"))) == ("header end", "header log end")
+
+
+def test_keys_that_are_older_than_the_log_fill_as_many_chunks_as_they_need(monkeypatch):
+    monkeypatch.setattr(snapshot, "CHUNK_RECORDS", 2)
+    release(store := filled(b"a", b"b", b"c", b"d", b"e", b"f"))
+    assert finished(loading(MvccView(store).chunks(), LeaseTable())).range(ALL) == store.range(ALL)
+
+
+@pytest.mark.parametrize(("room_bytes", "counts"), [(0, [2, 1]), (-1, [1, 1, 1]), (-400, [1, 1, 1])])
+def test_a_chunk_ends_before_the_record_that_does_not_fit(monkeypatch, room_bytes, counts):
+    monkeypatch.setattr(snapshot, "CHUNK_BYTES", 1 + RECORD_OVERHEAD_BYTES + 200 + room_bytes)
+    assert [len(each) for each in MvccView(filled(b"a", b"b", b"c", value=bytes(100))).log()] == counts
+
+
+def test_nothing_is_released_until_the_last_view_is_closed():
+    store = filled(b"a", b"a", b"a")
+    expected = list(MvccView(store).chunks())
+    first, second = MvccView(store), MvccView(store)
+    first.close()
+    first.close()
+    release(store)
+    assert store.is_in_use
+    assert list(second.chunks()) == expected
+    assert (store.is_in_use, store.release_some(2)) == (False, True)
+
+
+def test_a_store_is_rebuilt_from_records_and_compacted_beyond_the_last_one():
+    old, new = Record(b"a", b"old", 2, 2, 1), Record(b"a", b"new", 2, 4, 2)
+    store = rebuild(100, 3, [old], [new], LeaseTable())
+    assert (store.range(RangeRequest(b"a", revision=3)).kvs, store.history(3, 10)) == ([old], [new])
+    release(store)
+    assert (store.range(ALL).kvs, len(store.log)) == ([new], 0)
+
+
+def test_a_revision_that_is_longer_than_a_step_is_freed_whole():
+    store = filled(b"a", b"b", b"c", b"d", b"e")
+    store.delete_range(DeleteRangeRequest(b"a", b"z"))
+    store.put(PutRequest(b"z"))
+    release(store)
+    assert (store.size_bytes, len(store.log), store._to_free) == (1 + RECORD_OVERHEAD_BYTES, 1, [])
+
+
+@pytest.mark.parametrize("keys", [b"aaaaa", b"abcde"], ids=["a long log", "many keys"])
+def test_a_store_is_taken_apart_until_nothing_is_left(keys):
+    store = filled(*(bytes([each]) for each in keys))
+    if len(store.index) > 1:
+        release(store)
+    assert [store.dismantle(2) for _ in range(3)] == [True, True, False]
