@@ -96,6 +96,7 @@ REFUSALS: dict[str, tuple[m.AuthCommand, type[AuthError]]] = {
     "an unknown user": (m.UserDelete("bob"), e.UserNotFound),
     "an unknown role": (m.UserGrantRole("alice", "none"), e.RoleNotFound),
     "a role not granted": (m.UserRevokeRole("alice", "none"), e.RoleNotGranted),
+    "a role without a name": (m.RoleAdd(""), e.RoleEmpty),
     "a role again": (m.RoleAdd("r"), e.RoleExists),
     "a permission not granted": (m.RoleRevokePermission("r", b"a", b"c"), e.PermissionNotGranted),
     "an empty range": (m.RoleGrantPermission("r", Permission("READ", b"b", b"a")), e.InvalidManagement),
@@ -140,6 +141,13 @@ def test_a_copy_is_the_same_and_separate() -> None:
     assert copy.dump() == auth.dump()
     auth.apply(m.UserDelete("alice"))
     copy.check_range("alice", b"a", b"", write=False)
+
+
+def test_a_user_that_is_gone_may_do_nothing() -> None:
+    auth = table(m.UserDelete("alice"))
+    assert (auth.has_user("alice"), auth.has_user("root")) == (False, True)
+    with pytest.raises(e.PermissionDenied):
+        auth.check_range("alice", b"a", b"", write=False)
 
 
 def test_nobody_is_no_user() -> None:

@@ -1,0 +1,56 @@
+"""What the service checks before it proposes a change of users, and what it tells whom."""
+
+import argparse
+import ssl
+
+import pytest
+
+from store.api import credentials
+from store.api.auth import MAX_PASSWORD_BYTES
+from store.auth import errors as e
+from store.component.process import FatalError
+from tests.store.api.test_service import Fixture
+from tests.store.auth.test_table import table
+
+
+@pytest.fixture
+def service(monkeypatch):
+    monkeypatch.setattr("store.auth.passwords.COST", 4)
+    return Fixture().service
+
+
+async def test_an_anonymous_caller_is_refused_only_while_authentication_is_on(service):
+    assert (await service.lease_grant(1, 10)).id == 1
+    service.machine.auth = table()
+    with pytest.raises(e.UserEmpty):
+        await service.lease_grant(2, 10)
+
+
+async def test_a_user_without_a_name_costs_no_entry_of_the_log(service):
+    with pytest.raises(e.UserEmpty):
+        await service.auth.add_user("", "secret", no_password=False)
+    assert service.engine.index == 0
+
+
+async def test_the_length_of_a_password_is_bounded(service):
+    await service.auth.add_user("ann", "x" * MAX_PASSWORD_BYTES, no_password=False)
+    with pytest.raises(e.AuthFailed):
+        await service.auth.add_user("bob", "x" * (MAX_PASSWORD_BYTES - 1) + "é", no_password=False)
+    assert service.machine.auth.user_names() == ["ann"]
+
+
+async def test_a_certificate_of_no_user_reads_roles_only_while_authentication_is_off(service):
+    stranger = service.on_behalf_of("stranger").auth
+    service.machine.auth = table(enabled=False)
+    assert len(await stranger.role_permissions("r")) == 3
+    service.machine.auth = table()
+    with pytest.raises(e.UserNotFound):
+        await stranger.role_permissions("r")
+
+
+def test_a_command_trusts_only_the_authority_that_it_is_given(tls):
+    with pytest.raises(FatalError, match="--cacert is required"):
+        credentials.context(argparse.Namespace(cacert=None, cert=None, key=None))
+    context = credentials.context(argparse.Namespace(cacert=tls.ca, cert=None, key=None))
+    assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
+    assert len(context.get_ca_certs()) == 1

@@ -1,0 +1,91 @@
+"""A leader revokes a lease when its time is up, and not before. Time is virtual."""
+
+import asyncio
+
+import pytest
+
+from store.api import commands as c
+from store.api.leases import RECONNECT_S, LeaseKeeper
+from store.api.machine import StoreMachine
+from store.lease.clock import CHECKPOINT_INTERVAL_S
+from store.raft.interface import OutcomeUnknown
+from tests.store.api.doubles import InstantEngine
+from tests.virtual_time import now
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+class Member:
+    def __init__(self):
+        self.keeper = LeaseKeeper(now)
+        self.machine = StoreMachine(self.keeper)
+        self.engine = InstantEngine(self.machine)
+
+    def lead(self, leading=True):
+        self.keeper.on_leadership(self.machine.leases, leading)
+
+    async def grant(self, *ttls_s):
+        """Grant leases whose IDs are their TTLs."""
+        for each in ttls_s:
+            await self.engine.propose(c.encode(c.LeaseGrant(each, each)))
+
+    async def leases_after(self, seconds):
+        await asyncio.sleep(seconds)
+        return self.machine.leases.ids()
+
+
+@pytest.fixture
+async def member(virtual_time):
+    made = Member()
+    task = asyncio.create_task(made.keeper.run(made.engine, lambda: made.machine.leases))
+    yield made
+    task.cancel()
+
+
+async def test_each_lease_ends_within_half_a_second_of_its_time(member):
+    member.lead()
+    await asyncio.sleep(3)
+    await member.grant(4, 5, 6, 7)
+    await asyncio.sleep(3)
+    for left in ([4, 5, 6, 7], [5, 6, 7], [6, 7], [7]):
+        assert await member.leases_after(0.99 if len(left) == 4 else 0.45) == left
+        assert await member.leases_after(0.55) == left[1:]
+
+
+async def test_a_member_that_no_longer_leads_proposes_nothing(member):
+    member.lead()
+    await member.grant(2, 1000)
+    member.lead(False)
+    assert await member.leases_after(CHECKPOINT_INTERVAL_S + 5) == [2, 1000]
+    assert (member.engine.index, member.keeper.due(member.machine.leases)) == (2, [])
+
+
+async def test_an_expiry_that_fails_is_proposed_again(member):
+    member.lead()
+    await member.grant(2)
+    member.engine.failure = OutcomeUnknown()
+    assert await member.leases_after(5) == [2]
+    member.engine.failure = None
+    assert await member.leases_after(2) == []
+
+
+@pytest.mark.parametrize(("leaderless_s", "added_s"), [(0, RECONNECT_S), (20, RECONNECT_S + 20)])
+async def test_a_new_leader_gives_back_the_time_in_which_nobody_could_renew(member, leaderless_s, added_s):
+    await member.grant(100)
+    await asyncio.sleep(50 - leaderless_s)
+    member.engine.has_leader = False
+    await asyncio.sleep(leaderless_s)
+    member.lead(False)
+    assert member.keeper.remaining_s(100) == 49
+    member.lead()
+    assert member.keeper.remaining_s(100) - 50 - added_s in (-1, 0, 1)
+
+
+async def test_only_long_leases_are_checkpointed_and_only_now_and_then(member):
+    member.lead()
+    assert (await member.leases_after(CHECKPOINT_INTERVAL_S + 3), member.engine.index) == ([], 0)
+    await member.grant(300, 1000)
+    await asyncio.sleep(CHECKPOINT_INTERVAL_S - 5)
+    assert member.engine.index == 2
+    assert await member.leases_after(10) == [1000]
+    assert (member.machine.leases.find(1000).remaining_s // 10, member.engine.index) == (70, 4)
