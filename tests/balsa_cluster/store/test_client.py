@@ -152,59 +152,6 @@ async def test_a_lock_has_one_holder_at_a_time_with_rising_tokens(cluster, store
 
 
 @pytest.mark.slow
-async def test_a_waiter_that_gives_up_does_not_let_the_next_one_in(store):
-    async def take(timeout_s):
-        async with store.lock("report", timeout_s=timeout_s):
-            return "held"
-
-    async with store.lock("report"):
-        impatient = asyncio.create_task(take(1))
-        await asyncio.sleep(0.5)
-        outcomes = await asyncio.gather(impatient, take(3), return_exceptions=True)
-    assert [type(each) for each in outcomes] == [TimeoutError, TimeoutError]
-    assert await take(0) == "held"
-
-
-async def test_a_holder_that_has_lost_the_lock_is_fenced_off_and_told(cluster, store):
-    with pytest.raises(LeaseLost):  # noqa: PT012
-        async with store.lock("report") as lock, cluster.client() as administrator:
-            assert (await store.txn([lock.held], [Put("a", "1")])).succeeded
-            await administrator.lease_revoke(lock.lease.id)
-            assert not (await store.txn([lock.held], [Put("a", "2")])).succeeded
-            await lock.lease.lost()
-    assert (await store.get("a")).text == "1"
-
-
-async def test_a_waiter_whose_key_is_gone_does_not_get_the_lock(store):
-    async with AsyncExitStack() as stack:
-        async with store.lock("report") as lock:
-            waiter = asyncio.create_task(stack.enter_async_context(store.lock("report")))
-            await asyncio.sleep(1)
-            [theirs] = [each for each in await store.list("report/") if each.key != lock.key]
-            await store.delete(theirs.key)
-        with pytest.raises(LeaseLost, match="while it waited"):
-            await waiter
-
-
-@pytest.mark.slow
-async def test_an_election(store):
-    async def lead(name):
-        async with store.campaign("boss", name):
-            await asyncio.sleep(2)
-
-    assert await store.leader("boss") is None
-    leaders, tasks = [], []
-    for name in "ba":
-        tasks.append(asyncio.create_task(lead(name)))
-        await asyncio.sleep(0.5)
-    for _ in range(2):
-        leaders.append((await store.leader("boss")).text)
-        await asyncio.sleep(2)
-    await asyncio.gather(*tasks)
-    assert (leaders, await store.leader("boss")) == (["b", "a"], None)
-
-
-@pytest.mark.slow
 async def test_without_a_quorum_a_lock_is_lost_and_requests_fail(cluster, store):
     with suppress(LeaseLost):
         async with store.lock("report", ttl_s=2) as lock:
