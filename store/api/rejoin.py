@@ -85,7 +85,7 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
         raise FatalError(
             (
                 "this member has no data, and the cluster cannot add it now "
-                f"({error or 'no answer in time'}). If most members are gone or have lost their data, "
+                f"({str(error) or 'no answer in time'}). If most members are gone or have lost their data, "
                 "the cluster cannot decide anything any more. Nothing was changed; "
                 "docs/guides/store-recovery.md describes what to do"
             ),
