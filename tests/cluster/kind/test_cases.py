@@ -11,7 +11,9 @@ import pytest
 
 from certs.kubeconfig import KubeConfig
 from cluster import cli
+from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.kind import clusters, contexts
 from cluster.state import intents, kubeconfigs, spec_file
 from tests.cluster.kind import cases
 from tests.cluster.kind.conftest import made
@@ -49,6 +51,27 @@ def test_a_cluster_that_is_not_known_to_be_its_own_is_neither_deleted_nor_replac
     )
     assert data.exists()
     assert kind(["get", "clusters"], {}) == (0, "", "No kind clusters found.\n")
+
+
+@pytest.mark.parametrize("sign", ["a joined machine", "it is starting"])
+def test_a_directory_that_is_in_use_without_a_specification_is_not_deleted(kind, monkeypatch, sign):
+    (home := Home.named("shop")).create()
+    home.lock.touch()
+    if sign == "a joined machine":
+        home.membership.touch()
+    else:
+        monkeypatch.setattr(Home, "is_running", lambda _: True)
+    with pytest.raises(ClusterError, match="was not made by `balsa kind`, so it was kept"):
+        clusters.to_delete("shop")
+
+
+def test_a_clusters_own_kubeconfig_is_a_target_for_itself_alone(kind):
+    own, other = Home.named("demo"), Home.named("shop")
+    assert contexts.target(own, str(own.kubeconfig), {}) == own.kubeconfig
+    Path("link").symlink_to(own.kubeconfig)
+    for explicit, variables in ((str(own.kubeconfig), {}), ("", {"KUBECONFIG": "link"})):
+        with pytest.raises(ClusterError, match="name another file with --kubeconfig"):
+            contexts.target(other, explicit, variables)
 
 
 def test_an_interrupted_deletion_is_finished(kind):

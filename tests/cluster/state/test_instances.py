@@ -11,5 +11,10 @@ def test_every_instance_runs_again(tmp_path):
         home, instances.load(home).with_instance("node-1", STOPPED).with_instance("node-2", DELETED)
     )
     assert instances.absent(home) == {"node-1", "node-2"}
+    instances.save(home, instances.load(home).with_instance("node-3", "of a later release"))
+    assert [each.partition(";")[0] for each in instances.remarks(home)] == [
+        "node-1 is off",
+        "node-2 was removed",
+    ]
     instances.restore(home)
     assert instances.absent(home) == set()

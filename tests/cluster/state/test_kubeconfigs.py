@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from argparse import Namespace
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -78,6 +79,7 @@ def test_a_damaged_file_is_put_aside(tmp_path: Path) -> None:
         ("c/kubeconfig:two", ("c/kubeconfig",), "two"),
         ("d/kubeconfig", ("d/kubeconfig",), "d/kubeconfig"),
         ("d/kubeconfig", ("d/kubeconfig", "d/pki/admin.kubeconfig"), "user/.kube/config"),
+        ("p/.balsa/other", (), "p/.balsa/other"),
         ("named/deleted/kubeconfig", (), "user/.kube/config"),
         ("deleted/.balsa/kubeconfig", (), "user/.kube/config"),
     ],
@@ -152,3 +154,69 @@ def test_a_merge_keeps_the_mode_as_kubectl_does_and_warns_of_other_readers(
     monkeypatch.setenv("KUBECONFIG", str(path))
     assert kubeconfig.run(Namespace(merge=True, user=None, role=None, namespace=None, valid_for=None)) == 0
     assert (path.stat().st_mode & 0o777, f"chmod 600 {path}" in capsys.readouterr().err) == (mode, is_warned)
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
+    """A named cluster that has only its administrator's kubeconfig, for a user without any."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("BALSA_CLUSTERS", str(tmp_path / "named"))
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+    (home := Home.named("shop")).pki.mkdir(parents=True)
+    ADMIN.write(home.admin)
+    return home
+
+
+ADMIN = KubeConfig("https://127.0.0.1:1", b"authority", token="admin")
+PLAIN, OF_KIND = ClusterSpec(), ClusterSpec(is_of_kind=True)
+
+
+@pytest.mark.parametrize(
+    ("spec", "name", "namespace"), [(PLAIN, "balsa-shop", "mine"), (OF_KIND, "kind-shop", "default")]
+)
+def test_a_merge_gives_the_credentials_that_were_asked_for(shop, spec, name, namespace) -> None:
+    (path := Path("config")).write_text(f"contexts: [{{name: {name}, context: {{namespace: mine}}}}]")
+    kubeconfigs.merge(shop, spec, path, replace(ADMIN, token="other"))
+    found = KubeConfig.load(path)
+    assert (contexts(path), found.token, found.namespace) == ({name}, "other", namespace)
+    assert not kubeconfigs.copy_of(path).exists(), "no comment was lost"
+
+
+def test_a_file_that_would_not_change_is_not_written(shop) -> None:
+    def inodes() -> list[int]:
+        kubeconfigs.merge(shop, PLAIN, path)
+        merged = path.stat().st_ino
+        kubeconfigs.refresh(shop, PLAIN)
+        return [merged, path.stat().st_ino, shop.kubeconfig.stat().st_ino]
+
+    path = Path(".kube/config")
+    before = inodes()
+    with path.open(), shop.kubeconfig.open():  # so that no new file gets their inodes
+        assert inodes() == before
+
+
+@pytest.mark.parametrize(("spec", "changed"), [(PLAIN, ["first"]), (OF_KIND, ["first", "second"])])
+def test_a_deleted_cluster_is_taken_out_of_the_files_that_it_may_have_been_put_into(
+    shop, spec, changed
+) -> None:
+    files = ["first", "second", "named/other/kubeconfig"]
+    for each in files:
+        kubeconfigs.merge(shop, spec, Path(each))
+    assert [each.name for each in kubeconfigs.forget(shop, spec, {"KUBECONFIG": ":".join(files)})] == changed
+
+
+def test_only_a_real_kind_has_contexts_of_the_same_name(shop) -> None:
+    for spec, is_removed in ((PLAIN, True), (OF_KIND, False)):
+        kubeconfigs.merge(shop, spec, Path("config"), replace(ADMIN, ca_data=b"another"))
+        assert bool(kubeconfigs.forget_in(shop, spec, [Path("config")])) == is_removed
+
+
+def test_what_has_no_context_of_the_cluster_or_is_closed_to_the_user_is_passed_over(
+    shop, monkeypatch
+) -> None:
+    Path("folder").mkdir()
+    Path("longer").write_text("current-context: balsa-shop-2")
+    kubeconfigs.merge(shop, PLAIN, Path("closed"))
+    monkeypatch.setattr(os, "access", lambda path, _: path.name != "closed")
+    assert kubeconfigs.forget_in(shop, PLAIN, map(Path, ("folder", "longer", "closed", "missing"))) == []

@@ -1,0 +1,97 @@
+"""Which certificates a start makes anew, and which it leaves."""
+
+from __future__ import annotations
+
+import datetime
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+from cryptography import x509
+
+from certs import ca
+from certs.ca import LEAF_LIFETIME, Validity
+from certs.errors import Unreadable
+from cluster.cluster_spec import ClusterSpec, Identity
+from cluster.components.component import Leaf
+from cluster.home import Home
+from cluster.state import kubeconfigs, pki
+from control_plane.api.machines import Server
+
+SPEC = ClusterSpec(ports={"apiserver": 1})
+LEAVES = [
+    Leaf("client", "ca", "client", (), kubeconfig=True),
+    Leaf("peer", "store-ca", "peer", sans=("peer",)),
+]
+NOW, SECOND = datetime.datetime.now(datetime.UTC), datetime.timedelta(seconds=1)
+
+
+@pytest.fixture
+def home(tmp_path, monkeypatch) -> Home:
+    monkeypatch.setattr(pki, "leaves", lambda _: LEAVES)
+    monkeypatch.setattr(kubeconfigs, "refresh", lambda *_: None)
+    pki.ensure(made := Home(tmp_path), SPEC)
+    return made
+
+
+def written_by_a_start(home: Home, spec: ClusterSpec = SPEC) -> list[str]:
+    before = {each: each.stat().st_ino for each in home.pki.iterdir()}
+    for each in before:  # so that no new file gets one of their inodes
+        (home.root / each.name).hardlink_to(each)
+    pki.ensure(home, spec)
+    return sorted(each.name for each in home.pki.iterdir() if before.get(each) != each.stat().st_ino)
+
+
+@pytest.mark.parametrize(
+    ("after", "is_due"),
+    [(-SECOND, True), (0 * SECOND, False), (LEAF_LIFETIME / 2 - SECOND, False), (LEAF_LIFETIME / 2, True)],
+    ids=["not valid yet", "new", "nearly half", "half of its life"],
+)
+def test_when_a_certificate_is_due(after, is_due):
+    assert pki.is_due(Validity(NOW, NOW + LEAF_LIFETIME), NOW + after) == is_due
+
+
+@pytest.mark.parametrize(
+    ("lost", "written"), [("", []), ("sa.pub", ["sa.pub"]), ("peer.key", ["peer.crt", "peer.key"])]
+)
+def test_a_start_writes_only_what_is_lost(home, lost, written):
+    if lost:
+        (home.pki / lost).unlink()
+    assert written_by_a_start(home) == written
+
+
+@pytest.mark.parametrize(("days", "authorities"), [(4, []), (-400, sorted(pki.AUTHORITIES))])
+def test_what_is_due_is_renewed_and_an_authority_keeps_its_key(home, monkeypatch, days, authorities):
+    monkeypatch.setattr(pki, "_now", lambda: NOW + datetime.timedelta(days))
+    leaves = {"client.crt", "client.key", "client.kubeconfig", "peer.crt", "peer.key"}
+    assert set(written_by_a_start(home)) == leaves | {f"{each}.crt" for each in authorities}
+
+
+def test_only_a_certificate_with_names_is_good_for_a_server(home):
+    def usages(name: str) -> list:
+        certificate = x509.load_pem_x509_certificate((home.pki / name).read_bytes())
+        return list(certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
+
+    assert [ca.SERVER in usages(each) for each in ("client.crt", "peer.crt")] == [False, True]
+
+
+@pytest.mark.parametrize("has_key", [True, False])
+def test_an_interrupted_renewal_leaves_a_certificate_only_with_its_key(home, monkeypatch, has_key):
+    if not has_key:
+        (home.pki / "client.key").unlink()
+    monkeypatch.setattr(pki, "_now", lambda: NOW + LEAF_LIFETIME)
+    monkeypatch.setattr(ca.KeyPair, "write", Mock(side_effect=OSError("full")))
+    with pytest.raises(OSError, match="full"):
+        pki.ensure(home, SPEC)
+    assert (home.pki / "client.crt").exists() == has_key
+
+
+@pytest.mark.parametrize("name", ["ca.crt", "store-ca.crt", "sa.key"])
+def test_one_of_several_machines_never_makes_a_new_key(home, name):
+    servers = (Server("m1", "192.0.2.1", 0, "a"), Server("m2", "192.0.2.2", 1, "b"))
+    pki.ensure(home, spec := replace(SPEC, machine=Identity("m1", 0, "a"), servers=servers))
+    (home.pki / name).unlink()
+    with pytest.raises(
+        Unreadable, match=f"/{name} is missing, and the other control-plane machines have a copy"
+    ):
+        pki.ensure(home, spec)

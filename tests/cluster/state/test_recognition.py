@@ -1,0 +1,89 @@
+"""By which files a directory counts as a cluster's, as free for one, or as somebody else's."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from cluster.errors import ClusterError, WrongDirectory
+from cluster.home import Home
+from cluster.state import layout
+from node import subordinate_ids
+from node.agent.errors import VolumeError
+from node.agent.volumes import cleanup
+from tests.tables import outcome
+
+SPEC = 'cluster.json={"format":1,"token":""}'
+
+
+def having(root: Path, entries: str) -> Home:
+    """Make a directory with entries that are written FILE, FILE=TEXT or FOLDER/."""
+    root.mkdir()
+    for name, _, text in (each.partition("=") for each in entries.split()):
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).mkdir() if name.endswith("/") else (root / name).write_text(text)
+    return Home(root)
+
+
+@pytest.mark.parametrize(
+    ("name", "entries", "refusal", "is_removable"),
+    [
+        ("c", f"{SPEC} README", "", True),
+        ("c", "lock pki/ca.crt README", "", True),
+        ("c", "unfinished-delete README", "(it contains README)", True),
+        ("c", "nodes/node-1/data", "the remains of a cluster", True),
+        (".balsa", "logs/supervisor.log", "", True),
+        ("c", "logs/supervisor.log", "", False),
+        (".balsa", "", "", False),
+        ("c", "set-aside/.gitignore .gitignore", "", False),
+        ("c", "pki/ca.crt README", "(it contains README)", False),
+        ("c", "store/store-1/data README", "(it contains README, store)", False),
+        ("c", "lock nodes/hollow-nodes/data", "(it contains nodes)", False),
+        (".balsa", "set-aside/mine", "(it contains set-aside)", False),
+        (".balsa", ".gitignore=mine", "(it contains .gitignore)", False),
+        (".balsa", "cluster.json={}", "(it contains cluster.json)", False),
+        (".balsa", "kubeconfig/", "(it contains kubeconfig)", False),
+        (".balsa", "logs", "(it contains logs)", False),
+        (".balsa", "logs/app.txt", "(it contains logs)", False),
+        ("c", "a b c", "(it contains a, b, c)", False),
+        ("c", "a b c d", "(it contains a, b, c and 1 more)", False),
+    ],
+)
+def test_whether_up_takes_a_directory_and_whether_down_deletes_it(
+    tmp_path, name, entries, refusal, is_removable
+):
+    home = having(tmp_path / name, entries)
+    found = outcome(WrongDirectory, layout.check_usable, home) or ""
+    assert (refusal in found, bool(found), layout.is_removable(home)) == (True, bool(refusal), is_removable)
+
+
+def test_a_path_that_is_no_text_is_refused(tmp_path):
+    with pytest.raises(WrongDirectory, match="is not UTF-8"):
+        layout.check_usable(Home(tmp_path / os.fsdecode(b"\xff")))
+
+
+def test_another_programs_draft_and_a_link_to_another_disk_stay(tmp_path):
+    home = having(tmp_path / "c", f"{SPEC} .kubeconfig.7 .notes.7 lost+found/")
+    home.stores.symlink_to(having(tmp_path / "disk", "store-1/data").root)
+    assert (layout.remove(home), list(home.stores.iterdir())) == ([".notes.7", "store"], [])
+
+
+@pytest.mark.parametrize(
+    ("uid", "inside", "missing", "error"),
+    [(1000, "", "", None), (1000, "refused", "", "closed"), (0, "", "newuidmap is missing", "closed")],
+    ids=["as the pods' users", "not even as those", "root has no others"],
+)
+def test_what_an_ordinary_user_cannot_remove_is_tried_again(
+    tmp_path, monkeypatch, uid, inside, missing, error
+):
+    def refuse(_: Path) -> None:
+        raise VolumeError("closed")
+
+    home = having(tmp_path / "c", f"{SPEC} nodes/node-1/")
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    monkeypatch.setattr(cleanup, "remove", refuse)
+    monkeypatch.setattr(subordinate_ids, "run_inside", lambda _: inside or (home.nodes / "node-1").rmdir())
+    monkeypatch.setattr(subordinate_ids, "find", lambda: subordinate_ids.Ranges(missing=missing))
+    assert outcome(ClusterError, layout.remove, home) == (error or [])

@@ -1,0 +1,55 @@
+"""What a control-plane machine takes from the others, and how the store's record of it changes."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import msgspec
+import pytest
+
+from cluster.client.store_access import StoreAccess
+from cluster.cluster_spec import Identity
+from cluster.errors import StateDamaged
+from cluster.home import Home
+from cluster.state import shared_settings, spec_file, store_record, trial
+from cluster.state.roster import Roster
+from cluster.state.store_record import Record
+from tests.store.in_memory import MemoryStore
+
+
+def test_only_files_that_a_component_reads_travel(tmp_path):
+    (log := tmp_path / "log").write_text("private")
+    flags = [f"--audit-log-path={log}", f"--token-auth-file={tmp_path}/missing"]
+    shared = shared_settings.of(replace(spec_file.create(), flags={"apiserver": flags}))
+    assert (shared.files, shared.flags["apiserver"]) == ({}, flags)
+
+
+def test_a_machine_keeps_what_the_others_do_not_share_or_do_not_know(tmp_path):
+    spec = replace(spec_file.create(), flags={"node": ["--pull=off", "--max-pods=5"]})
+    shared = msgspec.structs.replace(shared_settings.of(spec), fields={"listen": "192.0.2.9:1", "later": 1})
+    assert shared_settings.adopted(Home(tmp_path), spec, shared) == spec
+
+
+@pytest.mark.parametrize(
+    ("number", "taken"), [(0, ""), (1, "10.0.0.0/24")], ids=["the first", "a joined one"]
+)
+def test_only_a_joined_machine_takes_the_range_of_load_balancers(tmp_path, number, taken):
+    spec = replace(spec_file.create(), machine=Identity("m", number, "u"))
+    shared = msgspec.structs.replace(shared_settings.of(spec), load_balancer_range="10.0.0.0/24")
+    assert shared_settings.adopted(Home(tmp_path), spec, shared).load_balancer_range == taken
+
+
+def test_a_machine_that_has_lost_its_specification_tries_no_settings(tmp_path):
+    with pytest.raises(StateDamaged, match=r"cluster\.json is missing"):
+        trial.adopt(Home(tmp_path), shared_settings.of(spec_file.create()))
+
+
+async def test_a_record_that_stays_the_same_is_not_written(monkeypatch):
+    memory, record = MemoryStore(monkeypatch), Record(Roster(servers=()), b"")
+    async with StoreAccess("http://127.0.0.1:1").client() as store:
+        await store_record.change(store, lambda _: record)
+        revision = memory.store.revision
+        assert (await store_record.change_roster(store, lambda same: same), memory.store.revision) == (
+            record,
+            revision,
+        )
