@@ -28,7 +28,8 @@ from control_plane.apiserver.kubelet import KubeletClient
 from control_plane.apiserver.node_usage import NodeUsages
 from node.machine.nodes import Settings
 from node.network import addresses
-from tests.control_plane.apiserver.admission.helpers import CREATE, UPDATE, dependencies, request
+from tests import builders
+from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
 
 LOCAL = LocalNodes(re.compile(machines.FIRST_MACHINE_NAMES))
@@ -36,18 +37,18 @@ CIDR, OWN_IP, WEEK_S = "10.244.0.0/16", "172.30.0.110", 7 * 24 * 3600
 HOLDER = UserInfo("system:bootstrap:abcdef", groups=("system:bootstrappers", machines.BOOTSTRAPPERS))
 
 
-def joined(name, pods, address):
+def joined(name, pods, address, ready="True"):
     annotations = {machines.ADDRESS: address, machines.SETTINGS: Settings(CIDR, 1450, False, ()).text()}
     metadata = {"labels": {machines.JOINED: "true"}, "annotations": annotations}
-    status = {"conditions": [{"type": "Ready", "status": "True"}]}
-    return obj(name, metadata=metadata, spec={"podCIDR": pods}, status=status)
+    return builders.node(name, uid=f"uid-of-{name}", metadata=metadata, podCIDR=pods, ready=ready)
 
 
 NODES = {
     "m2": joined("m2", "10.244.100.0/24", "192.0.2.12"),
     "m3": joined("m3", "10.244.99.0/24", "192.0.2.13"),
-    "kubelet": obj("kubelet", metadata={"labels": {}, "annotations": {}}, spec={}, status={}),
-    "node-1": obj("node-1", spec={}, status={}),
+    "away": joined("away", "10.244.98.0/24", "192.0.2.14", ready="Unknown"),
+    "kubelet": builders.node("kubelet", labels={}, annotations={}, status={}),
+    "node-1": builders.node("node-1", status={}),
 }
 
 
@@ -68,8 +69,8 @@ def at(address, kind="InternalIP"):
     return ("status", "addresses"), [{"type": kind, "address": address}]
 
 
-async def refusal(admission, local=LOCAL):
-    plugin = NodeRestriction(dependencies(FakeReader(nodes=NODES.values()), local_nodes=local))
+async def refusal(admission, local=LOCAL, nodes=()):
+    plugin = NodeRestriction(dependencies(FakeReader(nodes=nodes or NODES.values()), local_nodes=local))
     try:
         await plugin.mutate(admission)
     except StatusError as error:
@@ -93,7 +94,7 @@ def test_the_api_derives_the_address_that_the_network_gives_a_node():
     ],
 )
 async def test_a_pod_gets_only_addresses_of_its_node(name, address, is_allowed):
-    old = obj("p", "ns", spec={"nodeName": name})
+    old = builders.pod(namespace="ns", nodeName=name)
     for field in ("podIP", "hostIP", "podIPs", "hostIPs"):
         status = {field: [{"ip": address}] if field.endswith("s") else address}
         message = await refusal(
@@ -127,12 +128,58 @@ async def test_a_pod_gets_only_addresses_of_its_node(name, address, is_allowed):
         ),
         ("kubelet", ("spec", "podCIDR"), "10.244.1.0/25", "its range of pods"),
         ("m2", ("spec", "providerID"), "balsa://node-1", "the providerID"),
+        ("kubelet", ("spec", "providerID"), "kind://docker/a", ""),
+        ("kubelet", ("metadata", "labels", "kubernetes.io/hostname"), "laptop", ""),
+        ("kubelet", *at("127.0.0.1", "Hostname"), ""),
+        ("m2", ("metadata", "annotations", machines.ADDRESS), "192.0.2.14", ""),
     ],
 )
 async def test_a_node_says_only_what_is_its_own(name, path, value, what):
     new = changed(name, path, value)
     message = await refusal(request("nodes", new, UPDATE, old=NODES[name], user=user(name)))
     assert f"is not allowed to set {what}" in message if what else message == ""
+
+
+@pytest.mark.parametrize(
+    ("path", "value"), [(("spec", "providerID"), "balsa://m2"), at("127.0.0.1", "ExternalIP")]
+)
+async def test_what_others_have_set_does_not_stop_a_nodes_writes(path, value):
+    node = changed("m2", path, value)
+    assert await refusal(request("nodes", node, UPDATE, old=node, user=user("m2"))) == ""
+
+
+async def test_a_pod_keeps_the_address_that_it_has():
+    pod = builders.pod(nodeName="m2", status={"podIP": "10.244.1.7"})
+    assert await refusal(request("pods/status", pod, UPDATE, old=pod, user=user("m2"))) == ""
+
+
+async def test_without_local_nodes_a_kubelets_pod_may_have_any_address():
+    old = builders.pod(nodeName="kubelet")
+    admission = request(
+        "pods/status", old | {"status": {"podIP": "127.0.0.1"}}, UPDATE, old=old, user=user("kubelet")
+    )
+    assert await refusal(admission, LocalNodes()) == ""
+
+
+async def test_a_local_nodes_pods_have_local_addresses_whatever_its_labels_say():
+    old = builders.pod(nodeName="m2")
+    admission = request(
+        "pods/status", old | {"status": {"podIP": "127.0.0.1"}}, UPDATE, old=old, user=user("m2")
+    )
+    assert await refusal(admission, LocalNodes(re.compile("m2"))) == ""
+
+
+async def test_a_machine_may_leave():
+    assert await refusal(request("nodes", None, DELETE, old=NODES["m2"], user=user("m2"))) == ""
+
+
+async def test_a_machine_may_drop_its_address_though_another_has_none():
+    nodes = [joined(name, "10.244.100.0/24", "192.0.2.12") for name in ("m2", "m3")]
+    for each in nodes:
+        del each["metadata"]["annotations"][machines.ADDRESS]
+    assert (
+        await refusal(request("nodes", nodes[0], UPDATE, old=NODES["m2"], user=user("m2")), nodes=nodes) == ""
+    )
 
 
 async def test_a_kubelet_cannot_register_as_a_joined_machine():
@@ -176,6 +223,22 @@ async def test_a_kubelets_certificate_lasts_a_week_at_most(requester, spec, gran
     admission = signing_request(requester, "kubelet", **spec)
     assert await refusal(admission) == ""
     assert admission.object["spec"]["expirationSeconds"] == granted_s
+
+
+@pytest.mark.parametrize(
+    ("requester", "signer", "operation"),
+    [
+        (UserInfo("admin"), "kubernetes.io/kubelet-serving", CREATE),
+        (HOLDER, "example.com/other", CREATE),
+        (HOLDER, "kubernetes.io/kubelet-serving", UPDATE),
+    ],
+    ids=["of an administrator", "for another signer", "one that exists"],
+)
+async def test_other_signing_requests_are_left_alone(requester, signer, operation):
+    admission = signing_request(requester, "node-1", signerName=signer)
+    admission.operation = operation
+    assert await refusal(admission) == ""
+    assert "expirationSeconds" not in admission.object["spec"]
 
 
 async def test_an_api_server_without_local_nodes_has_the_rules_of_kubernetes():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from control_plane.api.errors import StatusError
+from control_plane.apiserver.admission import measuring
 from control_plane.apiserver.admission.chain import AdmissionChain, UnknownPlugin, build_admission
 from control_plane.apiserver.admission.interface import AdmissionRequest, Kind, Operation
 from control_plane.apiserver.admission.plugin import Plugin
@@ -148,3 +149,37 @@ async def test_nobody_writes_rights_that_they_lack(resource, made, operation, is
     plugin = RBACEscalation(dependencies(reader, escalation=EscalationCheck(rbac, rbac, reader)))
     asked = request(resource, obj("r", "ns", **made), operation, old=obj("r", "ns"))
     assert ("not currently held" in str(await awaited(StatusError, plugin.validate(asked)))) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("resource", "has_rbac"),
+    [(f"roles.{GROUP}", False), (f"roles.{GROUP}/status", True), (f"others.{GROUP}", True)],
+)
+async def test_only_roles_and_bindings_under_rbac_can_escalate(resource: str, has_rbac: bool) -> None:
+    reader = FakeReader()
+    check = EscalationCheck(rbac := RBACAuthorizer(reader), rbac, reader) if has_rbac else None
+    made = obj("r", "ns", roleRef={"kind": "Role", "name": "gone"}, **ALL)
+    assert (
+        await RBACEscalation(dependencies(reader, escalation=check)).validate(request(resource, made)) is None
+    )
+
+
+async def test_a_plugin_has_series_only_for_the_steps_that_it_takes(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Changes(Plugin):
+        name = "Changes"
+
+        async def mutate(self, request) -> None: ...
+
+    class Checks(Plugin):
+        name = "Checks"
+
+        async def validate(self, request) -> None: ...
+
+    monkeypatch.setattr(measuring.PLUGINS, "values", {})
+    chain, asked = AdmissionChain([Changes(), Checks()]), request("pods", obj("p"))
+    await chain.mutate(asked)
+    await chain.validate(asked)
+    assert {labels[:2] for labels in measuring.PLUGINS.values} == {
+        ("Changes", "admit"),
+        ("Checks", "validate"),
+    }

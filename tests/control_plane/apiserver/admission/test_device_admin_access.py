@@ -8,6 +8,7 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.interface import Operation
 from control_plane.apiserver.admission.plugins.device_admin_access import LABEL, REQUIRED, DeviceAdminAccess
+from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader
 
@@ -18,9 +19,15 @@ GRANTED = {"request": "r", "adminAccess": True}
 
 
 def claim(*requests: Object, results: list[Object] | None = None) -> Object:
-    spec = {"devices": {"requests": list(requests)}}
     status = {} if results is None else {"allocation": {"devices": {"results": results}}}
-    return {"metadata": {"name": "c", "namespace": "ns"}, "spec": spec, "status": status}
+    return builders.build(
+        "resource.k8s.io/v1",
+        "ResourceClaim",
+        "c",
+        namespace="ns",
+        devices={"requests": list(requests)},
+        status=status,
+    )
 
 
 def template(*requests: Object) -> Object:
@@ -35,7 +42,7 @@ async def refusal_of(
     label: str | None, resource: str, new: Object | None, operation: Operation, old: Object | None = None
 ) -> str:
     labels = {} if label is None else {LABEL: label}
-    reader = FakeReader(namespaces=[{"metadata": {"name": "ns", "labels": labels}}])
+    reader = FakeReader(namespaces=[builders.namespace("ns", labels=labels)])
     asked = request(resource.replace("/status", ""), new, operation, old=old)
     asked.subresource, asked.kind = ("status" if "/status" in resource else ""), "ResourceClaim"
     try:
@@ -75,3 +82,7 @@ async def test_who_may_have_it(
     for label in (None, "false"):
         assert await refusal_of(label, resource, new, operation, old) == refusal
     assert await refusal_of("true", resource, new, operation, old) == ""
+
+
+async def test_other_kinds_of_the_group_ask_for_no_access() -> None:
+    assert await refusal_of(None, "deviceclasses.resource.k8s.io", claim(ADMIN), CREATE) == ""

@@ -10,15 +10,17 @@ from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins.node_restriction import NodeRestriction, forbidden_labels
 from control_plane.apiserver.authn.user import UserInfo
+from tests import builders
 from tests.control_plane.apiserver.admission.helpers import CREATE, DELETE, UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
+from tests.tables import awaited
 
 NODE = UserInfo("system:node:n1", groups=("system:nodes",))
 OWNER = {"apiVersion": "v1", "kind": "Node", "name": "n1", "uid": "uid-of-n1", "controller": True}
 
 
 def pod(name: str = "mine", node: str = "n1", **spec: Any) -> Object:
-    return obj(name, "ns", spec={"nodeName": node, **spec})
+    return builders.pod(name, namespace="ns", uid=f"uid-of-{name}", nodeName=node, **spec)
 
 
 def mirror(*owners: Object, node: str = "n1", **spec: Any) -> Object:
@@ -29,7 +31,7 @@ def mirror(*owners: Object, node: str = "n1", **spec: Any) -> Object:
 
 
 def node(name: str = "n1", labels: Object | None = None, **spec: Any) -> Object:
-    return obj(name, metadata={"labels": labels or {}}, spec=spec)
+    return builders.node(name, labels=labels, **spec)
 
 
 def token(**reference: str) -> Object:
@@ -151,6 +153,41 @@ ZONE = {"topology.kubernetes.io/zone": "a"}
             "not bound to a pod",
             id="unbound token",
         ),
+        pytest.param(
+            asked("serviceaccounts/token", token(kind="Secret", name="mine", uid="uid-of-mine")),
+            "not bound to a pod",
+            id="token of a secret",
+        ),
+        pytest.param(
+            asked("serviceaccounts/token", token(uid="u")), "not bound to a pod", id="token without name"
+        ),
+        pytest.param(
+            asked("serviceaccounts/token", token(name="none", uid="u")), "not found", id="token of nothing"
+        ),
+        pytest.param(
+            asked("pods", mirror(OWNER, resourceClaims=[{"name": "c"}])),
+            "reference resourceclaims",
+            id="device",
+        ),
+        pytest.param(
+            asked("nodes", node(configSource={"configMap": {}})), "configSource", id="register a source"
+        ),
+        pytest.param(
+            asked("nodes", node(), UPDATE, old=node(configSource={"configMap": {}})),
+            None,
+            id="drop its source",
+        ),
+        pytest.param(
+            asked("nodes", None, DELETE, old=node(taints=[{"key": "a"}]), name="n1"), None, id="delete itself"
+        ),
+        pytest.param(
+            asked("csinodes.storage.k8s.io", None, DELETE, name="n1"), None, id="delete its csi node"
+        ),
+        pytest.param(
+            request("configmaps", obj("c"), user=UserInfo("system:node:", groups=("system:nodes",))),
+            "could not determine node",
+            id="no name",
+        ),
         pytest.param(asked("configmaps", obj("c")), None, id="anything else"),
         pytest.param(request("pods", pod(), user=UserInfo("ann")), None, id="anyone else"),
     ],
@@ -214,6 +251,7 @@ async def test_a_claims_status() -> None:
     [
         ("app", True),
         ("example.com/x", True),
+        ("kubernetes.io", True),
         ("kubernetes.io/hostname", True),
         ("kubernetes.io/other", False),
         ("x.kubernetes.io/y", False),
@@ -226,3 +264,80 @@ async def test_a_claims_status() -> None:
 def test_labels(label: str, allowed: bool) -> None:
     assert (forbidden_labels({label: "1"}, {}) == []) is allowed
     assert forbidden_labels({label: "1"}, {label: "1"}) == []
+
+
+async def test_a_node_that_is_not_registered_has_no_mirror_pods() -> None:
+    with pytest.raises(StatusError, match='nodes "n1" not found'):
+        await NodeRestriction(dependencies()).mutate(asked("pods", mirror({**OWNER, "uid": ""})))
+
+
+@pytest.mark.parametrize(("audience", "is_allowed"), [("vault", True), ("", False)])
+async def test_a_token_has_only_an_audience_that_the_pod_projects(audience: str, is_allowed: bool) -> None:
+    sources = [{"configMap": {"name": "m"}}, {"serviceAccountToken": {"audience": "vault"}}]
+    reader = FakeReader(pods=[pod(volumes=[{"name": "v", "projected": {"sources": sources}}])])
+    made = token(name="mine", uid="uid-of-mine")
+    made["spec"]["audiences"] = [audience]
+    admitted = NodeRestriction(dependencies(reader)).mutate(asked("serviceaccounts/token", made))
+    assert (await awaited(StatusError, admitted) is None) is is_allowed
+
+
+@pytest.mark.parametrize(
+    ("metadata", "is_allowed"),
+    [
+        ({"resourceVersion": "2", "managedFields": []}, True),
+        ({"finalizers": []}, False),
+        ({"labels": ZONE}, False),
+    ],
+)
+async def test_a_claims_status_changes_no_metadata_but_the_servers_own(
+    metadata: Object, is_allowed: bool
+) -> None:
+    kept = {"finalizers": ["kubernetes.io/pvc-protection"]}
+    old, new = builders.claim(metadata=kept), builders.claim(metadata=kept | metadata)
+    admitted = plugin().mutate(asked("persistentvolumeclaims/status", new, UPDATE, old=old))
+    assert (await awaited(StatusError, admitted) is None) is is_allowed
+
+
+@pytest.mark.parametrize(
+    ("subresource", "operation", "annotations", "account_uid", "refusal"),
+    [
+        pytest.param("", CREATE, {}, "uid-of-robot", None, id="its pod"),
+        pytest.param("", UPDATE, {}, "uid-of-robot", "can only create", id="an update"),
+        pytest.param("/status", CREATE, {}, "uid-of-robot", "can only create", id="a subresource"),
+        pytest.param(
+            "", CREATE, mirror()["metadata"]["annotations"], "uid-of-robot", "no pod of", id="a mirror"
+        ),
+        pytest.param("", CREATE, {}, "", "spec.serviceAccountUID", id="an account that is gone"),
+    ],
+)
+async def test_a_request_for_a_pods_certificate(
+    subresource, operation, annotations, account_uid, refusal
+) -> None:
+    volumes = [{"name": "v", "projected": {"sources": [{"podCertificate": {"signerName": "a.b/c"}}]}}]
+    reader = FakeReader(
+        pods=[pod(volumes=volumes, serviceAccountName="robot", annotations=annotations)],
+        nodes=[obj("n1")],
+        serviceaccounts=[obj("robot", "ns")] if account_uid else [],
+    )
+    spec = {"signerName": "a.b/c", "serviceAccountName": "robot", "serviceAccountUID": account_uid}
+    spec |= {"podName": "mine", "podUID": "uid-of-mine", "nodeName": "n1", "nodeUID": "uid-of-n1"}
+    admission = asked(
+        f"podcertificaterequests.certificates.k8s.io{subresource}", obj("r", spec=spec), operation
+    )
+    found = await awaited(StatusError, NodeRestriction(dependencies(reader)).mutate(admission))
+    assert refusal in found if refusal else found is None
+
+
+@pytest.mark.parametrize(
+    ("resource", "is_read"),
+    [
+        ("certificatesigningrequests.certificates.k8s.io", True),
+        ("certificatesigningrequests.example.com", False),
+        ("clustertrustbundles.certificates.k8s.io", False),
+    ],
+)
+async def test_only_a_signing_request_is_read_as_one(resource: str, is_read: bool) -> None:
+    made = obj("r", spec={"signerName": "kubernetes.io/kubelet-serving", "request": ""})
+    assert (
+        "unable to parse csr" in str(await awaited(StatusError, plugin().mutate(asked(resource, made))))
+    ) is is_read

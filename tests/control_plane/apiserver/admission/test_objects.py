@@ -33,6 +33,8 @@ from control_plane.apiserver.admission.plugins.storage_object_in_use_protection 
     StorageObjectInUseProtection,
 )
 from control_plane.apiserver.admission.plugins.taint_nodes_by_condition import TaintNodesByCondition
+from control_plane.apiserver.authz.static import AlwaysAllow
+from tests import builders
 from tests.control_plane.apiserver.admission.helpers import (
     CREATE,
     DELETE,
@@ -41,13 +43,15 @@ from tests.control_plane.apiserver.admission.helpers import (
     dependencies,
     request,
 )
-from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
+from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
+from tests.tables import awaited
 
 
 class TestNamespaceLifecycle:
     def plugin(self) -> NamespaceLifecycle:
         going = obj("going", status={"phase": "Terminating"})
-        reader = FakeReader(namespaces=[obj("ns", status={"phase": "Active"}), going])
+        deleted = builders.namespace("deleted", metadata={"deletionTimestamp": "2020-01-01T00:00:00Z"})
+        reader = FakeReader(namespaces=[obj("ns", status={"phase": "Active"}), going, deleted])
         reader.live[("", "namespaces")] = [obj("new")]
         return NamespaceLifecycle(dependencies(reader))
 
@@ -81,6 +85,9 @@ class TestNamespaceLifecycle:
                 id="immortal",
             ),
             pytest.param(request("namespaces", None, DELETE, namespace="ns", name="ns"), None, id="mortal"),
+            pytest.param(request("namespaces", obj("default"), UPDATE), None, id="change an immortal one"),
+            pytest.param(request("serviceaccounts", None, DELETE, name="default"), None, id="a namesake"),
+            pytest.param(request("namespaces", obj("none"), namespace="none"), None, id="a new namespace"),
         ],
     )
     async def test_mutate(self, asked: Any, refusal: str | None) -> None:
@@ -90,6 +97,16 @@ class TestNamespaceLifecycle:
         with pytest.raises(StatusError) as caught:
             await self.plugin().mutate(asked)
         assert caught.value.message == refusal
+
+    async def test_a_deleted_namespace_refuses_before_its_phase_says_so_and_gives_the_cause(self) -> None:
+        with pytest.raises(StatusError) as caught:
+            await self.plugin().mutate(request("pods", obj("p"), namespace="deleted"))
+        details = caught.value.details
+        assert (details["name"], details["causes"][0]["reason"]) == ("p", "NamespaceTerminating")
+
+    async def test_a_cached_namespace_needs_no_store(self) -> None:
+        plugin = NamespaceLifecycle(dependencies(WithoutStore(namespaces=[builders.namespace("ns")])))
+        assert await plugin.mutate(request("pods", obj("p"))) is None
 
     async def test_the_cause_is_told(self) -> None:
         with pytest.raises(StatusError) as caught:
@@ -336,6 +353,33 @@ class TestOwners:
             with pytest.raises(StatusError, match=message):
                 await plugin.validate(asked)
 
+    @pytest.mark.parametrize("blocked_before", [True, False])
+    async def test_only_an_owner_that_is_newly_blocked_needs_more(self, blocked_before: bool) -> None:
+        owner = {**self.OWNER, "blockOwnerDeletion": True}
+        old = builders.pod(metadata={"ownerReferences": [{**owner, "blockOwnerDeletion": blocked_before}]})
+        new = builders.pod(metadata={"ownerReferences": [owner, {**self.OWNER, "uid": "another"}]})
+        plugin = OwnerReferencesPermissionEnforcement(
+            dependencies(authorizer=FakeAuthorizer("delete pods p"))
+        )
+        refusal = await awaited(StatusError, plugin.validate(request("pods", new, UPDATE, old=old)))
+        assert refusal is None if blocked_before else "cannot set blockOwnerDeletion" in refusal
+
+    async def test_nobody_blocks_an_owner_of_an_unknown_kind(self) -> None:
+        made = builders.pod(metadata={"ownerReferences": [{**self.OWNER, "blockOwnerDeletion": True}]})
+        plugin = OwnerReferencesPermissionEnforcement(
+            dependencies(authorizer=AlwaysAllow(), resource_of_kind=lambda *_: None)
+        )
+        with pytest.raises(StatusError, match="cannot set blockOwnerDeletion"):
+            await plugin.validate(request("pods", made))
+
+    @pytest.mark.parametrize("operation", [DELETE, Operation.CONNECT])
+    async def test_only_writes_set_owners(self, operation: Operation) -> None:
+        old = builders.pod(metadata={"ownerReferences": [self.OWNER]})
+        plugin = OwnerReferencesPermissionEnforcement(dependencies())
+        assert (
+            await plugin.validate(request("pods", {"kind": "Options"}, operation, old=old, name="p")) is None
+        )
+
     async def test_unchanged_owners_need_nothing(self) -> None:
         made = obj("p", metadata={"ownerReferences": [self.OWNER]})
         plugin = OwnerReferencesPermissionEnforcement(dependencies())
@@ -353,3 +397,18 @@ async def test_event_rate_limit() -> None:
     await plugin.validate(request("events", obj("e"), CREATE, namespace="other"))
     now_s[0] = 1.0
     await plugin.validate(request("events", obj("e")))
+
+
+async def test_only_storage_is_protected_by_a_finalizer() -> None:
+    asked = request("pods", builders.pod())
+    await StorageObjectInUseProtection(dependencies()).mutate(asked)
+    assert asked.object == builders.pod()
+
+
+@pytest.mark.parametrize(("status", "is_refused"), [({"a": "b"}, False), ({"a": "c"}, True)])
+async def test_only_a_changed_status_of_a_pods_request_needs_a_signer(status: dict, is_refused: bool) -> None:
+    old = obj("r", spec={"signerName": "a.b/c"}, status={"a": "b"})
+    asked = request(
+        "podcertificaterequests.certificates.k8s.io/status", old | {"status": status}, UPDATE, old=old
+    )
+    assert bool(await awaited(StatusError, CertificateSigning(dependencies()).validate(asked))) is is_refused

@@ -12,8 +12,9 @@ from control_plane.apiserver.admission.plugins import pod_security
 from control_plane.apiserver.admission.plugins.pod_security import PodSecurity, Policy, policies_of
 from control_plane.apiserver.admission.pod_security_standards.levels import applicable, describe, evaluate
 from tests import builders
-from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
-from tests.control_plane.apiserver.authn.fakes import FakeReader, obj
+from tests.control_plane.apiserver.admission.helpers import CREATE, UPDATE, dependencies, request
+from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
+from tests.tables import awaited
 
 SAFE: Any = {
     "allowPrivilegeEscalation": False,
@@ -158,7 +159,7 @@ def test_older_versions_ask_for_less() -> None:
 
 def namespace(**labels: str) -> Object:
     named = {f"pod-security.kubernetes.io/{key.replace('_', '-')}": value for key, value in labels.items()}
-    return obj("ns", metadata={"labels": named})
+    return builders.namespace("ns", labels=named)
 
 
 class TestPlugin:
@@ -273,3 +274,83 @@ async def test_a_namespace_that_is_too_new_for_the_cache_is_enforced_too() -> No
     (reader := FakeReader()).live["", "namespaces"] = [namespace(enforce="baseline")]
     with pytest.raises(StatusError, match="violates PodSecurity"):
         await PodSecurity(dependencies(reader)).validate(request("pods", builders.pod(hostNetwork=True)))
+
+
+async def test_a_cached_namespace_needs_no_store() -> None:
+    plugin = PodSecurity(dependencies(WithoutStore(namespaces=[namespace(enforce="baseline")])))
+    assert await plugin.validate(request("pods", builders.pod())) is None
+
+
+PREFIX = "pod-security.kubernetes.io/"
+
+
+@pytest.mark.parametrize(
+    ("labels", "warn"),
+    [
+        ({"enforce": "baseline", "warn": "restricted"}, "restricted:latest"),
+        ({"enforce": "baseline", "enforce_version": "v1.24", "warn_version": "v1.30"}, "baseline:v1.30"),
+        ({"enforce": "basline"}, "privileged:latest"),
+    ],
+)
+def test_warnings_follow_a_valid_enforced_level_unless_they_have_their_own(labels: dict, warn: str) -> None:
+    assert str(policies_of(namespace(**labels)["metadata"]["labels"])[0]["warn"]) == warn
+
+
+def test_a_version_is_latest_or_a_minor_of_five_digits_at_most() -> None:
+    texts = ["latest", "v1.0", "v1.99999", "v1.100000", "v2.30", "v1.x", "v1.", "v1.\u0663"]
+    assert list(filter(pod_security.is_version, texts)) == texts[:3]
+
+
+def test_a_pinned_version_keeps_its_rules() -> None:
+    as_root = ({}, one({**SAFE, "runAsUser": 0}))
+    assert [bool(Policy("restricted", each).findings(as_root)) for each in ("v1.22", "latest")] == [
+        False,
+        True,
+    ]
+
+
+@pytest.mark.parametrize(
+    ("asked", "is_refused"),
+    [
+        pytest.param(request("pods", builders.pod(containers=[], hostPID=True)), True, id="no containers"),
+        pytest.param(
+            request("pods/ephemeralcontainers", builders.pod(hostPID=True), UPDATE), True, id="debugging"
+        ),
+        pytest.param(request("pods/status", builders.pod(hostPID=True), UPDATE), False, id="status"),
+        pytest.param(request("pods", builders.pod(hostPID=True), namespace="gone"), False, id="no namespace"),
+        pytest.param(request("replicationcontrollers", obj("r", spec={})), False, id="no template"),
+        pytest.param(
+            request("widgets.example.com", obj("w", spec={"template": builders.template(hostPID=True)})),
+            False,
+            id="another kind",
+        ),
+    ],
+)
+async def test_what_is_held_to_the_level(asked: Any, is_refused: bool) -> None:
+    plugin = PodSecurity(dependencies(FakeReader(namespaces=[namespace(enforce="baseline")])))
+    assert (await awaited(StatusError, plugin.validate(asked)) is not None) is is_refused
+    assert (asked.warnings, PREFIX + "error" in asked.annotations) == ([], False)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_warned"),
+    [
+        ({"enforce": "baseline"}, {"enforce": "restricted"}, True),
+        ({"enforce": "baseline"}, {"enforce": "baseline", "enforce_version": "v1.30"}, True),
+        ({"enforce": "baseline"}, {"enforce": "baseline"}, False),
+        ({"enforce": "restricted"}, {"enforce": "baseline"}, False),
+        ({"enforce": "basline"}, {"enforce": "baseline"}, False),
+        ({}, {"enforce_version": "v1.30"}, False),
+        (None, {"enforce": "baseline"}, False),
+    ],
+    ids=["higher", "another version", "the same", "lower", "corrected", "privileged", "created"],
+)
+async def test_pods_are_looked_at_only_if_the_level_may_ask_for_more(
+    monkeypatch, old, new, is_warned
+) -> None:
+    monkeypatch.setattr(pod_security, "MAX_PODS_CHECKED", 2)
+    reader = FakeReader(pods=[obj(name, "ns", spec=one({"privileged": True})) for name in "xyz"])
+    operation, before = (CREATE, None) if old is None else (UPDATE, namespace(**old))
+    asked = request("namespaces", namespace(**new), operation, old=before)
+    await PodSecurity(dependencies(reader)).validate(asked)
+    assert asked.warnings[-1].startswith("x (and 1 other pod): ") if is_warned else asked.warnings == []
