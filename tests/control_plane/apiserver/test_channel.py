@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import socket
 from contextlib import asynccontextmanager
 
@@ -14,6 +15,7 @@ from control_plane.client import channel_frames as wire
 from control_plane.client import channels
 from control_plane.client.errors import ConnectionFailed
 from control_plane.client.pool import DOUBT_S, Pool
+from control_plane.client.retry import RetryPolicy
 from store.component import frames
 from tests.waiting import eventually
 
@@ -175,9 +177,26 @@ async def test_a_server_that_drains_answers_what_is_under_way_and_sends_the_clie
 async def test_an_aborted_channel_fails_its_requests_on_both_sides(served):
     [held] = await served.hold()
     await served.pool.abort()
-    with pytest.raises(ConnectionFailed):
+    with pytest.raises(ConnectionFailed) as failed:
         await held
+    assert failed.type is ConnectionFailed
     await eventually(lambda: "/held" in served.ended, "the server has ended it")
+
+
+@pytest.mark.parametrize("is_on_channel", [True, False])
+@pytest.mark.parametrize("loss", ["the connection ends", "the time is up"])
+async def test_a_write_whose_answer_is_lost_is_not_repeated(loss, is_on_channel):
+    async with serving(is_on_channel) as served:
+        await served.burst()
+        [held] = await served.hold()
+        assert served.last_was_on_channel is is_on_channel
+        if loss == "the connection ends":
+            for transport in list(asyncio.get_running_loop()._transports.values()):
+                transport.abort()
+        with pytest.raises(ConnectionFailed) as failed:
+            await held
+        assert failed.type is ConnectionFailed
+        assert RetryPolicy("POST", random.random).after_failure_s(failed.value) is None
 
 
 async def test_a_server_without_channels_is_asked_once(monkeypatch):

@@ -107,8 +107,9 @@ async def test_a_server_has_a_second_to_say_that_it_is_ready(servers, delay_s, s
 
 async def test_a_request_that_fails_does_not_move_it_from_a_server_that_is_ready(servers):
     transport = transport_to(servers)
-    with pytest.raises(ConnectionFailed):
+    with pytest.raises(ConnectionFailed) as failed:
         await transport.request("GET", "/slow", {}, None, 0.01)
+    assert failed.type is ConnectionFailed
     probes = servers[0].looks
     await eventually(lambda: servers[0].looks > probes + 2 or transport.server != servers[0].url)
     assert transport.server == servers[0].url

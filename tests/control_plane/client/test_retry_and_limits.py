@@ -6,7 +6,7 @@ import pytest
 
 from control_plane.api.meta import Object
 from control_plane.client.backoff import Backoff
-from control_plane.client.errors import ConnectionFailed, NotSent
+from control_plane.client.errors import ConnectionFailed, NotLeading, NotSent
 from control_plane.client.event_correlator import COMBINED_PREFIX, EventCorrelator
 from control_plane.client.retry import RetryPolicy
 from control_plane.client.status import status_error
@@ -25,7 +25,12 @@ def test_backoff_doubles_up_to_its_bound_and_begins_again(drawn: float, share: f
 
 @pytest.mark.parametrize(
     ("method", "error", "tries"),
-    [("GET", ConnectionFailed, 5), ("POST", NotSent, 5), ("POST", ConnectionFailed, 0)],
+    [
+        ("GET", ConnectionFailed, 5),
+        ("POST", NotSent, 5),
+        ("POST", ConnectionFailed, 0),
+        ("POST", NotLeading, 0),
+    ],
 )
 def test_a_request_is_sent_six_times_at_most(method: str, error: type, tries: int) -> None:
     policy = RetryPolicy(method, lambda: 1.0)

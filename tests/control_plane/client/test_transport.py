@@ -116,8 +116,9 @@ async def test_connections_of_a_frozen_server_are_not_used(
         await asyncio.gather(*(client.request("GET", "/x") for _ in range(together.parties)))
         frozen |= {each.transport for each in server.seen}
         assert len(frozen) == together.parties
-        with pytest.raises(ConnectionFailed):
+        with pytest.raises(ConnectionFailed) as failed:
             await client.request("POST", "/x", timeout_s=0.3)
+        assert failed.type is ConnectionFailed
         await client.request("POST", "/x", timeout_s=3)  # nothing waits now; what was learned stands
         stuck = asyncio.ensure_future(client.request("POST", "/x", timeout_s=3))
         assert (await stuck).status == 200
@@ -177,7 +178,7 @@ async def test_a_write_whose_connection_breaks_is_not_sent_again(server: Server)
     async with Client(server.config()) as client:
         with pytest.raises(ConnectionFailed) as failed:
             await client.create(CONFIGMAPS, {"metadata": {"name": "a"}}, "default")
-    assert not isinstance(failed.value, NotSent)
+    assert failed.type is ConnectionFailed
     assert len(server.seen) == 1
 
 
@@ -200,8 +201,9 @@ async def test_silence_ends_a_request(server: Server) -> None:
 
     server.handler = sleep
     async with Client(server.config()) as client:
-        with pytest.raises(ConnectionFailed):
+        with pytest.raises(ConnectionFailed) as failed:
             await client.request("POST", "/api/v1/pods", body=b"{}", timeout_s=0.2)
+    assert failed.type is ConnectionFailed
 
 
 def stream_of(*chunks: bytes, hold: bool = False) -> Handler:
@@ -310,7 +312,7 @@ async def test_a_thousand_watches_open_a_few_connections_at_a_time() -> None:
         writer.close()
 
     async def watch_in_vain() -> None:
-        with pytest.raises(ConnectionFailed):
+        with pytest.raises(NotSent):
             async with transport.stream("GET", "/", {}, 5.0):
                 pass
 
