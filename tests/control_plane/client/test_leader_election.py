@@ -139,7 +139,6 @@ async def test_a_leader_cut_off_may_not_write_before_the_next_one_starts() -> No
     await b.stop()
 
 
-@pytest.mark.slow
 async def test_an_api_that_was_away_costs_nobody_the_lease() -> None:
     world = World()
     a, b = Candidate(world, "a"), Candidate(world, "b")
@@ -236,7 +235,7 @@ async def test_failing_work_is_reported() -> None:
 
 
 @pytest.mark.parametrize(
-    "durations", [(10, 10, 2), (15, 2, 2), (15, 10, 0)], ids=["deadline", "retry", "zero"]
+    "durations", [(10, 10, 2), (15, 2.4, 2), (15, 10, 0)], ids=["deadline", "retry", "zero"]
 )
 def test_durations_must_fit(durations: tuple[float, float, float]) -> None:
     with pytest.raises(ValueError, match="must hold"):
@@ -260,7 +259,6 @@ class Slow:
         return answer
 
 
-@pytest.mark.slow
 async def test_a_holder_with_a_slow_api_takes_a_longer_lease_and_goes_on_writing() -> None:
     world = World()
     a = Candidate(world, "a")

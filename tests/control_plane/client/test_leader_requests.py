@@ -1,0 +1,223 @@
+"""Leader election request by request: what is sent and when, also after each kind of failure."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from contextlib import suppress
+
+import pytest
+
+from control_plane.client.errors import LeadershipLost
+from control_plane.client.gvr import LEASES
+from control_plane.client.leader_election import LeaderElector
+from control_plane.client.types import BOOKMARK, Response, WatchEvent
+from tests import builders
+from tests.control_plane.fakeapi import FakeApi
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+
+async def fail():
+    return Response(500, {}, b"")
+
+
+async def forever():
+    await asyncio.Event().wait()
+
+
+class Candidate:
+    """The candidate "a", without jitter. `before` has, by method, what happens instead of the next requests or
+    before them. A lease lasts 15 s."""
+
+    def __init__(self):
+        self.api, self.sent, self.before = FakeApi(), [], {}
+        self.client = self.api.client()
+        self.client.random = lambda: 0
+        self._transport, self.client.transport = self.client.transport, self
+        self.stream, self.task = self._transport.stream, None
+
+    def start(self, work=forever, **periods):
+        self._began_s = asyncio.get_running_loop().time()
+        self.elector = LeaderElector(self.client, "lock", "ns", "a", **periods)
+        self.task = asyncio.create_task(self.elector.run(work))
+
+    async def lead(self, work=forever):
+        self.start(work)
+        await asyncio.sleep(1)
+        self.sent.clear()
+
+    async def stop(self):
+        self.task.cancel()
+        with suppress(asyncio.CancelledError, LeadershipLost):
+            await self.task
+
+    async def request(self, method, *more):
+        self.sent.append((method, round(asyncio.get_running_loop().time() - self._began_s, 1)))
+        events = self.before.get(method)
+        return (events and await events.pop(0)()) or await self._transport.request(method, *more)
+
+    def times(self, method):
+        return [at_s for each, at_s in self.sent if each == method]
+
+    @property
+    def methods(self):
+        return [method for method, _ in self.sent]
+
+    @property
+    def record(self):
+        return self.api.get(LEASES, "lock", "ns")["spec"]
+
+    def write(self, holder, **spec):
+        lease = builders.build("coordination.k8s.io/v1", "Lease", "lock", namespace="ns", **spec)
+        lease["spec"] |= {"holderIdentity": holder, "leaseDurationSeconds": 15}
+        (self.api.update if self.api.get(LEASES, "lock", "ns") else self.api.create)(LEASES, lease)
+
+
+@pytest.fixture
+async def a():
+    yield (candidate := Candidate())
+    await candidate.stop()
+
+
+# --- waiting
+
+
+@pytest.mark.parametrize(
+    ("periods", "looks"),
+    [({}, [0, 2, 4, 6, 8, 10, 12, 14, 15]), ({"renew_period_s": 5}, [0, 5, 7, 9, 11, 13, 15])],
+)
+async def test_a_candidate_looks_each_period_and_when_the_lease_ends(a, periods, looks):
+    a.write("b")
+    a.start(**periods)
+    await asyncio.sleep(15.5)
+    assert (a.times("GET"), a.times("PUT")[0]) == (looks, 15)
+
+
+async def test_a_holder_that_renews_wakes_no_candidate(a):
+    a.write("b")
+    a.start()
+    for second in range(1, 6):
+        await asyncio.sleep(0.9)
+        a.write("b", renewTime=f"2030-01-01T00:00:0{second}.000000Z")
+    assert a.times("GET") == [0, 2, 4]
+
+
+async def test_a_deleted_lease_is_taken_at_once(a):
+    a.write("b")
+    a.start()
+    await asyncio.sleep(0.5)
+    a.api.delete(LEASES, "lock", "ns")
+    await asyncio.sleep(0.1)
+    assert a.elector.may_write()
+
+
+async def test_a_bookmark_says_nothing_about_the_holder(a):
+    async def bookmarks(*_, **__):
+        while True:
+            await asyncio.sleep(3)
+            yield WatchEvent(BOOKMARK, {"metadata": {}})
+
+    a.write("b")
+    a.client.watch = bookmarks
+    a.start()
+    await asyncio.sleep(15.5)
+    assert a.elector.may_write()
+
+
+async def test_a_lease_that_cannot_be_read_is_not_created(a):
+    a.before["GET"] = [fail]
+    a.start()
+    await asyncio.sleep(0.1)
+    assert a.methods == ["GET"]
+
+
+async def test_a_lease_that_has_ended_and_cannot_be_written_is_tried_each_period(a):
+    a.write("b")
+    a.before["PUT"] = [fail] * 3
+    a.start()
+    await asyncio.sleep(21.5)
+    assert a.times("PUT") == [15, 17, 19, 21]
+
+
+async def test_a_process_that_is_started_again_goes_on_with_its_lease(a):
+    kept = {"acquireTime": "2020-01-01T00:00:00.000000Z", "leaseTransitions": 3}
+    a.write("a", **kept)
+    await a.lead()
+    assert a.elector.may_write()
+    assert kept.items() <= a.record.items()
+
+
+# --- holding
+
+
+async def test_a_failed_renewal_is_repeated_soon_once_and_never_asks_for_a_longer_lease(a):
+    await a.lead()
+    a.before["PUT"] = [fail] * 3
+    await asyncio.sleep(8)
+    assert a.sent == [("PUT", at_s) for at_s in (2, 2.2, 4.2, 6.2, 8)]
+    assert a.record["leaseDurationSeconds"] == 15
+
+
+async def test_a_renewal_that_timed_out_asks_for_a_longer_lease(a):
+    await a.lead()
+    a.before["PUT"] = [forever]
+    await asyncio.sleep(6.5)
+    assert a.record["leaseDurationSeconds"] == 30
+
+
+async def test_a_holder_makes_its_deleted_lease_again(a):
+    await a.lead()
+    a.api.delete(LEASES, "lock", "ns")
+    await asyncio.sleep(1.1)
+    assert a.record["holderIdentity"] == "a"
+
+
+async def test_who_has_lost_the_lease_may_not_write_and_sends_no_more(a):
+    await a.lead()
+    a.write("b")
+    with pytest.raises(LeadershipLost):
+        await a.task
+    assert (a.elector.may_write(), a.elector.is_leader, a.methods) == (False, False, ["PUT", "GET"])
+
+
+# --- giving it back
+
+
+async def test_who_has_given_the_lease_back_may_not_write(a):
+    await a.lead()
+    await a.stop()
+    assert (a.elector.may_write(), a.record["holderIdentity"], a.methods) == (False, "", ["GET", "PUT"])
+
+
+async def test_only_ones_own_lease_is_given_back(a):
+    await a.lead()
+    a.write("b")
+    await a.stop()
+    assert a.record["holderIdentity"] == "b"
+
+
+@pytest.mark.parametrize(("trouble", "holder"), [("a late renewal", ""), ("an error", "a")])
+async def test_giving_back_is_repeated_only_after_a_conflict(a, trouble, holder):
+    async def renew():
+        a.write("a")
+
+    await a.lead()
+    a.before["PUT"] = [fail if trouble == "an error" else renew]
+    await a.stop()
+    assert a.record["holderIdentity"] == holder
+
+
+async def test_an_error_of_work_that_is_being_ended_is_not_reported(a, caplog):
+    async def work():
+        try:
+            await forever()
+        finally:
+            raise RuntimeError("while ending")
+
+    await a.lead(work)
+    await a.stop()
+    a.task = asyncio.create_task(forever())
+    await asyncio.sleep(0)
+    gc.collect()
+    assert "while ending" not in caplog.text
