@@ -10,17 +10,19 @@ from typing import Any
 import pytest
 
 from control_plane.api import meta
-from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, TRACKING, day
+from control_plane.api.legacy_tokens import INVALID_SINCE, LAST_USED, TRACKING, day, day_s
 from control_plane.api.meta import Object
-from control_plane.client.gvr import CONFIGMAPS, SECRETS, SERVICE_ACCOUNTS
+from control_plane.client.gvr import CONFIGMAPS, PODS, SECRETS, SERVICE_ACCOUNTS
 from control_plane.controllers import legacy_token_cleaner
 from control_plane.controllers.context import Options
 from control_plane.controllers.legacy_token_cleaner import Fate, LegacyTokenCleaner, fate, mounted_secrets
 from control_plane.controllers.main import Manager
 from control_plane.controllers.serviceaccount_token import NAME, TOKEN_TYPE
+from tests import builders
 from tests.control_plane.apiserver.harness import Harness
-from tests.control_plane.controllers.objects import NOW, pod
+from tests.control_plane.controllers.objects import NOW
 from tests.control_plane.controllers.process import controller_manager
+from tests.control_plane.controllers.stepping import Stepper
 from tests.control_plane.controllers.test_through_kubectl import get
 from tests.control_plane.fakeapi import FakeApi
 from tests.control_plane.virtual_clock import VirtualClock, settle
@@ -37,13 +39,11 @@ def ago(days: float) -> str:
 
 def secret(created_days: float = 1000, **labels: str) -> Object:
     metadata = {
-        "name": "old",
-        "namespace": "default",
         "annotations": {NAME: "robot"},
         "labels": labels,
         "creationTimestamp": meta.rfc3339(NOW - created_days * DAY_S),
     }
-    return {"metadata": metadata, "type": TOKEN_TYPE}
+    return builders.secret("old", namespace="default", metadata=metadata, type=TOKEN_TYPE)
 
 
 @pytest.mark.parametrize(
@@ -57,6 +57,10 @@ def secret(created_days: float = 1000, **labels: str) -> Object:
         pytest.param(secret(10), ACCOUNT, False, ago(500), Fate.KEEP, id="young"),
         pytest.param(secret(), ACCOUNT, True, ago(500), Fate.KEEP, id="a pod has it"),
         pytest.param(secret(), {"metadata": {}}, False, ago(500), Fate.KEEP, id="made by somebody"),
+        pytest.param(secret(), {"secrets": [{"name": "other"}]}, False, ago(500), Fate.KEEP, id="not listed"),
+        pytest.param(builders.secret("old"), ACCOUNT, False, ago(500), Fate.KEEP, id="of no known age"),
+        pytest.param(secret(365), ACCOUNT, False, ago(500), Fate.MARK, id="exactly a year old"),
+        pytest.param(secret(**{INVALID_SINCE: "soon"}), ACCOUNT, False, ago(500), Fate.MARK, id="no date"),
         pytest.param(
             secret(**{INVALID_SINCE: ago(10)}), ACCOUNT, False, ago(900), Fate.KEEP, id="marked lately"
         ),
@@ -70,8 +74,48 @@ def test_fate(obj: Object, account: Object, mounted: bool, since: str, expected:
 
 
 def test_what_pods_mount() -> None:
-    volumes = [{"name": "v", "secret": {"secretName": "old"}}, {"name": "e", "emptyDir": {}}]
-    assert mounted_secrets([pod("p", spec={"volumes": volumes})]) == {"default/old"}
+    volumes = [
+        {"name": "v", "secret": {"secretName": "old"}},
+        {"name": "e", "emptyDir": {}},
+        {"name": "n", "secret": {}},
+    ]
+    assert mounted_secrets([builders.pod(namespace="default", volumes=volumes)]) == {"default/old"}
+
+
+def test_a_marked_token_goes_on_the_first_second_of_its_day() -> None:
+    marked, due_s = secret(**{INVALID_SINCE: ago(400)}), day_s(ago(400)) + YEAR_S
+    fates = [fate(marked, ACCOUNT, False, ago(900), now, YEAR_S) for now in (due_s - 1, due_s)]
+    assert fates == [Fate.KEEP, Fate.DELETE]
+
+
+def add_unused_token(world: Stepper) -> None:
+    world.add(SERVICE_ACCOUNTS, ACCOUNT)
+    world.add(SECRETS, secret(**{INVALID_SINCE: ago(400)}))
+    world.add(CONFIGMAPS, builders.config_map(TRACKING, namespace="kube-system", data={"since": ago(900)}))
+    world.elapsed_s = 2 * YEAR_S
+
+
+async def test_a_token_that_a_pod_mounts_stays() -> None:
+    async with Stepper(LegacyTokenCleaner) as world:
+        add_unused_token(world)
+        world.add(
+            PODS, builders.pod(namespace="default", volumes=[{"name": "v", "secret": {"secretName": "old"}}])
+        )
+        await world.step()
+        assert world.writes == []
+
+
+@pytest.mark.parametrize(
+    ("refusal", "answer"), [("NotFound", DAY_S), ("Conflict", DAY_S), ("Forbidden", "Forbidden")]
+)
+async def test_a_token_that_has_changed_meanwhile_waits_for_the_next_pass(
+    refusal: str, answer: object
+) -> None:
+    async with Stepper(LegacyTokenCleaner) as world:
+        add_unused_token(world)
+        world.refuse("DELETE", "secrets", refusal)
+        assert (await world.step(), world.writes) == (answer, ["DELETE secrets old"])
+        assert set(world.log[-1].body["preconditions"]) == {"uid", "resourceVersion"}
 
 
 async def test_a_token_is_marked_and_deleted_a_year_later(monkeypatch: pytest.MonkeyPatch) -> None:
