@@ -22,7 +22,7 @@ def permits(constraints: x509.NameConstraints, certificate: x509.Certificate) ->
         allowed = [each for each in permitted if type(each) is type(name)]
         if allowed and not any(_covers(each, name) for each in allowed):
             return False
-        if any(_covers(each, name) for each in excluded if type(each) is type(name)):
+        if any(_overlaps(each, name) for each in excluded if type(each) is type(name)):
             return False
     return True
 
@@ -34,6 +34,16 @@ def names_of(certificate: x509.Certificate) -> Sequence[x509.GeneralName]:
     with contextlib.suppress(x509.ExtensionNotFound):
         found += certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return found
+
+
+def _overlaps(subtree: x509.GeneralName, name: x509.GeneralName) -> bool:
+    """Tell whether a subtree contains a name, or any host that a wildcard name stands for. As in Go, excluding
+    `a.corp.example` excludes `*.corp.example`."""
+    if isinstance(name, x509.DNSName) and name.value.startswith("*."):
+        parent = str(subtree.value).lower().partition(".")[2]
+        if name.value.lower() == f"*.{parent}":
+            return True
+    return _covers(subtree, name)
 
 
 def _covers(subtree: x509.GeneralName, name: x509.GeneralName) -> bool:
@@ -51,7 +61,7 @@ def _covers(subtree: x509.GeneralName, name: x509.GeneralName) -> bool:
         return _within(given.rpartition("@")[2], wanted, exact=True)
     if isinstance(name, x509.UniformResourceIdentifier):
         return _within(urlsplit(given).hostname or "", wanted, exact=True)
-    return _within(given.removeprefix("*."), wanted, exact=False)
+    return _within(given, wanted, exact=False)
 
 
 def _within(host: str, domain: str, exact: bool) -> bool:
