@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from certs import durability
 from certs.errors import BadRequest, Unreadable
 from certs.files import PUBLIC_MODE, write_atomic
 
@@ -108,7 +109,10 @@ class CertificateAuthority:
         return cls(certificate, key)
 
     def write(self, cert_path: Path, key_path: Path) -> None:
+        """Write the CA so that it survives a power loss. Unlike a leaf, it cannot be issued again."""
         KeyPair(self.cert_pem, private_pem(self._key)).write(cert_path, key_path)
+        for directory in {key_path.parent, cert_path.parent}:
+            durability.sync_directory(directory)
 
     def issue_server(self, common_name: str, sans: Sequence[str]) -> KeyPair:
         """Issue a server's key and certificate. `sans` holds DNS names and IP addresses, told apart by their

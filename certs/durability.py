@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+from pathlib import Path
 
 FULL_SYNC: int | None = getattr(fcntl, "F_FULLFSYNC", None)
 # These errors mean that a network file system lacks the call. Any other is a failed sync, which a retry would hide.
@@ -25,6 +26,15 @@ def sync(descriptor: int) -> None:
         else:
             return
     os.fsync(descriptor)
+
+
+def sync_directory(path: Path) -> None:
+    """Flush a directory to the disk, so that its new and renamed files keep their names. Raises OSError."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        sync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def sync_data(descriptor: int) -> None:

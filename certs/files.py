@@ -15,7 +15,10 @@ PUBLIC_MODE = 0o644
 
 
 def write_atomic(path: Path, data: bytes, mode: int = PRIVATE_MODE) -> None:
-    """Write `data` beside `path`, sync it, and rename it into place. When that fails, `path` is as it was."""
+    """Write `data` beside `path`, sync it, and rename it into place. When that fails, `path` is as it was.
+
+    A power loss may still undo the rename, until `durability.sync_directory` has returned.
+    """
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     temporary = path.with_name(f".{path.name}.{os.getpid()}")
     try:

@@ -17,6 +17,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from certs import durability
 from certs.ca import private_pem, public_pem
 from certs.errors import Unreadable
 from certs.files import PUBLIC_MODE, write_atomic
@@ -29,9 +30,12 @@ _BY_CURVE = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "ES512"}
 
 
 def create_key(private_path: Path, public_path: Path) -> None:
+    """Create a key pair that survives a power loss, as the tokens that it signs do."""
     key = ec.generate_private_key(ec.SECP256R1())
     write_atomic(private_path, private_pem(key))
     write_atomic(public_path, public_pem(key.public_key()), PUBLIC_MODE)
+    for directory in {private_path.parent, public_path.parent}:
+        durability.sync_directory(directory)
 
 
 def load_private_key(path: Path) -> PrivateKey:

@@ -61,3 +61,4 @@ def _create_key(path: Path) -> None:
         durability.sync(draft.fileno())
         with suppress(FileExistsError):
             os.link(draft.name, path)
+    durability.sync_directory(path.parent)  # or the journal could outlive its key

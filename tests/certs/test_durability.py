@@ -3,10 +3,12 @@
 import errno
 import fcntl
 import os
+import stat
 
 import pytest
 
-from certs import durability
+from certs import durability, serviceaccount
+from certs.ca import CertificateAuthority
 from certs.files import write_atomic
 from store.raft.disk import BULK_BYTES, OsDisk
 from tests.without_linux import F_FULLFSYNC
@@ -88,3 +90,21 @@ def test_a_file_is_whole_on_the_disk_before_it_gets_its_name(tmp_path, monkeypat
     )
     write_atomic(path, b"abc")
     assert synced == [(3, False)]
+
+
+@pytest.mark.parametrize(
+    "create",
+    [CertificateAuthority.create("ca").write, serviceaccount.create_key],
+    ids=["a CA", "the key that signs tokens"],
+)
+@pytest.mark.parametrize("folders", ["aa", "ab"], ids=["in one directory", "in two"])
+def test_a_key_that_cannot_be_made_again_has_its_name_on_the_disk(create, folders, tmp_path, monkeypatch):
+    paths, durable = [tmp_path / folder / name for folder, name in zip(folders, "xy", strict=True)], set()
+
+    def sync(descriptor):
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            durable.update(os.listdir(descriptor))  # noqa: PTH208
+
+    monkeypatch.setattr(durability, "sync", sync)
+    create(*paths)
+    assert durable == {"x", "y"}

@@ -57,3 +57,12 @@ def test_a_key_is_whole_on_the_disk_before_it_gets_its_name(tmp_path, monkeypatc
     )
     Seal.load(path, create=True)
     assert synced[0] == (32, False)
+
+
+def test_a_key_has_its_name_on_the_disk_before_it_seals_anything(tmp_path, monkeypatch):
+    path, synced = tmp_path / "a.key", []
+    monkeypatch.setattr(
+        durability, "sync", lambda each: synced.append((os.fstat(each).st_ino, path.exists()))
+    )
+    Seal.load(path, create=True)
+    assert (tmp_path.stat().st_ino, True) in synced
