@@ -156,5 +156,6 @@ def test_a_user_who_may_not_compact_is_warned(home: Home, monkeypatch, refusal, 
     (password := home.root / "password").write_text("s3cret")
     monkeypatch.setattr(StoreClient, "compact", AsyncMock(side_effect=refusal))
     spec = replace(SPEC, etcd_user="shop", etcd_password_file=str(password))
-    spec = spec.with_flags("apiserver", [f"--etcd-compaction-interval={interval}"] if interval else [])
+    spec = spec.with_flags("apiserver", [f"--etcd-compaction-interval={interval}" if interval else "--v=0"])
+    assert etcd.compaction_warning(home, SPEC) == "", "without a user there are no roles"
     assert ("--auto-compaction-retention" in etcd.compaction_warning(home, spec)) is warns

@@ -1,81 +1,183 @@
-"""Emptying a node before it goes: which pods have to leave, and what happens when they may not."""
+"""Taking a node away: which pods have to leave, and which volumes and files stay."""
 
 from __future__ import annotations
 
 import io
-import time
-from collections.abc import Mapping
+import os
+from dataclasses import replace
 from typing import Any
 
+import orjson
 import pytest
 
 from cluster.errors import ClusterError
-from cluster.lifecycle import node_removal
+from cluster.home import Home
+from cluster.lifecycle import node_removal, rollout
 from cluster.lifecycle.progress import Progress
+from cluster.state import spec_file
+from control_plane.api.errors import StatusError
+from control_plane.api.meta import Object, name_of
+from control_plane.client.gvr import NODES, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from tests import builders
+from tests.control_plane.fakeapi import FakeApi
 
-NODE = "/api/v1/nodes/node-2"
 
+class Cluster:
+    """Its API is in memory, and its node-2 ends a terminating pod within a second."""
 
-def pod(name: str, owner: str = "ReplicaSet", annotations: Mapping[str, str] | None = None) -> dict[str, Any]:
-    return {
-        "metadata": {
-            "name": name,
-            "namespace": "shop",
-            "ownerReferences": [{"kind": owner, "name": "x"}],
-            "annotations": dict(annotations or {}),
+    def __init__(self, home: Home, clock: Any) -> None:
+        self.home, self.clock, self.fake = home, clock, FakeApi()
+        self.spec, self.output = spec_file.create(nodes=2), io.StringIO()
+        self.fake.create(NODES, builders.node("node-2"))
+
+    def pod(self, name: str, **more: Any) -> None:
+        self.fake.create(PODS, builders.pod(name, namespace="shop", nodeName="node-2", **more))
+        self.clock.after(1, lambda: self._end(name))
+
+    def volume(self, name: str, node: str | None, claim: str = "", **more: Any) -> None:
+        rules = [
+            {"key": "zone", "values": ["node-2"]},
+            *([{"key": node_removal.HOSTNAME, "values": [node]}] if node else []),
+        ]
+        spec = {
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": rules}]}},
+            "claimRef": {"namespace": "shop", "name": claim} if claim else None,
         }
-    }
+        self.fake.create(PERSISTENT_VOLUMES, builders.build("v1", "PersistentVolume", name, **spec, **more))
+
+    def remove(self, delete_volumes: bool = False) -> int:
+        progress = Progress(self.output, 0)
+        return node_removal.remove(self.home, self.spec, ["node-2"], delete_volumes, 0, progress).counts[
+            "nodes"
+        ]
+
+    def names(self, resource: Any) -> list[str]:
+        return list(map(name_of, self.fake.list(resource)))
+
+    def api(self, path: str) -> tuple[Object | None, str]:
+        answer = self.fake.handle("GET", path, {}, None)
+        return (orjson.loads(answer.body), "") if answer.status == 200 else (None, "it is down")
+
+    def change(self, method: str, path: str, body: Object | None = None) -> tuple[int, str]:
+        answer = self.fake.handle(
+            method, path, {"Content-Type": "application/merge-patch+json"}, body and orjson.dumps(body)
+        )
+        return answer.status, orjson.loads(answer.body)["message"] if answer.status >= 400 else ""
+
+    def _end(self, name: str) -> None:
+        if "deletionTimestamp" in (self.fake.get(PODS, name, "shop") or {}).get("metadata", ()):
+            self.fake.delete(PODS, name, "shop")
 
 
-class Api:
-    """The part of an apiserver that is asked. Evicted pods are gone at once; `protected` ones are never evicted."""
-
-    def __init__(
-        self, pods: list[dict[str, Any]], protected: tuple[str, ...] = (), has_node: bool = True
-    ) -> None:
-        self.pods = {each["metadata"]["name"]: each for each in pods}
-        self.protected = protected
-        self.has_node = has_node
-        self.unschedulable: list[bool | None] = []
-
-    def api(self, path: str) -> tuple[Any, str]:
-        assert path == "/api/v1/pods?fieldSelector=spec.nodeName%3Dnode-2"
-        return {"items": list(self.pods.values())}, ""
-
-    def change(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> tuple[int, str]:
-        if (method, path) == ("PATCH", NODE):
-            assert body is not None
-            self.unschedulable.append(body["spec"]["unschedulable"])
-            return (200, "") if self.has_node else (404, "not found")
-        assert method == "POST"
-        name = path.removeprefix("/api/v1/namespaces/shop/pods/").removesuffix("/eviction")
-        if name in self.protected:
-            return 429, "its disruption budget needs it"
-        del self.pods[name]
-        return 201, ""
+@pytest.fixture
+def cluster(tmp_path, virtual_time, monkeypatch) -> Cluster:
+    made = Cluster(Home(tmp_path), virtual_time)
+    monkeypatch.setattr(node_removal, "ClusterClient", lambda *_: made)
+    monkeypatch.setattr(node_removal, "POLL_INTERVAL_S", 0.5)
+    monkeypatch.setattr(node_removal, "DRAIN_TIMEOUT_S", 3)
+    monkeypatch.setattr(rollout, "roll", lambda *_: None)
+    return made
 
 
-def drain(api: Api) -> bool:
-    return node_removal._drain(api, "node-2", Progress(io.StringIO(), time.monotonic()))  # type: ignore[arg-type]
+def test_pods_are_evicted_once_but_those_that_belong_to_the_node_go_with_it(cluster):
+    cluster.pod("web", owner=builders.workload("ReplicaSet", uid="1"))
+    cluster.pod("agent", owner=builders.workload("DaemonSet", uid="2"))
+    cluster.pod("static", annotations={"kubernetes.io/config.mirror": "1"})
+    assert (cluster.remove(), cluster.names(NODES)) == (1, [])
+    assert [each.path.split("/")[-1] for each in cluster.fake.requests("DELETE", "pods")] == [
+        "agent",
+        "static",
+    ]
+    assert [each.path.split("/")[-2] for each in cluster.fake.requests("POST")] == ["web"]
 
 
-def test_all_pods_leave_but_those_that_belong_to_the_node() -> None:
-    static = pod("static", "Node", {"kubernetes.io/config.mirror": "1"})
-    api = Api([pod("web"), pod("db", "StatefulSet"), pod("agent", "DaemonSet"), static])
-    assert drain(api)
-    assert set(api.pods) == {"agent", "static"}
-    assert api.unschedulable == [True]
+@pytest.mark.parametrize(("status", "ending"), [(429, "do not end: its budget"), (500, "do not end")])
+def test_a_node_whose_pods_may_not_leave_is_used_again(cluster, status, ending):
+    cluster.pod("db")
+    cluster.fake.fail_next(
+        lambda method, _: method == "POST", lambda: StatusError(status, "", "its budget"), 1
+    )
+    cluster.fake.fail_next(lambda method, _: method == "POST", lambda: StatusError(500, "", "later"), 99)
+    with pytest.raises(ClusterError, match=f"node-2 was not removed: its pods shop/db {ending}$"):
+        cluster.remove()
+    assert (cluster.fake.get(NODES, "node-2")["spec"], cluster.names(PODS)) == ({}, ["db"])
 
 
-def test_a_node_whose_pods_may_not_leave_is_used_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_removal, "DRAIN_TIMEOUT_S", 0.0)
-    api = Api([pod("web"), pod("db")], protected=("db",))
-    with pytest.raises(ClusterError, match=r"node-2 .* shop/db .*: its disruption budget needs it"):
-        drain(api)
-    assert api.unschedulable == [True, None]
+def test_a_list_that_fails_does_not_pass_for_an_empty_node(cluster):
+    cluster.fake.fail_next(lambda method, _: method == "GET", lambda: StatusError(500, "", ""))
+    with pytest.raises(ClusterError, match="does not list what is on the node: it is down"):
+        cluster.remove()
+    assert cluster.names(NODES) == ["node-2"]
 
 
-def test_a_node_that_is_gone_has_nothing_to_leave() -> None:
-    api = Api([pod("web")], has_node=False)
-    assert not drain(api)
-    assert set(api.pods) == {"web"}
+def test_a_removal_that_is_repeated_does_not_raise_the_number_of_nodes(cluster):
+    cluster.spec = cluster.spec.with_counts({"nodes": 0})
+    assert cluster.remove() == 0
+
+
+@pytest.mark.parametrize(("is_asked", "has_node"), [(True, True), (False, True), (True, False)])
+def test_volumes_go_only_when_asked_and_while_their_node_can_delete_the_data(cluster, is_asked, has_node):
+    for name, node, claim in (
+        ("a", "node-2", "a"),
+        ("b", "node-1", ""),
+        ("c", None, ""),
+        ("d", "node-2", "anew"),
+        ("e", "node-2", ""),
+    ):
+        cluster.volume(name, node, claim)
+    for name, volume in (("a", "a"), ("anew", "b")):
+        cluster.fake.create(
+            PERSISTENT_VOLUME_CLAIMS, builders.claim(name, namespace="shop", volumeName=volume)
+        )
+    if not has_node:
+        cluster.fake.delete(NODES, "node-2")
+    cluster.remove(is_asked)
+    left = cluster.names(PERSISTENT_VOLUMES), cluster.names(PERSISTENT_VOLUME_CLAIMS)
+    assert left == ((["b", "c"], ["anew"]) if is_asked and has_node else (list("abcde"), ["a", "anew"]))
+
+
+def test_the_agent_runs_until_it_has_deleted_the_data_and_no_longer(cluster, monkeypatch):
+    cluster.volume("other", "node-1")
+    cluster.volume("held", "node-2", metadata={"finalizers": ["a.io/b"]})
+    cluster.clock.after(2, lambda: cluster.fake.delete(PERSISTENT_VOLUMES, "held"))
+    cluster.clock.after(5, lambda: cluster.fake.delete(PERSISTENT_VOLUMES, "other"))
+    monkeypatch.setattr(rollout, "roll", lambda *_: at_its_end.extend(cluster.names(PERSISTENT_VOLUMES)))
+    at_its_end = []
+    cluster.remove(delete_volumes=True)
+    assert at_its_end == ["other"]
+
+
+@pytest.mark.parametrize(
+    ("content", "is_asked", "kept"),
+    [
+        ("data", False, ["host", "local-volumes"]),
+        ("data", True, ["host"]),
+        ("", False, []),
+        (None, False, []),
+    ],
+    ids=["data", "volumes are given up", "empty files", "no folders"],
+)
+def test_files_that_nobody_has_given_up_are_kept(cluster, content, is_asked, kept):
+    for folder in ("host", "local-volumes") if content is not None else ():
+        (place := cluster.home.nodes / "node-2" / folder).mkdir(parents=True)
+        (place / "file").write_text(content)
+    cluster.remove(is_asked)
+    assert sorted(each.parent.name for each in cluster.home.root.rglob("file")) == kept
+    assert ("is kept in" in cluster.output.getvalue(), (cluster.home.nodes / "node-2").exists()) == (
+        bool(kept),
+        False,
+    )
+
+
+def test_a_folder_that_cannot_be_read_is_kept(cluster, monkeypatch):
+    (cluster.home.nodes / "node-2/host").mkdir(parents=True)
+    monkeypatch.setattr(os, "walk", lambda _, onerror: onerror(PermissionError()) or ())
+    cluster.remove()
+    assert (cluster.home.nodes / "node-removed/node-2/host").is_dir()
+
+
+def test_only_hollow_nodes_beyond_their_number_are_deleted(cluster):
+    for number in (1, 2):
+        cluster.fake.create(NODES, builders.node(f"hollow-{number}", labels={"balsa.dev/hollow": "true"}))
+    node_removal.remove_hollow(cluster.home, replace(cluster.spec, counts={"hollow_nodes": 1}))
+    assert cluster.names(NODES) == ["hollow-1", "node-2"]

@@ -1,12 +1,28 @@
-"""How a move raises the revision of its target."""
+"""The parts of a move between stores, each by itself. test_on_etcd.py has whole moves."""
 
 from __future__ import annotations
 
+import io
+import os
+from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from cluster.lifecycle import store_move
+from cluster import stop
+from cluster.client.store_access import StoreAccess
+from cluster.cluster_spec import Identity
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.lifecycle import etcd, store_move
+from cluster.lifecycle.progress import Progress
+from cluster.state import pki, spec_file
+from cluster.supervisor import fork
+from store.api import snapshot_command
+from tests.store.in_memory import MemoryStore
+
+ETCD = "http://127.0.0.1:1"
 
 
 class Counting:
@@ -21,10 +37,68 @@ class Counting:
 
 @pytest.mark.parametrize(
     ("wanted", "reached", "behind"),
-    [(7, 100, 0), (1480, 1480, 0), (101 + store_move.MAX_RAISE, 100, 1 + store_move.MAX_RAISE)],
+    [(7, 100, 0), (1480, 1480, 0), (1481, 100, 1381)],
     ids=["ahead already", "behind", "beyond the bound"],
 )
-async def test_the_revision_is_raised_within_a_bound(wanted: int, reached: int, behind: int) -> None:
+async def test_the_revision_is_raised_within_a_bound(
+    wanted: int, reached: int, behind: int, monkeypatch
+) -> None:
+    monkeypatch.setattr(store_move, "MAX_RAISE", 1380)
     store = Counting()
     assert await store_move._raise_revision(store, wanted) == behind
     assert store.revision == reached
+
+
+@pytest.mark.parametrize(("source", "why"), [("", "is missing from"), (ETCD, "does not hold this cluster")])
+def test_a_store_that_has_lost_the_cluster_is_not_copied_over_another(tmp_path, monkeypatch, source, why):
+    memory, before = MemoryStore(monkeypatch), replace(spec_file.create(), etcd_servers=source)
+    (home := Home(tmp_path)).good_spec.touch()
+    with pytest.raises(ClusterError, match=why):
+        store_move.move(home, before, replace(before, etcd_servers=ETCD, etcd_prefix="/new"), None)
+    assert memory.values() == {}
+
+
+@pytest.fixture
+def move(tmp_path, monkeypatch):
+    """Move without any store, and return the processes that ran, the members that were founded, and the output."""
+
+    def moved(before, wanted):
+        store_move.move(Home(tmp_path), before, wanted, Progress(output := io.StringIO(), 0))
+        founded = [[each.peer_urls for each in it.args[2].members.values()] for it in written.call_args_list]
+        return [each.kwargs["title"] for each in started.call_args_list], founded, output.getvalue()
+
+    for owner, name in (
+        (store_move, "_check"),
+        (stop, "stop"),
+        (pki, "ensure"),
+        (os, "kill"),
+        (os, "waitpid"),
+    ):
+        monkeypatch.setattr(owner, name, Mock())
+    monkeypatch.setattr(fork, "start", started := Mock())
+    monkeypatch.setattr(
+        snapshot_command, "write_member", written := Mock(side_effect=lambda at, *_: at.mkdir(parents=True))
+    )
+    monkeypatch.setattr(
+        etcd, "ask", lambda access, _: {ETCD: 7}[access.servers]
+    )  # a stopped store answers nothing
+    monkeypatch.setattr(store_move, "_copy", AsyncMock(return_value=(0, 0)))
+    return moved
+
+
+def test_a_move_runs_only_the_store_and_changes_only_where_it_is(move, tmp_path):
+    before = spec_file.create(stores=1)
+    assert move(before, replace(before, etcd_servers=ETCD, mtu=1))[:2] == (["store-1"], [])
+    assert spec_file.load(Home(tmp_path)) == replace(before, etcd_servers=ETCD)
+
+
+@pytest.mark.parametrize(("machine", "host"), [(None, "127.0.0.1"), (Identity("m1", 0, "a"), "192.0.2.1")])
+def test_a_new_store_is_founded_where_other_machines_can_join_it(move, machine, host):
+    wanted = replace(spec_file.create(stores=1, listen="192.0.2.1:6443"), machine=machine)
+    _, [[[url]]], output = move(replace(wanted, etcd_servers=ETCD), wanted)
+    assert (url.startswith(f"https://{host}:"), "earlier data" in output) == (True, False)
+
+
+async def test_a_store_without_objects_is_copied_too(monkeypatch):
+    MemoryStore(monkeypatch)
+    assert await store_move._copy(StoreAccess(ETCD), StoreAccess(ETCD)) == (0, 0)

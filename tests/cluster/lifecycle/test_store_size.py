@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import io
 import json
 from contextlib import nullcontext
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -12,6 +14,7 @@ from cluster import client, control
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import rollout, store_size
+from cluster.lifecycle.progress import Progress
 from cluster.state import intents, pki, ports, spec_file
 
 
@@ -20,7 +23,7 @@ class Store:
 
     def __init__(self, home: Home, count: int) -> None:
         self.home, self.steps, self.states, self.refusal = home, [], [], ""
-        self.paused: list[str] = []
+        self.paused, self.leaderless, self.asked, self.output = [], [], set(), io.StringIO()
         home.create()
         spec_file.write(home, spec_file.create(stores=count))
         self.members = [self._member(name) for name in spec_file.load(home).store_names()]
@@ -37,7 +40,10 @@ class Store:
 
     def call(self, _, request: dict) -> dict | None:
         if request["op"] == "status":
-            return {"processes": [{"name": each, "state": "paused"} for each in self.paused]}
+            states = {
+                each["name"]: "paused" if each["name"] in self.paused else "running" for each in self.members
+            }
+            return {"processes": [{"name": name, "state": state, "pid": 1} for name, state in states.items()]}
         name = request["process"]
         if name in spec_file.load(self.home).store_names():
             self.steps.append(f"start {name}")
@@ -51,7 +57,10 @@ class Store:
         if url.endswith("/maintenance/status"):
             if url.partition("/")[0] in self.paused:
                 raise TimeoutError
-            return 200, b'{"leader": "1"}'
+            return 200, b'{"leader": "%d"}' % (url.partition("/")[0] not in self.leaderless)
+        self.asked |= {
+            name for name, at in spec_file.load(self.home).store_members().items() if url.startswith(f"{at}/")
+        }
         if self.refusal:
             return 503, json.dumps({"message": self.refusal}).encode()
         if url.endswith("/remove"):
@@ -62,7 +71,7 @@ class Store:
         return 200, json.dumps({"members": self.states.pop(0) if self.states else self.members}).encode()
 
     def resize(self, count: int):
-        return store_size.resize(self.home, spec_file.load(self.home), count, 0, Mock())
+        return store_size.resize(self.home, spec_file.load(self.home), count, 0, Progress(self.output, 0))
 
 
 @pytest.fixture
@@ -106,7 +115,7 @@ def test_the_steps_of_a_change(make, before: int, after: int, steps: str, data: 
         [],
     )
     assert sorted(each.name for each in store.home.stores.iterdir()) == spec.store_names()[:data]
-    assert intents.Resize.read(store.home) is None
+    assert (intents.Resize.read(store.home), "is kept in" in store.output.getvalue()) == (None, False)
 
 
 def test_a_store_without_a_majority_loses_no_member(make) -> None:
@@ -128,6 +137,7 @@ def test_data_that_a_recovery_has_left_is_kept(make, count: int) -> None:
     (store.home.stores / "store-2/member/wal/only-copy").mkdir(parents=True)
     store.resize(count)
     assert (store.home.stores / "store-2.former/member/wal/only-copy").exists()
+    assert "store-2 is kept in" in store.output.getvalue()
 
 
 @pytest.mark.parametrize(
@@ -139,3 +149,39 @@ def test_no_removal_leaves_a_majority_to_a_paused_member(make, before: int, paus
     with pytest.raises(ClusterError, match=f"no answer from {paused}") if left > 1 else nullcontext():
         store.resize(1)
     assert (len(store.members), spec_file.load(store.home).counts["stores"]) == (left, left)
+
+
+@pytest.mark.parametrize(
+    ("learners", "leaderless", "is_removed"),
+    [([], ["store-1"], False), (["store-1"], ["store-1"], True), (["store-3"], ["store-1", "store-2"], True)],
+    ids=["a voter knows no leader", "a learner does not count", "a learner needs no majority to go"],
+)
+def test_only_voters_that_know_a_leader_make_the_majority(make, learners, leaderless, is_removed) -> None:
+    store = make(3)
+    store.members = [each | {"isLearner": each["name"] in learners} for each in store.members]
+    store.leaderless = leaderless
+    with nullcontext() if is_removed else pytest.raises(ClusterError, match="no majority"):
+        store.resize(2)
+    assert len(store.members) == 3 - is_removed
+
+
+def test_neither_the_member_that_goes_nor_a_paused_one_is_asked(make) -> None:
+    store = make(4)
+    store.paused, store.refusal = ["store-1"], "no leader"
+    with pytest.raises(ClusterError):
+        store.resize(3)
+    assert store.asked == {"store-2", "store-3"}
+
+
+def test_a_member_is_joining_until_it_votes_or_is_removed(make) -> None:
+    store = make(3)
+    spec, quiet = (
+        replace(spec_file.load(store.home), joining=["store-2", "store-3"]),
+        Progress(store.output, 0),
+    )
+    store.states = [[each | {"isLearner": True} for each in store.members]] * 2
+    assert (store_size._join(store.home, spec, "store-2", 0, quiet).joining, store.states) == (
+        ["store-3"],
+        [],
+    )
+    assert store_size.remove_last(store.home, spec, 0, quiet).joining == ["store-2"]

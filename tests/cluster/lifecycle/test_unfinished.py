@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from cluster.errors import AlreadyRunning, StateDamaged
-from cluster.lifecycle import unfinished
+from cluster.home import Home
+from cluster.lifecycle import store_size, unfinished
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.state import intents, spec_file
@@ -58,3 +59,21 @@ def test_no_member_is_added_to_a_cluster_that_has_moved_to_an_etcd(tmp_path: Pat
     intents.Resize(stores=5).write(home)
     assert unfinished.finish_resize(home, spec, ChangeRequest({}), 0.0, QUIET) == spec
     assert intents.Resize.read(home) is None
+
+
+@pytest.mark.parametrize(
+    ("request_", "count"),
+    [(ChangeRequest({}), 5), (ChangeRequest({"stores": 1}), 1), (ChangeRequest({}, ("stores",)), 3)],
+    ids=["as it began", "another number", "the default"],
+)
+def test_an_interrupted_resize_is_finished_unless_the_user_names_a_number(
+    tmp_path, monkeypatch, request_, count
+):
+    intents.Resize(stores=5).write(home := Home(tmp_path))
+    monkeypatch.setattr(
+        store_size, "resize", lambda _, spec, wanted, *__: spec.with_counts({"stores": wanted})
+    )
+    assert (
+        unfinished.finish_resize(home, spec_file.create(stores=4), request_, 0.0, QUIET).counts["stores"]
+        == count
+    )
