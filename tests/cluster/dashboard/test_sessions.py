@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cluster.dashboard import guard, peers
-from cluster.dashboard.sessions import LINK_LIFETIME_S, MAX_LINKS, SESSION_LIFETIME_S, Sessions
+from cluster.dashboard.sessions import LINK_LIFETIME_S, MAX_LINKS, MAX_SESSIONS, SESSION_LIFETIME_S, Sessions
 
 
 class Clock:
@@ -57,16 +57,36 @@ def test_too_many_links_end_the_oldest() -> None:
     assert [sessions.redeem(code, lambda: True) is not None for code in codes] == [False] + [True] * MAX_LINKS
 
 
+def test_too_many_sessions_end_the_oldest() -> None:
+    sessions = Sessions(Clock())
+    made = [sessions.redeem(sessions.new_code(), lambda: True) for _ in range(MAX_SESSIONS + 1)]
+    assert [sessions.admits(each.cookie, each.key) for each in made] == [False] + [True] * MAX_SESSIONS
+
+
 @pytest.mark.parametrize(
     ("host", "local"),
     [
         ("127.0.0.1:8443", True), ("localhost:1", True), ("127.3.4.5", True), ("[::1]:80", True),
         ("evil.example:8443", False), ("127.0.0.1.evil.example", False), ("10.0.0.1:8443", False), ("", False),
-        ("127.0.0.1@evil.example", False), ("[", False),
+        ("127.0.0.1@evil.example", False), ("[", False), ("127.1", False), ("[fd00::1]:80", False),
     ],
 )  # fmt: skip
 def test_hosts(host: str, local: bool) -> None:
     assert guard.is_local(host) is local
+
+
+@pytest.mark.parametrize(
+    "origin",
+    ["http://127.0.0.1:80", "http://127.0.0.1:8000.evil.example", "https://127.0.0.1:8000", "null", ""],
+)
+def test_only_the_same_scheme_host_and_port_are_the_page_itself(origin: str) -> None:
+    assert guard.is_own("http://127.0.0.1:8000", "http", "127.0.0.1:8000")
+    assert not guard.is_own(origin, "http", "127.0.0.1:8000")
+
+
+@pytest.mark.parametrize(("host", "more"), [("localhost:1", " wss://localhost:1"), ("evil.example", "")])
+def test_the_page_may_open_a_websocket_only_to_this_machine(host: str, more: str) -> None:
+    assert f"; connect-src 'self'{more}; " in guard.headers("https", host)["Content-Security-Policy"]
 
 
 def test_whose_connection_it_is(tmp_path: Path) -> None:

@@ -7,17 +7,20 @@ import os
 import shutil
 import signal
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from cluster.client import store_context
+from cluster.cluster_spec import Identity
 from cluster.components import plan
 from cluster.components.child import Child, State
 from cluster.home import Home
 from cluster.state import spec_file
 from cluster.supervisor import store_members
 from cluster.supervisor.loop import Supervisor
+from control_plane.api.machines import Server
 from store.client import StoreClient
 from store.component.exits import EXIT_FORGOTTEN, EXIT_REMOVED
 from tests.e2e.conftest import Cluster
@@ -73,6 +76,57 @@ def test_members_that_were_restored_from_a_snapshot_have_their_data(tmp_path: Pa
         snapshots.mkdir(parents=True)
         (snapshots / "0000000000000001-0000000000000002.snap").touch()
     assert not store_members.loss(home, spec)
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"etcd_servers": "http://127.0.0.1:1"},
+        {
+            "listen": "192.0.2.1:6443",
+            "machine": Identity("m0", 0, "a"),
+            "servers": (Server("m0", "192.0.2.1", 0, "a"), Server("m1", "192.0.2.2", 1, "b")),
+        },
+    ],
+    ids=["in an etcd", "on other machines"],
+)
+def test_data_that_is_kept_elsewhere_is_not_missed(tmp_path: Path, changes: dict) -> None:
+    home, spec = cluster(tmp_path, 3, set())
+    assert not store_members.loss(home, replace(spec, **changes))
+
+
+def test_members_that_are_joining_do_not_count(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 3, {1})
+    assert not store_members.loss(home, replace(spec, joining=["store-2", "store-3"]))
+
+
+def test_the_user_is_told_when_the_file_that_names_an_etcd_is_lost_too(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 1, set())
+    assert "restore components.json" in store_members.loss(home, spec)
+    home.components.touch()
+    assert "etcd" not in store_members.loss(home, spec)
+
+
+@pytest.mark.parametrize(
+    ("there", "marks", "is_kept"),
+    [
+        pytest.param({1}, [], True, id="data"),
+        pytest.param({1}, [store_members.mark_as_spare], False, id="spare data"),
+        pytest.param({1}, [store_members.mark_as_spare, store_members.unmark], True, id="needed again"),
+        pytest.param(set(), [Path.mkdir], False, id="no data"),
+        pytest.param(set(), [store_members.mark_as_spare], False, id="no directory"),
+    ],
+)
+def test_only_data_that_is_marked_as_spare_is_deleted(
+    tmp_path: Path, there: set[int], marks: list, is_kept: bool
+) -> None:
+    home, _ = cluster(tmp_path, 1, there)
+    for each in marks:
+        each(home.stores / "store-1")
+    kept = store_members.clear(home.stores / "store-1")
+    assert kept == (home.stores / "store-1.former" if is_kept else None)
+    assert list(home.stores.iterdir()) == ([kept] if is_kept else [])
+    assert any(home.stores.glob("*/member/wal/*.wal")) == is_kept
 
 
 def ended(tmp_path: Path, status: int, objection: str = "") -> Child:
