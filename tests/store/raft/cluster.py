@@ -8,9 +8,10 @@ from typing import Any
 
 from certs.ca import CertificateAuthority
 from certs.tls import client_context, server_context
-from store.raft import RaftConfig, RaftNode
+from store.raft import Limits, RaftConfig, RaftNode
 from tests.ports import free_port
 from tests.store.raft.toy import Toy
+from tests.virtual_time import now
 from tests.waiting import eventually
 
 DEADLINE_S = 15.0
@@ -32,6 +33,7 @@ class Cluster:
         self.authority = authority
         self.urls = {name: [f"https://127.0.0.1:{free_port()}"] for name in names}
         self.settings: dict[str, Any] = settings
+        self.limits = Limits()
         self.nodes: dict[str, RaftNode] = {}
         self.machines: dict[str, Toy] = {}
 
@@ -45,13 +47,14 @@ class Cluster:
             client_tls=client_context(ca, cert, key, min_tls13=True),
             heartbeat_interval_s=0.05,
             election_timeout_s=0.5,
+            limits=self.limits,
         )
         return replace(config, **self.settings)
 
     async def start(self, *names: str, **settings: Any) -> None:
         for name in names or self.urls:
             self.machines[name] = Toy()
-            node = RaftNode(replace(self.config(name), **settings), self.machines[name])
+            node = RaftNode(replace(self.config(name), **settings), self.machines[name], clock=now)
             self.nodes[name] = node
             await node.start()
 

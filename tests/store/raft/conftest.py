@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from certs.ca import CertificateAuthority
+from store.raft import Limits
 from tests.store.raft.cluster import Cluster
 
 
@@ -17,8 +18,17 @@ def authority() -> CertificateAuthority:
 
 
 @pytest.fixture
-async def cluster(tmp_path: Path, authority: CertificateAuthority) -> AsyncIterator[Cluster]:
-    """Three members with real connections and disks, not started."""
+async def cluster(
+    tmp_path: Path,
+    authority: CertificateAuthority,
+    request: pytest.FixtureRequest,
+    monkeypatch: pytest.MonkeyPatch,
+) -> AsyncIterator[Cluster]:
+    """Three members with real connections and disks, not started. In virtual time their files cost less."""
     cluster = Cluster(tmp_path, authority, ["a", "b", "c"])
+    if "virtual_time" in request.fixturenames:
+        cluster.limits = Limits(segment_bytes=64 * 1024)
+        for name in ("os.fsync", "os.fdatasync"):
+            monkeypatch.setattr(name, lambda _: None)
     yield cluster
     await cluster.stop()

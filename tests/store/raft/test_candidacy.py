@@ -194,3 +194,41 @@ def test_a_follower_that_hears_nothing_has_no_leader_until_it_hears_again() -> N
     cluster.heal()
     cluster.run(1, until=lambda: follower.status().leader_id == leader.status().member_id)
     assert follower.status().term == before.term
+
+
+@pytest.mark.parametrize(("voters", "asks"), [({1}, True), ({2}, False), ({1, 2}, False)])
+def test_only_a_lone_voter_asks_at_its_start(voters: set[int], asks: bool) -> None:
+    member = Member()
+    member.electorate.adopt(frozenset(voters))
+    member.candidacy.begin(NOW)
+    assert member.elections.due(NOW + 1) is asks
+
+
+def test_a_further_connection_does_not_put_off_the_asking() -> None:
+    member = Member(heard_ago_s=NOW + 1)
+    member.candidacy.peer_connected(NOW, 3, {2, 3})
+    member.candidacy.peer_connected(NOW + 5, 4, {2, 3, 4})
+    assert member.elections.due(NOW + 1)
+
+
+@pytest.mark.parametrize(
+    ("ballot", "message", "asks", "event"),
+    [
+        ("on_pre_vote", asking(TERM + 1), "later", "pre-vote granted"),
+        ("on_pre_vote", asking(TERM + 1, (5, 19)), "sooner", "pre-vote refused"),
+        ("on_pre_vote", asking(TERM), "as planned", "pre-vote refused"),
+        ("on_request_vote", asking(TERM), "later", "vote granted"),
+        ("on_request_vote", asking(TERM - 1), "as planned", "vote refused"),
+    ],
+)
+def test_a_member_gives_way_only_to_a_candidate_that_it_has_agreed_to(
+    ballot: str, message: dict[str, Any], asks: str, event: str
+) -> None:
+    member = Member()
+    member.core.log.vote = 3
+    member.elections.leader_lost(NOW, member.electorate.voters, 0)
+    planned = member.elections.ask_at
+    getattr(member.candidacy, ballot)(3, message)
+    at = member.elections.ask_at
+    assert ("later" if at > planned else "sooner" if at < planned else "as planned") == asks
+    assert [each.what for each in member.candidacy._events.recent] == [event]

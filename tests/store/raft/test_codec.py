@@ -93,3 +93,29 @@ def test_frames_are_cut_wherever_the_stream_breaks(sizes: list[int], step: int) 
 def test_a_frame_that_is_too_large_is_refused_before_it_is_read() -> None:
     with pytest.raises(ProtocolError, match="a frame of"):
         FrameReader().feed(LENGTH.pack(MAX_FRAME_BYTES + 1))
+
+
+def test_a_long_array_is_no_message_whatever_its_second_byte() -> None:
+    hello = msgpack.packb([0, 2, 1, 1, 1, 1, True, True])
+    assert decode(hello)["type"] == "hello"
+    with pytest.raises(ProtocolError, match="not a message"):
+        decode(b"\xdc\x00\x08" + hello[1:])
+
+
+@pytest.mark.parametrize("numbers", [(1,), (1, 2, 3)])
+def test_each_proposed_command_has_one_number(numbers: tuple[int, ...]) -> None:
+    frame = encode({"type": "propose", "term": 1, "session": 7, "numbers": numbers, "commands": (b"a", b"b")})
+    with pytest.raises(ProtocolError, match="have no number"):
+        decode(frame[LENGTH.size :])
+
+
+def test_a_piece_of_a_frame_that_looks_like_a_whole_one_is_none() -> None:
+    inner, reader = LENGTH.pack(1) + b"x", FrameReader()
+    head = LENGTH.pack(len(inner))
+    assert [reader.feed(each) for each in (head[:3], head[3:], inner)] == [[], [], [inner]]
+
+
+def test_a_frame_that_is_too_large_is_refused_even_if_it_comes_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("store.raft.codec.MAX_FRAME_BYTES", 2)
+    with pytest.raises(ProtocolError, match="a frame of 3 bytes"):
+        FrameReader().feed(LENGTH.pack(3) + b"abc")

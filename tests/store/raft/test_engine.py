@@ -1,4 +1,4 @@
-"""The engine as its users see it: three members with real connections and disks."""
+"""The engine as its users see it: three members with real connections and disks, in virtual time."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 
-from store.raft import Member, NotLeader, RaftNode, ReadTimeout
+from store.raft import Member, MembershipError, NotLeader, RaftNode, ReadTimeout, Removed
 from tests.ports import free_port
 from tests.store.raft.cluster import Cluster
 from tests.waiting import eventually
 
-pytestmark = pytest.mark.integration
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 async def test_every_member_takes_proposals_and_answers_from_its_own_state(cluster: Cluster) -> None:
@@ -80,11 +80,30 @@ async def test_leadership_is_announced_after_the_first_own_entry_and_on_loss(clu
     assert await cluster.leader() is follower
 
 
-@pytest.mark.parametrize("history", [3, 120], ids=["by log", "by snapshot"])
+async def test_a_handover_to_a_member_that_does_not_answer_fails_and_writes_go_on(cluster: Cluster) -> None:
+    await cluster.start()
+    leader, silent = await cluster.leader(), (await cluster.follower()).status()
+    leader.transport.faults.cut([silent.name])
+    with pytest.raises(MembershipError, match="did not take over"):
+        await leader.transfer_leadership(silent.member_id)
+    assert await leader.propose(b"x") == 1
+
+
+async def test_a_leader_that_removes_itself_answers_and_ends(cluster: Cluster) -> None:
+    await cluster.start()
+    leader = await cluster.leader()
+    await asyncio.sleep(1)
+    await leader.remove_member(leader.status().member_id)
+    assert isinstance(await leader.wait_stopped(), Removed)
+    await cluster.stop(leader.status().name)
+    assert await next(iter(cluster.nodes.values())).propose(b"x") == 1
+
+
+@pytest.mark.parametrize("history", [3, 30], ids=["by log", "by snapshot"])
 async def test_a_fourth_member_is_added_as_learner_joins_and_is_promoted(
     cluster: Cluster, history: int
 ) -> None:
-    cluster.settings = {"snapshot_count": 50, "catch_up_entries": 5}
+    cluster.settings = {"snapshot_count": 12, "catch_up_entries": 5}
     await cluster.start()
     leader = await cluster.leader()
     for number in range(history):

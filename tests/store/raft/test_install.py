@@ -4,6 +4,8 @@ from collections import deque
 
 import pytest
 
+from store.raft.codec import decode
+from tests.store.raft.scripted import Scripted, commands, fields
 from tests.store.raft.simulated import SimulatedCluster, ident
 
 
@@ -34,6 +36,16 @@ class Transfer:
         self.follower.replica.on_message(ident("A"), piece | changes)
         (self.follower.turn if installs else self.follower.replica.step)()
         return self.follower.machine.commands == self.leader.machine.commands
+
+    def load(self):
+        self.installer.received[0].finish()
+        deque(self.installer.load(), maxlen=0)
+
+    def answers(self):
+        """Return and forget what the follower has to say to the leader: an offset, or the index that it wants."""
+        self.follower.replica.outbox.flush()
+        answers = [decode(each) for each in self.cluster.queues.pop(("C", "A"), ())]
+        return [(each["type"], each.get("offset", each.get("next_node_idx"))) for each in answers]
 
 
 @pytest.fixture
@@ -83,3 +95,53 @@ def test_a_snapshot_that_the_log_overtakes_while_it_loads_forgets_nothing(transf
     deque(transfer.installer.load(), maxlen=0)
     assert transfer.installer.install() is None
     assert transfer.follower.machine.commands[-1] == b"later"
+
+
+def test_each_piece_is_confirmed_and_the_leader_stays_the_leader(transfer):
+    transfer.send(0, 10)
+    assert (transfer.answers(), transfer.follower.core.leader) == ([("snapshot_reply", 10)], ident("A"))
+    transfer.send(10, 20, index_term=transfer.meta.term + 1)
+    assert transfer.answers() == []
+
+
+def test_a_transfer_that_is_given_up_leaves_no_file_and_takes_no_further_piece(transfer):
+    transfer.send(0, 10)
+    transfer.installer.abandon()
+    assert not transfer.send(10)
+    assert transfer.follower.disk.list(transfer.follower.config.data_dir / "member" / "snap") == []
+
+
+def test_while_a_snapshot_loads_only_its_sender_is_told_so_and_no_other_begins(transfer):
+    transfer.installer.still_loading(ident("A"), 1)
+    transfer.send(installs=False)
+    transfer.send(0, 10, installs=False)
+    for name in "AB":
+        transfer.installer.still_loading(ident(name), 1)
+    assert transfer.answers() == [("snapshot_reply", len(transfer.data))] * 2
+    assert not transfer.cluster.queues["C", "B"]
+
+
+@pytest.mark.parametrize("is_overtaken", [False, True])
+@pytest.mark.parametrize("is_member", [False, True])
+def test_a_loaded_snapshot_is_acknowledged_if_its_sender_is_still_a_member(transfer, is_member, is_overtaken):
+    transfer.send(installs=False)
+    transfer.load()
+    transfer.answers()
+    if is_overtaken:
+        transfer.follower.core.installed(transfer.meta.index, transfer.meta.term)
+    transfer.follower.core.set_members(map(ident, "AB" if is_member else "B"), ())
+    assert transfer.installer.install() == (None if is_overtaken else transfer.meta)
+    assert transfer.answers() == [("next_node_idx", transfer.meta.index + 1)] * is_member
+
+
+@pytest.mark.parametrize(
+    ("index", "term", "is_known"), [(2, 1, True), (4, 1, True), (4, 2, False), (5, 1, False)]
+)
+def test_a_snapshot_of_what_is_committed_or_in_the_log_is_acknowledged_unread(index, term, is_known):
+    (a := Scripted(catch_up_entries=0)).append(*[commands(b"x")] * 3, commit_index=3)
+    a.member.take_snapshot()
+    sent = a.hear(
+        "B", "snapshot_chunk", term=2, index=index, index_term=term, offset=0, data=b"x", last=False
+    )
+    assert fields(sent, "B", "next_node_idx", "next_node_idx") == [index + 1] * is_known
+    assert (fields(sent, "B", "snapshot_reply", "offset"), a.log.last_index) == ([1] * (not is_known), 4)

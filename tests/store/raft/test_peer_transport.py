@@ -256,3 +256,26 @@ async def test_too_many_delayed_messages_end_the_connection(pair, monkeypatch) -
 def test_a_url_needs_host_and_port(url: str) -> None:
     with pytest.raises(ValueError, match="is not a URL with host and port"):
         transport.address(url)
+
+
+async def test_a_member_with_new_urls_is_dialled_there_and_dials_itself_a_second_after_the_loss(pair) -> None:
+    await pair.start()
+    await asyncio.sleep(1.8)
+    moved = replace(pair.members[2000], peer_urls=("https://127.0.0.1:1",))
+    pair.low.transport.set_members(pair.members | {2000: moved})
+    await asyncio.sleep(0.9)
+    assert pair.high.heard == ["+1000", "-1000"]
+    await asyncio.sleep(0.2)
+    assert pair.high.heard == ["+1000", "-1000", "+1000"]
+
+
+async def test_what_was_sent_before_a_stop_arrives_and_no_timer_is_left(pair) -> None:
+    await pair.high.transport.stop()
+    await pair.start()
+    high = pair.high.transport
+    high._outbox_bytes = 2**22
+    high.send(1000, {"type": "propose_change", "term": 1, "session": 1, "number": 1, "change": bytes(2**20)})
+    high.send(1000, stale(2))
+    await asyncio.wait_for(high.stop(), 0.5)
+    await asyncio.sleep(0.01)
+    assert (pair.low.heard, high._pinging.cancelled()) == (["+2000", 1, 2, "-2000"], True)

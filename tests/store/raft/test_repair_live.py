@@ -1,4 +1,4 @@
-"""Repair and scrub with real connections and files."""
+"""Repair and scrub with real connections and files, in virtual time."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from store.raft.transport import address
 from tests.store.raft.cluster import Cluster, write_identity
 from tests.waiting import eventually
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
 WRITES = [b"<write %d>" % number for number in range(6)]
 
 

@@ -4,15 +4,18 @@ offline."""
 import errno
 import os
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
-from store.raft import offline
+from store.raft import Join, Member, RaftConfig, WrongMember, offline, small_file, watermark
 from store.raft.disk import OsDisk
 from store.raft.errors import Corrupted, Forgotten, StorageError
+from store.raft.membership import Membership
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
 from store.raft.storage import is_unused, open_storage
 from tests.store.raft.memory_disk import MemoryDisk
-from tests.store.raft.simulated import SimulatedCluster, small
+from tests.store.raft.simulated import SimulatedCluster, small, url
 
 
 class Stopped:
@@ -120,3 +123,97 @@ def test_a_short_write_is_finished_or_is_an_error(tmp_path, monkeypatch):
     for each in files:
         each.close()
     assert (tmp_path / "a.snap").read_bytes() == b"a whole record"
+
+
+CONFIG, MEMBER = RaftConfig("A", Path("/A"), {"A": url("A"), "B": url("B")}), Path("/A/member")
+
+
+def with_entries(config=CONFIG):
+    """Return the disk of a member that has the entries 2 to 4 in term 1, of a byte each."""
+    log = open_storage(config, disk := MemoryDisk()).log
+    for index in (2, 3, 4):
+        log.append((b"x", index, 1))
+    log.sync()
+    return disk
+
+
+def add_snapshot(disk, index, term):
+    SnapshotStore(disk, MEMBER / "snap").write(SnapshotMeta(index, term, Membership({}))).finish()
+
+
+@pytest.mark.parametrize(("index", "term", "end"), [(3, 1, (1, 4)), (3, 2, (2, 3)), (9, 1, (1, 9))])
+def test_the_log_behind_a_snapshot_is_kept_only_if_it_matches(index, term, end):
+    add_snapshot(disk := with_entries(), index, term)
+    for _ in range(2):
+        storage = open_storage(CONFIG, disk)
+        assert (storage.log.end, storage.log.commit, storage.applied) == (end, index, index)
+        assert (storage.log.appended_bytes, storage.log.wal.dirty) == (end[1] - index, False)
+        disk.crash()
+
+
+def test_a_snapshot_that_ends_before_the_log_begins():
+    add_snapshot(disk := with_entries(), 9, 1)
+    disk.remove(open_storage(CONFIG, disk).snapshot)
+    add_snapshot(disk, 8, 1)
+    with pytest.raises(Corrupted, match="the log begins after 9"):
+        open_storage(CONFIG, disk)
+
+
+def test_a_restored_directory_takes_part_at_once_and_a_new_one_does_not():
+    add_snapshot(restored := MemoryDisk(), 2, 1)
+    assert [open_storage(CONFIG, each).identity.founded for each in (restored, MemoryDisk())] == [True, False]
+
+
+@pytest.mark.parametrize(("name", "is_empty"), [("identity", True), ("snap", False)])
+def test_a_directory_is_unused_until_it_takes_part_or_has_files_of_unknown_worth(name, is_empty):
+    disk = MemoryDisk()
+    open_storage(CONFIG, disk) if is_empty else disk.create(MEMBER / name)
+    assert is_unused(CONFIG.data_dir, disk) is is_empty
+
+
+def joining(*members):
+    return replace(
+        CONFIG, join=Join(7, [Member(id, name, tuple(url(host)), ()) for id, name, host in members], 5)
+    )
+
+
+def test_a_joining_member_is_the_one_that_was_added_at_its_urls():
+    storage = open_storage(joining((1, "B", "B"), (2, "", "C"), (3, "", "A")), MemoryDisk())
+    assert (storage.cluster_id, storage.member_id, storage.identity.joined, storage.identity.since) == (
+        7,
+        3,
+        True,
+        5,
+    )
+
+
+@pytest.mark.parametrize(("member", "error"), [((1, "A", "A"), Forgotten), ((1, "B", "A"), WrongMember)])
+def test_a_joining_member_takes_no_place_that_has_been_used(member, error):
+    with pytest.raises(error):
+        open_storage(joining(member), MemoryDisk())
+
+
+@pytest.mark.parametrize("config", [CONFIG, joining((3, "", "A"))], ids=["first", "joined"])
+def test_a_log_of_an_earlier_release_tells_whether_its_member_joined(config):
+    (disk := with_entries(config)).remove(MEMBER / "identity")
+    identity = open_storage(config, disk).identity
+    assert (identity.joined, identity.founded, identity.since) == (config.join is not None, True, 4)
+
+
+@pytest.mark.parametrize("content", [b"", bytes(3), bytes(5)])
+def test_a_small_file_that_is_cut_off_is_damaged_and_such_a_mark_is_ignored(content):
+    disk = MemoryDisk()
+    for name in ("identity", "wal.mark"):
+        disk.create(MEMBER / name).write(content)
+    with pytest.raises(Corrupted):
+        small_file.read(disk, MEMBER / "identity")
+    assert watermark.read(disk, MEMBER / "wal") is None
+
+
+def test_a_small_file_may_be_empty_and_a_spare_copy_is_written_only_when_it_differs():
+    disk, operations = MemoryDisk(), []
+    for data in (b"old", b"", b""):
+        small_file.keep_spare(disk, MEMBER / "spare", data)
+        operations.append(disk.operations)
+    disk.crash()
+    assert (small_file.read(disk, MEMBER / "spare"), operations[1]) == (b"", operations[2])

@@ -15,6 +15,7 @@ from store.raft.turns import GATHER_ROUNDS, Turns
     [
         pytest.param([1, 1, 1], 1, id="a lone input does not wait"),
         pytest.param([2, 3, 1, 0, 4], 6, id="a burst is taken whole"),
+        pytest.param([2, 1, 1, 0, 4], 4, id="even if it goes on one at a time"),
         pytest.param([2] * 20, 2 * (GATHER_ROUNDS + 1), id="a flood cannot put the turn off"),
     ],
 )

@@ -295,3 +295,32 @@ def test_a_segment_that_cannot_be_made_leaves_the_descriptors_of_others_alone(tm
         wal.close()
         another.write(b"mine")
     assert (tmp_path / "another").read_bytes() == b"mine"
+
+
+def test_a_sync_without_records_leaves_no_gap_among_the_batches() -> None:
+    wal = create(disk := MemoryDisk())
+    wal.require_sync()
+    wal.sync()
+    wal.append(entry(2))
+    wal.sync()
+    assert indexes(reopen(disk)) == [2]
+
+
+@pytest.mark.parametrize(("room_bytes", "segments"), [(0, 2), (1, 1)])
+def test_the_next_segment_begins_when_this_one_is_full(room_bytes: int, segments: int) -> None:
+    _append_two(measured := MemoryDisk(), 1 << 20)
+    _append_two(disk := MemoryDisk(), measured.size(FILE) + room_bytes)
+    assert len(disk.list(DIRECTORY)) == segments
+
+
+@pytest.mark.parametrize(("index", "count"), [(1, 0), (2, 1), (3, 2), (99, 3)])
+def test_only_segments_without_a_later_entry_are_removed_and_stay_so(index: int, count: int) -> None:
+    wal = create(disk := MemoryDisk(), segment_bytes=1)
+    for each in (2, 3, 4):
+        wal.append(entry(each))
+        wal.sync()
+    _, paths, sizes = zip(*wal.written(), strict=True)
+    assert wal.detachable_bytes(index) == sum(sizes[:count])
+    wal.remove(wal.detach(index))
+    disk.crash()
+    assert disk.list(DIRECTORY) == [each.name for each in paths[count:]]

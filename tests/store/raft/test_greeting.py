@@ -1,0 +1,113 @@
+"""A member's verdict on each greeting, and what it makes of the verdicts on its own."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from store.raft import Forgotten, Member, identity
+from store.raft.greeting import Greeter, Verdict
+from store.raft.identity import Identity
+from store.raft.membership import Membership
+from tests.store.raft.memory_disk import MemoryDisk
+
+OWN, THEIRS, OTHER = 11, 22, 23  # data ids
+KNOWN, LATER, FORGOTTEN, REMOVED = Verdict
+
+
+def members(*ids, own=0, theirs=0, name="b"):
+    known = {1: ("a", own), 2: (name, theirs), 3: ("c", 0)}
+    return Membership({id: Member(id, known[id][0], (), (), data_id=known[id][1]) for id in ids})
+
+
+class Own:
+    """Member 1, which has applied entry 5."""
+
+    def __init__(self, membership, joined=False, founded=True, met=0, term=1, last_index=5):
+        self.disk, self.expelled = MemoryDisk(), []
+        own = Identity(OWN, joined, 1, founded, {2: met} if met else {}, self.disk, Path("/member"))
+        self.greeter = Greeter("a", 7, 1, own, SimpleNamespace(term=term, last_index=last_index), lambda: 5)
+        self.greeter.on_expelled = self.expelled.append
+        self.greeter.adopt(membership)
+
+    def judge(self, founded=False, since=1):
+        return self.greeter.judge({"member_id": 2, "data_id": THEIRS, "founded": founded, "since": since})
+
+    def stored(self):
+        self.disk.crash()
+        return identity.read(self.disk, Path("/member"))
+
+
+BLANK = {"term": 0, "last_index": 1}
+GREETINGS = {
+    "the published data": ({"theirs": THEIRS}, {}, False, KNOWN),
+    "other data than the published": ({"theirs": OTHER}, {"met": THEIRS}, True, FORGOTTEN),
+    "the data that it met": ({}, {"met": THEIRS}, False, KNOWN),
+    "other data than it met": ({}, {"met": OTHER}, True, FORGOTTEN),
+    "unknown data that has counted": ({}, {}, True, KNOWN),
+    "unknown data that has not": ({}, {}, False, FORGOTTEN),
+    "a member that was only added": ({"name": ""}, {}, False, KNOWN),
+    "unknown data, to one that joined later": ({}, {"joined": True, **BLANK}, False, LATER),
+    "other data, to one that joined later": ({"theirs": OTHER}, {"joined": True}, False, FORGOTTEN),
+    "new data, before anything was promised": ({}, {"met": OTHER, **BLANK}, False, KNOWN),
+    "new data, before it takes part": ({}, {"met": OTHER, "founded": False}, False, KNOWN),
+    "other data that has counted, before a promise": ({}, {"met": OTHER, **BLANK}, True, FORGOTTEN),
+    "new data, after a term has begun": ({}, {"met": OTHER, "last_index": 1}, False, FORGOTTEN),
+    "new data, after an entry": ({}, {"met": OTHER, "term": 0}, False, FORGOTTEN),
+}
+
+
+@pytest.mark.parametrize(("peer", "own", "is_founded", "verdict"), GREETINGS.values(), ids=GREETINGS)
+def test_the_verdict_on_a_member(peer, own, is_founded, verdict):
+    assert Own(members(1, 2, **peer), **own).judge(is_founded) is verdict
+
+
+def test_data_that_it_has_met_is_on_the_disk_before_it_answers():
+    own = Own(members(1, 2), founded=False)
+    assert (own.judge(), own.stored().met) == (KNOWN, {2: THEIRS})
+
+
+@pytest.mark.parametrize(("since", "verdict"), [(5, REMOVED), (6, LATER)])
+def test_a_stranger_was_removed_only_if_its_entry_is_applied_here(since, verdict):
+    assert Own(members(1, 3)).judge(since=since) is verdict
+
+
+@pytest.mark.parametrize(
+    ("membership", "takes_part", "expelled"),
+    [
+        pytest.param(members(1), True, [], id="alone"),
+        pytest.param(members(1, 2), False, [], id="its data is not published"),
+        pytest.param(members(1, 2, own=OWN), True, [], id="its data is published"),
+        pytest.param(members(1, 2, own=OTHER), False, [Forgotten], id="other data is published"),
+        pytest.param(members(2, 3), False, [], id="it is not listed"),
+    ],
+)
+def test_what_the_list_of_members_says_of_this_one(membership, takes_part, expelled):
+    own = Own(membership, founded=False)
+    assert (own.greeter.takes_part, [*map(type, own.expelled)]) == (takes_part, expelled)
+
+
+def test_a_first_member_takes_part_once_every_other_has_accepted_it():
+    own, awaited = Own(members(1, 2, 3), founded=False), []
+    for peer, verdict in ((3, LATER), (2, KNOWN), (2, KNOWN), (3, KNOWN)):
+        own.greeter.told(peer, verdict)
+        awaited.append("".join(own.greeter.awaited))
+    assert (awaited, own.stored().founded) == (["bc", "c", "c", ""], True)
+
+
+@pytest.mark.parametrize(("state", "data_id"), [({}, OWN), ({"joined": True, "founded": False}, 0)])
+def test_a_member_that_takes_part_awaits_nobody_and_writes_nothing(state, data_id):
+    own = Own(members(1, 2, own=data_id), **state)
+    assert own.greeter.awaited == []
+    own.greeter.told(2, KNOWN)
+    assert own.stored() is None
+
+
+@pytest.mark.parametrize(
+    ("ids", "told", "has_parted"), [((2, 3), [2], False), ((2, 3), [2, 3], True), ((), [], True)]
+)
+def test_a_removed_member_stays_until_most_of_the_others_know(ids, told, has_parted):
+    own = Own(members(*ids))
+    for each in told:
+        own.greeter.told(each, REMOVED)
+    assert own.greeter.has_parted is has_parted

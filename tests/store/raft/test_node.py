@@ -1,0 +1,321 @@
+"""One engine in virtual time, on a disk in memory: how it starts, fails and stops."""
+
+import asyncio
+import errno
+import random
+import ssl
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from store.raft import (
+    CannotJoin,
+    Corrupted,
+    DataDirLocked,
+    DiskFailed,
+    EntriesLost,
+    Forgotten,
+    Join,
+    Member,
+    MembershipError,
+    NotLeader,
+    OutcomeUnknown,
+    RaftConfig,
+    RaftNode,
+    Removed,
+    Stopped,
+    engine,
+)
+from store.raft.codec import LATEST_VERSION, PROTOCOL_VERSION
+from store.raft.disk import OsDisk
+from store.raft.greeting import Verdict
+from store.raft.membership import Membership
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from tests.store.raft.memory_disk import MemoryDisk
+from tests.store.raft.simulated import TOKEN, ident, small, url
+from tests.store.raft.toy import Toy
+from tests.virtual_time import now
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+JOIN = Join(7, [Member(1, "B", tuple(url("B")), ()), Member(2, "", tuple(url("A")), ())])
+
+
+class Peers:
+    """A transport to members that, once connected, vote for this one and take all its entries."""
+
+    def __init__(self):
+        self.connected, self.asked_to_lead = set(), []
+
+    async def start(self, receiver):
+        self.receiver = receiver
+
+    async def stop(self): ...
+
+    def set_members(self, members): ...
+
+    def connect(self, names):
+        for each in map(ident, names):
+            self.connected.add(each)
+            self.receiver.on_connected(each)
+
+    def disconnect(self, name):
+        self.connected.remove(ident(name))
+        self.receiver.on_disconnected(ident(name))
+
+    def send(self, peer, message):
+        match message["type"] if peer in self.connected else None:
+            case "pre_vote":
+                self.receiver.on_message(peer, message | {"type": "pre_vote_reply", "granted": True})
+            case "request_vote":
+                self.receiver.on_message(peer, message | {"type": "response_vote"})
+            case "append_entries":
+                taken = {
+                    "next_node_idx": message["prevLogIdx"] + len(message["entries"]) + 1,
+                    "success": True,
+                }
+                self.receiver.on_message(peer, message | taken | {"type": "next_node_idx", "reset": False})
+            case "timeout_now":
+                self.asked_to_lead.append(peer)
+        return True
+
+
+class Directory:
+    """One member's data, and the engines that are started on it."""
+
+    def __init__(self):
+        self.disk, self.started = MemoryDisk(), []
+
+    async def start(self, names="A", **settings):
+        members = {name: url(name) for name in names}
+        config = RaftConfig("A", Path("/nowhere"), members, TOKEN, limits=small(), **settings)
+        self.machine = Toy()
+        node = RaftNode(config, self.machine, Peers(), self.disk, now, random.Random(1))
+        await node.start()
+        self.started.append(node)
+        return node
+
+    async def lead(self):
+        node = await self.start("ABC", election_timeout_s=5)
+        node.transport.connect("BC")
+        await node.propose(b"first")
+        await asyncio.sleep(0.5)
+        return node
+
+    async def fill(self, *commands):
+        node = await self.start()
+        for each in commands:
+            await node.propose(each)
+        await node.stop()
+        return Path("/nowhere/member/wal") / f"{0:016x}.wal"
+
+
+@pytest.fixture
+async def directory(virtual_time):
+    made = Directory()
+    yield made
+    for each in made.started:
+        await each.stop()
+
+
+async def test_a_member_publishes_its_urls_and_its_data_once(directory):
+    node = await directory.start(advertise_client_urls=["https://A:2379"])
+    await node.begun()
+    await asyncio.sleep(1)
+    status = node.status()
+    (member,) = status.members
+    assert (member.client_urls, member.data_id != 0, status.last_index) == (("https://A:2379",), True, 3)
+    assert node.common_version() == PROTOCOL_VERSION
+
+
+async def test_a_stop_waits_for_proposals_and_then_refuses_them(directory):
+    node = await directory.start()
+    proposal = node.propose(b"x")
+    await asyncio.gather(node.stop(), asyncio.sleep(0))
+    assert (proposal.result(), await node.wait_stopped()) == (1, None)
+    operations = directory.disk.operations
+    await node.stop()
+    with pytest.raises(Stopped, match="is stopping"):
+        node.propose(b"y")
+    assert directory.disk.operations == operations
+
+
+async def test_a_stop_gives_up_on_proposals_that_find_no_leader(directory):
+    node = await directory.start("AB")
+    waiting = asyncio.ensure_future(node.begun())
+    proposal, stop = node.propose(b"x", timeout_s=60), asyncio.create_task(node.stop())
+    await asyncio.sleep(engine.DRAIN_S - 0.05)
+    assert (proposal.done(), waiting.done()) == (False, False)
+    await asyncio.wait_for(asyncio.gather(stop, waiting), 0.5)
+    assert type(proposal.exception()) is Stopped
+
+
+async def test_a_caller_that_has_gone_disturbs_nobody(directory):
+    node = await directory.start()
+    node.propose(b"given up").cancel()
+    assert await node.propose(b"x") == 2
+
+
+def fail_syncs(_, name):
+    if name == "sync":
+        raise OSError(errno.EIO, "Input/output error")
+
+
+async def test_a_failed_sync_ends_the_member_and_acknowledges_nothing(directory):
+    node = await directory.start()
+    await node.read_index()
+    directory.disk.before = fail_syncs
+    with pytest.raises(OutcomeUnknown, match="the member failed"):
+        await node.propose(b"x")
+    directory.disk.before = lambda *_: None
+    failure = await node.wait_stopped()
+    with pytest.raises(Stopped, match="Input/output error"):
+        await node.read_index()
+    node.transport.receiver.greeter.told(1, Verdict.FORGOTTEN)
+    await asyncio.sleep(1)
+    assert (type(failure), await node.wait_stopped(), directory.machine.commands) == (DiskFailed, failure, [])
+
+
+async def test_a_member_that_is_known_by_other_data_ends_at_once(directory):
+    node = await directory.start("AB")
+    waiting = asyncio.ensure_future(node.begun())
+    await asyncio.sleep(0.5)
+    node.transport.receiver.greeter.told(1, Verdict.FORGOTTEN)
+    with pytest.raises(Stopped):
+        node.propose(b"x")
+    await asyncio.wait_for(asyncio.gather(waiting), 0.001)
+    await asyncio.wait_for(node.stop(), 0.001)
+    assert type(await node.wait_stopped()) is Forgotten
+
+
+async def test_a_removed_member_refuses_clients_and_stays_until_the_others_know(directory):
+    node = await directory.start("AB", existing=True, join=JOIN)
+    greeter = node.transport.receiver.greeter
+    greeter.told(9, Verdict.REMOVED)
+    stop = asyncio.create_task(node.stop())
+    await asyncio.sleep(engine.PARTING_S / 2)
+    with pytest.raises(Stopped, match="permanently removed"):
+        node.propose(b"x")
+    stop.cancel()
+    stop = asyncio.create_task(node.stop())
+    await asyncio.sleep(engine.PARTING_S / 2)
+    assert not stop.done()
+    greeter.told(1, Verdict.REMOVED)
+    await asyncio.wait_for(stop, 1)
+
+
+async def test_only_a_joining_member_without_a_log_asks_the_others(directory):
+    with pytest.raises(CannotJoin):
+        await directory.start("AB", existing=True)
+    await (await directory.start("AB", existing=True, join=JOIN)).stop()
+    status = (await directory.start("AB", existing=True)).status()
+    assert (status.cluster_id, status.member_id) == (7, 2)
+
+
+async def test_damage_that_nobody_can_repair_stops_the_start(directory):
+    path = await directory.fill(b"<first>", b"<second>")
+    directory.disk.corrupt(path, directory.disk.read(path).index(b"<first>"))
+    with pytest.raises(Corrupted, match="which no member has intact"):
+        await directory.start()
+
+
+async def test_a_lone_member_whose_log_lost_its_end_does_not_go_on_without_it(directory, caplog):
+    path = await directory.fill(b"<first>", b"<second>")
+    directory.disk.truncate(path, directory.disk.read(path).index(b"<second>"))
+    node = await directory.start()
+    assert type(await node.wait_stopped()) is EntriesLost
+    assert "waiting for a leader that has the entries" in caplog.text
+
+
+async def test_a_first_member_says_whom_it_waits_for(directory, caplog):
+    node = await directory.start("AB")
+    await asyncio.sleep(engine.AWAITED_S + 1)
+    node.transport.receiver.greeter.told(ident("B"), Verdict.KNOWN)
+    await asyncio.sleep(2 * engine.AWAITED_S)
+    assert caplog.text.count("have met once") == 1
+
+
+async def test_only_a_leader_hands_over_and_only_to_a_voter(directory):
+    node = await directory.start()
+    with pytest.raises(NotLeader):
+        await node.transfer_leadership(9)
+    await node.add_member(Member(9, "", tuple(url("B")), (), is_learner=True))
+    with pytest.raises(MembershipError, match="bad leader transferee"):
+        await node.transfer_leadership(9)
+    await node.transfer_leadership(node.status().member_id)
+    with pytest.raises(MembershipError, match="member not found"):
+        await node.remove_member(10)
+    assert (node.status().role, node.status().term) == ("leader", 1)
+
+
+@pytest.mark.parametrize("lacking", ["server_tls", "client_tls"])
+async def test_peers_need_mutual_tls_and_a_failed_start_frees_the_directory(tmp_path, lacking):
+    config = on_a_real_disk(tmp_path)
+    with pytest.raises(ValueError, match="mutual TLS"):
+        await RaftNode(replace(config, **{lacking: None}), Toy(), clock=now).start()
+    await (node := RaftNode(config, Toy(), clock=now)).start()
+    with pytest.raises(DataDirLocked):
+        await RaftNode(config, Toy(), clock=now).start()
+    await node.stop()
+
+
+async def test_a_member_with_the_same_seed_writes_the_same_entry(directory):
+    logs = [each.disk.read(await each.fill(b"x")) for each in (directory, Directory())]
+    assert len({log[log.rindex(b"\xc4\x01x") - 12 :][:12] for log in logs}) == 1
+
+
+@pytest.mark.parametrize(("gone", "heir"), ["BC", "CB"])
+async def test_a_leader_that_stops_hands_over_to_a_member_that_is_connected(directory, gone, heir):
+    (node := await directory.lead()).transport.disconnect(gone)
+    await asyncio.sleep(0.01)
+    await node.stop()
+    assert node.transport.asked_to_lead == [ident(heir)]
+
+
+@pytest.mark.parametrize("end", ["fails", "stops"])
+async def test_a_handover_has_failed_if_the_member_ends_first(directory, end):
+    peers = (node := await directory.lead()).transport
+    if end == "stops":
+        for name in "BC":
+            peers.disconnect(name)
+        node.propose(b"never committed").cancel()
+        await asyncio.sleep(0.01)
+        directory.stopping = asyncio.create_task(node.stop())
+        await asyncio.sleep(0.5)
+        peers.receiver.on_connected(ident("B"))
+    else:
+        asyncio.get_running_loop().call_later(0.5, peers.receiver.greeter.told, 1, Verdict.FORGOTTEN)
+    with pytest.raises(MembershipError, match="did not take over"):
+        await node.transfer_leadership(ident("B"))
+
+
+async def test_a_member_that_applies_its_removal_answers_and_then_ends(directory):
+    node = await directory.lead()
+    await node.remove_member(ident("A"))
+    assert type(await asyncio.wait_for(node.wait_stopped(), 0.1)) is Removed
+
+
+def on_a_real_disk(directory, **settings):
+    context, members = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), {"A": ["https://127.0.0.1:2380"]}
+    return RaftConfig(
+        "A", directory, members, server_tls=context, client_tls=context, limits=small(), **settings
+    )
+
+
+async def test_a_member_listens_where_it_is_told(tmp_path):
+    await (
+        node := RaftNode(on_a_real_disk(tmp_path, listen_urls=["https://127.0.0.1:2399"]), Toy(), clock=now)
+    ).start()
+    _, writer = await asyncio.open_connection("127.0.0.1", 2399)
+    writer.close()
+    assert node.common_version() == LATEST_VERSION
+    await node.stop()
+
+
+async def test_a_member_whose_snapshot_does_not_list_it_ends_as_removed(tmp_path):
+    writer = SnapshotStore(OsDisk(), tmp_path / "member/snap").write(SnapshotMeta(2, 1, Membership({})))
+    writer.write_all(Toy().snapshot().chunks())
+    writer.finish()
+    await (node := RaftNode(on_a_real_disk(tmp_path), Toy(), clock=now)).start()
+    assert type(await node.wait_stopped()) is Removed
+    await node.stop()

@@ -1,0 +1,163 @@
+"""What a member under repair takes from the answers of another, and what it answers itself."""
+
+from pathlib import Path
+
+import pytest
+
+from store.raft import offline
+from store.raft.errors import Corrupted
+from store.raft.membership import Membership
+from store.raft.repair import answers, scrub
+from store.raft.repair.repairer import Repairer
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.storage import open_storage
+from tests.store.raft.memory_disk import MemoryDisk
+from tests.store.raft.scripted import Scripted, commands
+from tests.store.raft.simulated import ident
+
+SEGMENT = Path(f"/A/member/wal/{0:016x}.wal")
+DATA = {index: commands(b"<%d>" % index) for index in range(2, 9)}
+
+
+class Damaged:
+    """A has the entries 2 to 6 of term 1, and the first of them in a snapshot. Entry 5 is damaged."""
+
+    def __init__(self):
+        self.running = a = Scripted("AB")
+        a.append(DATA[2], commit_index=2)
+        a.member.write_snapshot()
+        for index in range(3, 7):
+            a.append(DATA[index])
+        self.disk, self.config, self.members = a.member.disk, a.member.config, a.replica.membership
+
+    def damage(self):
+        self.disk.corrupt(SEGMENT, self.disk.read(SEGMENT).index(b"<5>"))
+        self.repairer = Repairer(self.config, self.disk)
+        return self
+
+    def snapshot(self, index, members=None):
+        writer = SnapshotStore(disk := MemoryDisk(), Path("/snap")).write(
+            SnapshotMeta(index, 1, members or self.members)
+        )
+        writer.write(b"state")
+        writer.finish()
+        return disk.read(writer.path)
+
+    def attempt(self, end=(1, 6), pieces=(), offer=0, data=b"", later=()):
+        """Let B answer; `later` changes its answers during a download. Return whether the log is whole."""
+        steps, reply, self.downloads = self.repairer.attempt(), None, 0
+        try:
+            while True:
+                _, request = steps.send(reply)
+                reply = {"end_term": end[0], "end_index": end[1], "snapshot": offer, "data": b""}
+                reply["pieces"] = [each for each in pieces if each[1] <= request["last"]][-1:]
+                if request["snapshot"]:
+                    self.downloads += not request["offset"]
+                    reply = (
+                        None if later is None else reply | {"data": data[request["offset"] :]} | dict(later)
+                    )
+        except StopIteration as ended:
+            return ended.value
+
+    def finish(self):
+        self.repairer.finish()
+        self.disk.crash()
+        storage = open_storage(self.config, self.disk)
+        assert len(storage.snapshots.all()) == 1
+        return storage.snapshot_index, storage.log.end, storage.log.commit
+
+
+@pytest.fixture
+def member():
+    return Damaged().damage()
+
+
+def test_the_one_missing_entry_is_fetched_and_no_snapshot(member):
+    assert member.attempt(pieces=[(DATA[5], 5, 1, 1)], offer=6, data=member.snapshot(6))
+    assert (member.downloads, member.finish()) == (0, (2, (1, 6), 2))
+
+
+@pytest.mark.parametrize(("end", "is_whole"), [((2, 5), True), ((1, 4), False)])
+def test_another_log_replaces_its_own_only_if_it_is_more_up_to_date(member, end, is_whole):
+    assert member.attempt(end, [(b"\1", 5, 2, 1)]) is is_whole
+    assert not is_whole or member.finish() == (2, end, 2)
+
+
+def test_a_log_that_is_ahead_is_asked_for_even_if_the_first_answer_had_no_entry(member):
+    steps = member.repairer.attempt()
+    reply = {"end_term": 2, "end_index": 8, "snapshot": 0, "pieces": ()}
+    assert [steps.send(each)[1]["last"] for each in (None, reply, reply)] == [5, 5, 8]
+    with pytest.raises(StopIteration):
+        steps.send(reply)
+
+
+@pytest.mark.parametrize(
+    ("offer", "downloads", "is_whole"), [(2, 0, False), (3, 0, False), (4, 1, False), (5, 1, True)]
+)
+def test_only_a_snapshot_that_reaches_the_missing_entry_is_fetched(member, offer, downloads, is_whole):
+    assert (member.attempt(offer=offer, data=member.snapshot(offer)), member.downloads) == (
+        is_whole,
+        downloads,
+    )
+    assert not is_whole or member.finish() == (5, (1, 6), 5)
+
+
+@pytest.mark.parametrize("fault", ["damaged", "of another index", "from before it joined"])
+def test_a_snapshot_that_is_of_no_use_is_dropped_and_not_fetched_again(member, fault):
+    others = Membership({ident("B"): member.members.members[ident("B")]})
+    data = {"damaged": member.snapshot(5)[:-1], "of another index": member.snapshot(6)}.get(fault)
+    for downloads in (1, 0):
+        assert (member.attempt(offer=5, data=data or member.snapshot(5, others)), member.downloads) == (
+            False,
+            downloads,
+        )
+    assert member.disk.list(Path("/A/member/fetched")) == []
+
+
+@pytest.mark.parametrize("later", [None, {"snapshot": 6, "data": b""}], ids=["no answer", "a newer snapshot"])
+def test_a_download_that_breaks_off_is_tried_again(member, later):
+    assert not member.attempt(offer=5, later=later)
+    assert member.attempt(offer=5, data=member.snapshot(5))
+
+
+def test_only_the_last_snapshot_that_was_fetched_is_kept(member):
+    for offer in (4, 5):
+        member.attempt(offer=offer, data=member.snapshot(offer))
+    assert (member.finish()[0], member.repairer.peers.keys()) == (5, {"B"})
+
+
+@pytest.mark.parametrize(("asked", "has_data"), [(2, True), (1, False)])
+def test_a_member_sends_data_only_of_the_snapshot_that_is_asked_for(asked, has_data):
+    storage = Damaged().running.member.storage
+    reply = answers.of_running(storage, {"last": 3, "snapshot": asked, "offset": 5})
+    assert (reply["snapshot"], reply["data"][:3]) == (2, b"SNP" * has_data)
+    assert reply["pieces"] == ((DATA[3], 3, 1, 1), (DATA[2], 2, 1, 0))
+
+
+def test_an_answer_ends_with_the_entry_that_fills_it(monkeypatch):
+    monkeypatch.setattr(answers, "BYTES_AT_ONCE", 2 * len(DATA[2]))
+    storage = Damaged().running.member.storage
+    assert len(answers.of_running(storage, {"last": 6, "snapshot": 0, "offset": 0})["pieces"]) == 2
+
+
+@pytest.mark.parametrize("text", [b"<5>", b"<6>", b"BALSAWAL", b"BALSASNP"])
+def test_a_scrub_finds_damage_in_any_file(text):
+    member = Damaged()
+    storage = member.running.member.storage
+    assert len(list(scrub.steps(member.disk, storage))) == 1
+    path = storage.snapshots.latest() if text == b"BALSASNP" else SEGMENT
+    member.disk.corrupt(path, member.disk.read(path).index(text))
+    with pytest.raises(Corrupted):
+        list(scrub.steps(member.disk, storage))
+
+
+def test_a_scrub_pauses_after_each_step_of_the_log(monkeypatch):
+    member = Damaged()
+    storage = member.running.member.storage
+    monkeypatch.setattr(scrub, "STEP_BYTES", size_bytes := member.disk.size(SEGMENT) - scrub.HEADER_BYTES)
+    assert list(scrub.steps(member.disk, storage))[1:] == [size_bytes]
+
+
+def test_what_is_saved_of_a_damaged_member_begins_with_its_snapshot(member):
+    remains = offline.read(member.disk, Path("/A"), up_to_damage=True)
+    assert (remains.snapshot_index, [each[1] for each in remains.state.entries]) == (2, [2, 3, 4])

@@ -1,0 +1,99 @@
+"""Each check of a snapshot's file, with the damage that only it can find."""
+
+import struct
+import zlib
+from pathlib import Path
+
+import pytest
+import zstandard
+
+from store.raft import snapshot
+from store.raft.errors import Corrupted, NewerFormat
+from store.raft.membership import Membership
+from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from tests.store.raft.memory_disk import MemoryDisk
+
+DIRECTORY = Path("/snap")
+META = SnapshotMeta(7, 1, Membership({}))
+PACKED = META.pack()
+
+
+def head(magic=b"BALSASNP", version=1, meta=PACKED, crc=None):
+    return struct.pack("<8sHHII", magic, version, 0, len(meta), crc or zlib.crc32(meta)) + meta
+
+
+def frames(*pieces):
+    parts = [struct.pack("<II", len(each), zlib.crc32(each)) + each for each in pieces]
+    return b"".join(parts) + struct.pack("<II", 0, zlib.crc32(b"".join(pieces)))
+
+
+def read(data):
+    store = SnapshotStore(disk := MemoryDisk(), DIRECTORY)
+    disk.create(store.path(7, 1)).write(data)
+    return store.chunks(store.path(7, 1))
+
+
+@pytest.fixture(autouse=True)
+def small_bounds(monkeypatch):
+    monkeypatch.setattr(snapshot, "MAX_FRAME_BYTES", 20)
+    monkeypatch.setattr(snapshot, "MAX_META_BYTES", len(META.pack()))
+
+
+DAMAGED = {
+    "not a snapshot": head(magic=b"BALSAWAL") + frames(),
+    "a head of 5 bytes": head(meta=META.pack() + b"x") + frames(),
+    "the head does not match": head(crc=1) + frames(),
+    "the head cannot be read": head(meta=b"") + frames(),
+    "a piece of 21 bytes": head() + frames(bytes(21)),
+    "a piece does not match": head() + frames(b"abc").replace(b"abc", b"abd"),
+    "do not match the file's checksum": head() + frames(b"abc", b"def")[11:],
+    "is cut off": head() + frames(b"abc")[:-1],
+    "has no size": head(version=2) + frames(zstandard.compress(b"")),
+}
+
+
+@pytest.mark.parametrize("why", DAMAGED)
+def test_damage_is_named(why):
+    with pytest.raises(Corrupted, match=why) as error:
+        list(read(DAMAGED[why]))
+    assert error.type is Corrupted
+
+
+def test_a_later_format_is_no_damage():
+    with pytest.raises(NewerFormat):
+        next(read(head(version=3) + frames()))
+
+
+@pytest.mark.parametrize(("version", "stored"), [(1, bytes(20)), (2, zstandard.compress(bytes(20)))])
+def test_a_piece_may_be_as_large_as_the_bound(version, stored):
+    assert list(read(head(version=version) + frames(stored))) == [bytes(20)]
+
+
+def write(store, index, *pieces):
+    writer = store.write(SnapshotMeta(index, 1, Membership({})))
+    writer.write_all(pieces)
+    writer.finish()
+    return writer.path
+
+
+def test_an_empty_piece_does_not_end_the_file():
+    store = SnapshotStore(MemoryDisk(), DIRECTORY)
+    assert list(store.chunks(write(store, 7, b"a", b"", b"b"))) == [b"a", b"b"]
+
+
+def test_a_long_file_is_synced_on_the_way(monkeypatch):
+    monkeypatch.setattr(snapshot, "SYNC_EVERY_BYTES", 2)
+    write(SnapshotStore(disk := MemoryDisk(), DIRECTORY), 7, b"a", b"b", b"c", b"d")
+    assert disk.syncs == 3
+
+
+def test_a_start_removes_only_what_was_being_written_and_pruning_only_older_snapshots():
+    store = SnapshotStore(disk := MemoryDisk(), DIRECTORY)
+    assert (store.size_bytes, store.file_bytes()) == (0, 0)
+    newest = [write(store, index, b"state") for index in (7, 8)][-1]
+    for name in ("a.tmp", "b.part", "copy.snap"):
+        disk.create(DIRECTORY / name)
+    store = SnapshotStore(disk, DIRECTORY)
+    assert store.size_bytes == store.file_bytes() == disk.size(newest)
+    list(store.pruning(newest))
+    assert disk.list(DIRECTORY) == [newest.name, "copy.snap"]

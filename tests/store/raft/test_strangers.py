@@ -1,0 +1,202 @@
+"""What a member tells a connection that has not greeted it, by the certificate that it shows."""
+
+import asyncio
+import socket
+from contextlib import suppress
+
+import pytest
+
+from store.raft import transport
+from store.raft.codec import FrameReader, decode, encode
+from store.raft.greeting import Verdict
+from store.raft.interface import Member
+from store.raft.repair import exchange
+from tests.store.raft.test_peer_transport import CLUSTER, Pair, contexts, stale
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+HASH = {"type": "hash_request", "cluster_id": CLUSTER, "revision": 9, "is_suspected": False}
+REPAIR = {"type": "repair_request", "cluster_id": CLUSTER, "last": 9, "snapshot": 0, "offset": 0}
+ENTRIES = {"type": "repair_reply", "end_term": 1, "end_index": 9, "pieces": (), "snapshot": 0, "data": b""}
+KNOWN = {"type": "verdict", "verdict": Verdict.KNOWN}
+
+
+class Caller:
+    """Dials m2, which runs alone."""
+
+    def __init__(self, tls):
+        self.tls, self.pair, self.writers = tls, Pair(tls), []
+        self.member, self.hello, self.hashed = self.pair.high, self.pair.low.hello(), []
+        self.member.applied = 33
+        self.member.transport._answer_repair = lambda _: ENTRIES
+        self.member.transport._answer_hash = self._hash
+
+    async def _hash(self, revision, _):
+        await asyncio.sleep(0.1)
+        self.hashed.append(revision)
+        return revision * 2 or None
+
+    async def say(self, name, *messages, wait_s=0.5):
+        """Return the messages that come after the member's hello, and "closed" if it hangs up."""
+        address = transport.address(self.member.member.peer_urls[0])
+        reader, writer = await asyncio.open_connection(*address, ssl=contexts(self.tls, name)[1])
+        self.writers.append(writer)
+        writer.write(b"".join(map(encode, messages)))
+        data, end = b"", []
+        with suppress(TimeoutError):
+            async with asyncio.timeout(wait_s):
+                while more := await reader.read(4096):
+                    data += more
+                end = ["closed"]
+        self.replies = [each for each in map(decode, FrameReader().feed(data)) if each["type"] != "hello"]
+        return [each["type"] for each in self.replies] + end
+
+
+@pytest.fixture
+async def caller(tls, virtual_time):
+    made, crashes = Caller(tls), []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: crashes.append(context))
+    await made.member.transport.start(made.member)
+    yield made
+    for each in made.writers:
+        each.close()
+    await made.member.transport.stop()
+    assert crashes == []
+
+
+@pytest.mark.parametrize(
+    ("request_", "answer"), [(HASH, ["hash_reply", "closed"]), (REPAIR, ["repair_reply"])]
+)
+async def test_only_a_member_of_this_cluster_is_told_of_the_data(caller, request_, answer):
+    assert await caller.say("m1", request_) == answer
+    assert await caller.say("m3", request_) == ["closed"]
+    assert await caller.say("m1", request_ | {"cluster_id": CLUSTER + 1}) == ["closed"]
+
+
+def test_a_certificate_without_a_name_is_not_that_of_a_member_that_has_none_yet():
+    with pytest.raises(transport.ProtocolError):
+        transport.check_member(None, HASH, ["m1", ""], CLUSTER)
+
+
+async def test_a_member_that_cannot_answer_says_nothing(caller):
+    assert await caller.say("m1", HASH | {"revision": 0}) == ["closed"]
+    caller.member.transport._answer_repair = caller.member.transport._answer_hash = None
+    assert (await caller.say("m1", HASH), await caller.say("m1", REPAIR)) == (["closed"], [])
+
+
+async def test_a_connection_gets_one_hash_and_none_is_computed_once_it_is_gone(caller):
+    assert (await caller.say("m1", HASH, HASH), caller.hashed) == (["closed"], [])
+    await asyncio.sleep(1)
+    assert caller.hashed == []
+
+
+async def test_a_hash_counts_only_from_the_member_that_was_asked(caller, tls):
+    async def ask(member_id, name="m1"):
+        member = Member(member_id, "m2", caller.member.member.peer_urls, ())
+        return await exchange.ask_hash(contexts(tls, name)[1], CLUSTER, member, 9, is_suspected=False)
+
+    assert [await ask(2000), await ask(3000), await ask(2000, "m3")] == [18, None, None]
+
+
+async def test_whoever_may_join_is_told_the_members(caller):
+    assert await caller.say("m3", {"type": "members_request", "version": 2}) == ["members_reply"]
+    assert (caller.replies[0]["cluster_id"], caller.replies[0]["index"]) == (CLUSTER, 33)
+
+
+async def test_nothing_is_heard_before_both_have_greeted_and_agreed(caller):
+    hello = caller.hello
+    for messages in (
+        [stale(1)],
+        [KNOWN, stale(1)],
+        [hello, stale(1)],
+        [hello, KNOWN | {"verdict": 9}, stale(1)],
+        [hello, KNOWN | {"verdict": Verdict.LATER}, stale(1)],
+        [hello | {"takes_part": False}, KNOWN, stale(1)],
+    ):
+        assert ((await caller.say("m1", *messages))[-1], caller.member.heard) == ("closed", []), messages
+    assert await caller.say("m1", hello, KNOWN, KNOWN, stale(1)) == ["verdict"]
+    assert caller.member.heard == ["+1000", 1]
+
+
+async def test_a_member_that_is_refused_is_told_why_and_is_not_heard_whatever_it_says(caller):
+    caller.member.verdict = Verdict.FORGOTTEN
+    assert await caller.say("m1", caller.hello) == ["verdict", "closed"]
+    assert caller.replies[0]["verdict"] == Verdict.FORGOTTEN
+    for verdict in (Verdict.KNOWN, Verdict.FORGOTTEN):
+        await caller.say("m1", caller.hello, KNOWN | {"verdict": verdict}, stale(1))
+    assert caller.member.heard == []
+
+
+@pytest.mark.parametrize(
+    ("name", "member_id", "heard"),
+    [
+        pytest.param("m3", 1000, [], id="another name for a member"),
+        pytest.param("m1", 4000, [], id="a member's name for one that has not started"),
+        pytest.param("m2", 2000, [], id="this member itself"),
+        pytest.param("m3", 5000, [], id="no member"),
+        pytest.param("m3", 4000, ["+4000"], id="a new name for one that has not started"),
+    ],
+)
+async def test_a_certificate_speaks_for_one_member(caller, name, member_id, heard):
+    added = Member(4000, "", ("https://127.0.0.1:2",), ())
+    caller.member.transport.set_members(caller.pair.members | {4000: added})
+    await caller.say(name, caller.hello | {"member_id": member_id}, KNOWN)
+    assert caller.member.heard == heard
+
+
+async def test_a_new_connection_of_a_member_replaces_its_old_one(caller):
+    for term in (1, 2):
+        await caller.say("m1", caller.hello, KNOWN, stale(term))
+    assert caller.member.heard == ["+1000", 1, "-1000", "+1000", 2]
+    assert caller.member.transport.send(1000, stale(3))
+    assert not caller.member.transport.send(5000, stale(3))
+
+
+async def test_a_peer_is_pinged_again_only_when_it_has_answered(caller):
+    pong = {"type": "pong", "number": 999}
+    said = asyncio.create_task(
+        caller.say("m1", caller.hello, KNOWN, pong, wait_s=3 * transport.PING_INTERVAL_S)
+    )
+    await asyncio.sleep(transport.PING_INTERVAL_S + 0.1)
+    caller.writers[0].write(encode(pong))
+    assert await said == ["verdict", "ping"]
+
+
+async def test_a_peer_that_is_cut_off_is_not_pinged(caller):
+    caller.member.transport.faults.cut(["m1"])
+    assert await caller.say("m1", caller.hello, KNOWN, wait_s=2 * transport.PING_INTERVAL_S) == ["verdict"]
+
+
+async def test_strangers_do_not_keep_a_member_from_dialling_a_peer_that_stays_away(caller):
+    await caller.say("m3", wait_s=0.1)
+    await caller.say("m3", caller.hello | {"member_id": 4000}, wait_s=0.1)
+    caller.member.on_founded()
+    low = caller.pair.low
+    low.transport.set_members(caller.pair.members | {2000: Member(2000, "m2", ("https://127.0.0.1:1",), ())})
+    await low.transport.start(low)
+    await asyncio.sleep(transport.UNHEARD_S)
+    assert caller.member.heard == ["+1000"]
+    await low.transport.stop()
+
+
+async def test_a_member_that_has_begun_to_stop_hears_and_greets_nobody(caller):
+    await caller.say("m1", caller.hello, KNOWN)
+    await caller.say("m1")
+    caller.member.transport._receiver = None
+    caller.member.on_founded()
+    for writer, message in zip(caller.writers, (stale(1), caller.hello), strict=True):
+        writer.write(encode(message))
+    assert (await caller.say("m1"), caller.member.heard) == (["closed"], ["+1000"])
+
+
+def test_sockets_that_are_given_replace_the_urls():
+    assert transport.listen_places(["open"], ["https://127.0.0.1:1"]) == [{"sock": "open"}]
+
+
+@pytest.mark.parametrize("has_timeout", [True, False])
+def test_a_connection_sends_at_once_and_notices_a_dead_peer_where_the_system_can(monkeypatch, has_timeout):
+    options = socket.TCP_NODELAY, socket.TCP_USER_TIMEOUT
+    if not has_timeout:
+        monkeypatch.delattr(socket, "TCP_USER_TIMEOUT")
+    with socket.socket() as sock:
+        transport._tune(sock)
+        assert [bool(sock.getsockopt(socket.IPPROTO_TCP, each)) for each in options] == [True, has_timeout]
