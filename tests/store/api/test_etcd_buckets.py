@@ -153,3 +153,21 @@ def test_a_compaction_that_etcd_has_not_finished_is_finished() -> None:
 def test_keys_that_no_etcd_writes(keys: dict[bytes, bytes], why: str) -> None:
     with pytest.raises(Damaged, match=why):
         etcd_restore.restore(Buckets({b"key": keys}))
+
+
+def test_a_database_without_keys_is_no_snapshot() -> None:
+    with pytest.raises(Damaged, match="does not contain keys"):
+        etcd_restore.restore(Buckets({b"meta": {}}))
+
+
+def test_a_key_that_was_deleted_before_the_compaction_is_gone_and_a_change_at_it_can_be_watched() -> None:
+    keys = {
+        revision(2): record(b"gone", b"1", 2, 2),
+        revision(3) + b"t": kv_pb2.KeyValue(key=b"gone").SerializeToString(),
+        revision(4): record(b"kept", b"2", 4, 4),
+    }
+    store = etcd_restore.restore(
+        Buckets({b"key": keys, b"meta": {b"scheduledCompactRev": revision(4)}})
+    ).store
+    assert store.range(kv.RangeRequest(b"\0", b"\0", count_only=True)).count == 1
+    assert store.history(4, 9) == [kv.Record(b"kept", b"2", 4, 4, 1)]

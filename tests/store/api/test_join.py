@@ -4,6 +4,7 @@ import pytest
 
 from store.api.join import ask_cluster
 from store.component.process import FatalError
+from store.raft import Join, Member
 from tests.store.members import client_context_of, running_cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")
@@ -31,3 +32,13 @@ async def test_a_member_that_nobody_has_added_is_refused(tmp_path, tls):
 async def test_a_cluster_that_does_not_answer(tls):
     with pytest.raises(FatalError, match="the cluster does not answer"):
         await ask_cluster([NOBODY], client_context_of(tls), [NEW])
+
+
+async def test_a_member_that_lags_is_asked_until_it_knows_the_addition(monkeypatch):
+    names = iter(["its predecessor", "", "too late"])
+
+    async def ask(*_):
+        return Join(7, [Member(1, next(names), (NEW,), ())])
+
+    monkeypatch.setattr("store.api.join._ask", ask)
+    assert (await ask_cluster([NOBODY], None, [NEW])).members == [Member(1, "", (NEW,), ())]

@@ -8,9 +8,10 @@ from store.api.machine import StoreMachine
 from store.auth import errors
 from store.auth import messages as auth
 from store.mvcc import errors as kv_errors
-from store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest
+from store.mvcc.messages import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from store.mvcc.snapshot import Damaged
 from store.raft.codec import LATEST_VERSION
+from tests.store.mvcc.test_requests import ops, txn
 
 OWN, FOREIGN = 1, 2  # leases
 
@@ -119,3 +120,27 @@ def test_a_damaged_snapshot_leaves_the_state_as_it_was(machine, chunks, why):
     with pytest.raises(Damaged, match=why):
         machine.restore(chunks)
     assert keys(machine) == [b"foreign", b"own"]
+
+
+def test_clearing_an_alarm_leaves_those_of_other_kinds_and_members(machine):
+    apply(
+        machine,
+        *(c.SetAlarm(*each, active=True) for each in ((1, "CORRUPT"), (1, "NOSPACE"), (2, "NOSPACE"))),
+    )
+    assert apply(machine, c.SetAlarm(1, "NOSPACE", active=False)).alarms == [(1, "NOSPACE")]
+    assert machine.alarms == {(1, "CORRUPT"), (2, "NOSPACE")}
+
+
+@pytest.mark.parametrize(
+    ("alarm", "command", "is_refused"),
+    [
+        pytest.param("NOSPACE", txn(PutRequest(b"k")), True, id="a put"),
+        pytest.param("NOSPACE", txn(TxnRequest(failure=ops(PutRequest(b"k")))), True, id="a nested put"),
+        pytest.param("NOSPACE", txn(DeleteRangeRequest(b"k")), False, id="a deletion"),
+        pytest.param("NOSPACE", txn(txn(DeleteRangeRequest(b"k"))), False, id="a nested deletion"),
+        pytest.param("NONE", PutRequest(b"k"), False, id="another alarm"),
+    ],
+)
+def test_a_full_store_refuses_only_what_may_add_data(machine, alarm, command, is_refused):
+    result = apply(machine, c.SetAlarm(1, alarm, active=True), command)
+    assert isinstance(result, kv_errors.NoSpace) is is_refused

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -18,7 +19,8 @@ from store.api.service import StoreService
 from store.client import Compare, Op
 from store.client import channel_codec as codec
 from store.mvcc.messages import CompactionRequest
-from store.raft.codec import PROTOCOL_VERSION
+from store.raft.codec import PROTOCOL_VERSION, SESSIONS_VERSION
+from store.raft.interface import ReadTimeout, Role
 from tests.waiting import eventually
 
 from .doubles import InstantEngine
@@ -157,3 +159,49 @@ async def test_the_recorded_data_of_version_3_opens(member, source):
         member.machine.restore(data)
     outcomes = [await member.write(recorded["session"], number) for number in range(2, 2 + len(WRITES))]
     assert list(map(repr, outcomes)) == recorded["outcomes"]
+
+
+async def test_once_sessions_are_on_they_need_neither_every_member_nor_a_read():
+    await (member := Member()).open()
+    member.engine.version, member.engine.read_failure = PROTOCOL_VERSION, ReadTimeout()
+    assert (await member.write(await member.open(), 1)).revision == 2
+
+
+async def test_a_member_that_is_behind_catches_up_before_it_calls_a_session_expired():
+    member = Member()
+
+    async def catch_up(*_, **__):
+        member.machine.apply(1, [c.encode(c.SetVersion(SESSIONS_VERSION)), c.encode(c.OpenSession(7))])
+
+    member.engine.read_index = catch_up
+    assert (await member.write(7, 1)).revision == 2
+
+
+async def test_a_follower_ends_no_session(virtual_time):
+    await (member := Member()).open()
+    member.engine.status = lambda status=member.engine.status: replace(status(), role=Role.FOLLOWER)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(named_writes.expire_sessions(member.service, idle_s=1), 5)
+    assert len(member.machine.sessions) == 1
+
+
+def table_with(*numbers):
+    (table := sessions.SessionTable()).open(7)
+    for each in numbers:
+        table.record(7, each, b"result")
+    return table
+
+
+@pytest.mark.parametrize("floor", [2, 50])
+def test_an_acknowledgement_forgets_exactly_the_lower_numbers_and_for_good(floor):
+    table = table_with(1, floor, floor + 1)
+    assert [table.recall(7, floor + 1, floor), table.recall(7, floor, 1)] == [b"result"] * 2
+    with pytest.raises(SessionExpired):
+        table.recall(7, floor - 1, 1)
+    assert table.size_bytes == table_with(1, 2).size_bytes
+
+
+def test_results_may_fill_their_bound_and_a_piece_ends_when_it_is_full(monkeypatch):
+    monkeypatch.setattr(sessions, "MAX_RESULT_BYTES", table_with(1, 2).size_bytes)
+    monkeypatch.setattr(sessions, "_PIECE_BYTES", len(b"result"))
+    assert [list(each.results) for each in table_with(1, 2).dump()] == [[1], [2]]

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from store.api import channel as member_end
+from store.api import named_writes
 from store.api.calls import Calls
 from store.client import InvalidArgument, Op, OutcomeUnknown
 from store.client import channel as client_end
@@ -88,8 +89,8 @@ async def test_a_channel_is_full_at_its_bound(client, monkeypatch):
 async def test_a_call_that_is_lost_with_its_connection_has_an_unknown_outcome(client):
     given_up, waiting = client.call(), client.call()
     given_up.cancel()
-    client.channel.connection_lost(None)
-    assert (type(waiting.exception()), client.channel.retired) == (OutcomeUnknown, True)
+    client.channel.connection_lost(OSError("reset"))
+    assert (repr(waiting.exception()), client.channel.retired) == ("OutcomeUnknown('member: reset')", True)
 
 
 async def test_a_call_without_an_answer_in_time_has_an_unknown_outcome_and_the_others_go_on(client):
@@ -116,6 +117,15 @@ async def test_an_overdue_call_is_still_under_way(client, caplog, is_wanted):
     client.answer(2)
     await asyncio.sleep(0)
     assert later.cancelled() or later.result().revision == 2
+    assert caplog.records == []
+
+
+async def test_an_overdue_call_that_nobody_awaits_is_lost_quietly(client, caplog):
+    call = client.call(overdue_s=0.2)
+    await asyncio.sleep(0.21)
+    call.exception().answer = None
+    client.channel.connection_lost(None)
+    await asyncio.sleep(0)
     assert caplog.records == []
 
 
@@ -169,6 +179,12 @@ async def test_what_is_no_call_is_refused_and_changes_nothing(member, kind, payl
     assert await member.ask(frames.CALL, PUT) == PutResponse(2, None)
 
 
+async def test_a_named_write_is_applied_once(member):
+    session = codec.decode_session(await named_writes.open_session(member.service))
+    write = codec.encode((session, 1, 1, codec.write_op(Op.put(b"a", b"1"))))
+    assert [await member.ask(frames.NAMED_WRITE, write) for _ in range(2)] == [PutResponse(2, None)] * 2
+
+
 async def test_a_call_is_made_in_nobodys_name(member):
     member.machine.auth = table()
     for payload in (PUT, codec.encode_call(Op.range(b"a"))):
@@ -193,7 +209,7 @@ async def test_calls_beyond_the_bound_are_refused(member, monkeypatch):
 
 
 async def test_a_long_answer_arrives_whole(member, monkeypatch):
-    monkeypatch.setattr("store.mvcc.slices.SLICE_KEYS", 2)
+    monkeypatch.setattr("store.api.long_answers.YIELD_RECORDS", 2)
     keys = [b"%d" % number for number in range(5)]
     for key in keys:
         await member.service.put(PutRequest(key, key))

@@ -92,6 +92,7 @@ def test_what_the_fence_covers() -> None:
         "no comparison": t.TxnOp([], [put]),
         "no write": t.TxnOp(CREATE.compares, []),
         "a read first": t.TxnOp(CREATE.compares, [t.RangeOp(b"new"), put]),
+        "only a read": guarded(t.RangeOp(b"old"), 900),
         "another key": t.TxnOp(DELETE.compares, [put]),
         "no equality": guarded(put, 5, ">"),
         "a delete of nothing": guarded(t.DeleteOp(b"old")),
@@ -175,3 +176,16 @@ async def test_a_write_is_tried_for_twice_the_timeout(store: Store) -> None:
     with pytest.raises(Unavailable, match="no member has applied the write in time"):
         await store.fence.write(CREATE, 5.25)
     assert (len(store.sent), store.value(b"new")) == (11, None)
+
+
+async def test_a_lost_put_of_the_same_value_is_not_taken_for_applied(store: Store) -> None:
+    store.instead = [lambda _: None]
+    response = await store.fence.write(guarded(t.PutOp(b"old", b"1"), 900), 5)
+    assert store.states[store.revision][b"old"].mod_revision == response.revision
+
+
+async def test_a_lost_write_is_not_sent_again_blindly_while_the_fence_is_missing(store: Store) -> None:
+    store.apply(t.DeleteOp(b"fence"))
+    assert (await store.fence.write(DELETE, 5)).succeeded
+    store.instead = [lambda txn: (store.apply(txn), store.apply(t.DeleteOp(b"new")))]
+    assert ((await store.fence.write(CREATE, 5)).succeeded, store.value(b"new")) == (True, None)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from store.api import commands as c
-from store.api.leases import RECONNECT_S, LeaseKeeper
+from store.api.leases import QUIET_INTERVAL_S, RECONNECT_S, LeaseKeeper
 from store.api.machine import StoreMachine
 from store.lease.clock import CHECKPOINT_INTERVAL_S
 from store.raft.interface import OutcomeUnknown
@@ -89,3 +89,11 @@ async def test_only_long_leases_are_checkpointed_and_only_now_and_then(member):
     assert member.engine.index == 2
     assert await member.leases_after(10) == [1000]
     assert (member.machine.leases.find(1000).remaining_s // 10, member.engine.index) == (70, 4)
+
+
+async def test_a_member_looks_less_often_while_no_lease_is_about_to_end(member):
+    await member.grant(100)
+    looks, status = [], member.engine.status
+    member.engine.status = lambda: looks.append(now()) or status()
+    await asyncio.sleep(10 * QUIET_INTERVAL_S + 0.1)
+    assert len(looks) == 10

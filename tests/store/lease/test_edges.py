@@ -1,0 +1,56 @@
+"""The table and the clock of leases at their bounds, and with leases that are gone."""
+
+import pytest
+
+from store.api.leases import LeaseKeeper
+from store.lease import clock
+from store.lease.clock import CHECKPOINT_INTERVAL_S, LeaseClock
+from store.lease.table import MAX_TTL_S, Lease, LeaseTable
+
+
+def test_a_lease_has_its_keys_until_they_are_detached_and_one_that_is_gone_has_none():
+    (table := LeaseTable()).grant(1, MAX_TTL_S)
+    for key in (b"a", b"b"):
+        table.attach(1, key)
+    for id in (1, 2):
+        table.detach(id, b"a")
+        table.checkpoint(id, 5)
+    found = [(table.exists(id), table.is_due(id, 0), list(table.keys_of(id))) for id in (1, 2)]
+    assert found == [(True, True, [b"b"]), (False, False, [])]
+
+
+@pytest.mark.parametrize(("remaining_s", "kept_s"), [(0, 30), (1, 1), (59, 59), (60, 30)])
+def test_a_checkpoint_counts_only_within_the_leases_time(remaining_s, kept_s):
+    (table := LeaseTable()).grant(1, 60)
+    for each in (30, remaining_s):
+        table.checkpoint(1, each)
+    assert table.find(1).remaining_s == kept_s
+
+
+def test_only_long_leases_with_a_second_left_are_checkpointed():
+    deadlines, long_s = LeaseClock(), int(CHECKPOINT_INTERVAL_S) + 1
+    for id, deadline in enumerate((100, 1, 0.9)):
+        deadlines.set(id, deadline)
+    assert deadlines.checkpoints([Lease(0, long_s - 1), Lease(1, long_s), Lease(2, long_s)], 0) == [(1, 1)]
+
+
+def test_a_turn_expires_a_bounded_number_and_the_next_the_rest(monkeypatch):
+    monkeypatch.setattr(clock, "MAX_EXPIRED_PER_TURN", 2)
+    deadlines = LeaseClock()
+    for id in range(3):
+        deadlines.set(id, id)
+    assert [deadlines.expired(10), deadlines.expired(10)] == [[0, 1], [2]]
+
+
+def test_the_next_deadline_is_not_one_that_a_renewal_has_moved():
+    deadlines = LeaseClock()
+    for deadline in (5, 9):
+        deadlines.set(1, deadline)
+    assert deadlines.next_deadline() == 9
+
+
+def test_a_deadline_without_a_lease_expires_nothing():
+    keeper, table = LeaseKeeper(lambda: 0.0), LeaseTable()
+    keeper.on_leadership(table, leading=True)
+    keeper.renewed(Lease(1, 0))
+    assert keeper.due(table) == []
