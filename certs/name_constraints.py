@@ -39,10 +39,9 @@ def names_of(certificate: x509.Certificate) -> Sequence[x509.GeneralName]:
 def _overlaps(subtree: x509.GeneralName, name: x509.GeneralName) -> bool:
     """Tell whether a subtree contains a name, or any host that a wildcard name stands for. As in Go, excluding
     `a.corp.example` excludes `*.corp.example`."""
-    if isinstance(name, x509.DNSName) and name.value.startswith("*."):
-        parent = str(subtree.value).lower().partition(".")[2]
-        if name.value.lower() == f"*.{parent}":
-            return True
+    parent = str(subtree.value).lower().partition(".")[2]
+    if isinstance(name, x509.DNSName) and name.value.lower() == f"*.{parent}":
+        return True
     return _covers(subtree, name)
 
 
