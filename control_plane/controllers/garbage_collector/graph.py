@@ -104,8 +104,7 @@ class Graph:
         node = self.nodes.get(identity.uid)
         if node is None:
             node = self.nodes[identity.uid] = Node(identity, virtual=False)
-        was_deleting, old_owners, was_virtual = node.deleting, node.owners, node.virtual
-        was_foreground = node.foreground
+        old_owners, was_virtual, was_foreground = node.owners, node.virtual, node.foreground
         node.identity, node.virtual = identity, False
         self.observations += 1
         node.resource_version, node.observed_at = meta.resource_version_of(obj), self.observations
@@ -123,8 +122,6 @@ class Graph:
             changed.look.add(identity.uid)
         if node.foreground and not was_foreground:
             changed.look |= node.dependents
-        if node.deleting and not was_deleting:
-            changed.look |= self._waiting_owners(node)
         return changed
 
     def remove(self, uid: str) -> Changed:
