@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from control_plane.api.meta import Object
-from control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Identity
+from control_plane.controllers.garbage_collector.graph import FOREGROUND, ORPHAN, Changed, Graph, Identity
 from control_plane.controllers.garbage_collector.verdict import OwnerState, Verdict, judge
 
 
@@ -132,6 +132,74 @@ def test_the_graph_forgets_what_is_gone() -> None:
     graph.remove("owner")
     graph.remove("child")
     assert graph.nodes == {}
+
+
+WAITS = thing("owner", finalizers=(FOREGROUND,), deleting=True)
+
+
+def loose(dependent: Object) -> Object:
+    for each in dependent["metadata"]["ownerReferences"]:
+        each["blockOwnerDeletion"] = False
+    return dependent
+
+
+@pytest.mark.parametrize(
+    "owner",
+    [thing("owner", finalizers=(FOREGROUND, ORPHAN)), thing("owner", finalizers=("other",), deleting=True)],
+    ids=["it is not deleted", "it has another finalizer"],
+)
+def test_only_a_deletion_with_a_policy_concerns_the_dependents(owner: Object) -> None:
+    graph = observed(thing("owner"), thing("child", ("owner",)))
+    assert graph.observe(identity("owner"), owner) == Changed()
+    assert graph.remove("child") == Changed()
+
+
+@pytest.mark.parametrize(
+    ("child", "look", "is_blocked"),
+    [
+        pytest.param(thing("child", ("owner",)), {"owner", "child"}, True, id="it still blocks"),
+        pytest.param(thing("child", ("owner",), deleting=True), {"owner"}, True, id="it is being deleted"),
+        pytest.param(loose(thing("child", ("owner",))), {"owner"}, False, id="it stops blocking"),
+        pytest.param(thing("child"), {"owner"}, False, id="it drops the reference"),
+    ],
+)
+def test_a_waiting_owner_is_checked_whenever_a_dependent_changes(
+    child: Object, look: set[str], is_blocked: bool
+) -> None:
+    graph = observed(WAITS, thing("child", ("owner",)))
+    assert graph.observe(identity("child"), child).look == look
+    assert graph.is_blocked(graph.nodes["owner"]) is is_blocked
+
+
+def test_an_owner_that_goes_on_waiting_does_not_wake_its_dependents_again() -> None:
+    graph = observed(WAITS, thing("child", ("owner",)))
+    assert graph.observe(identity("owner"), WAITS).look == {"owner"}
+
+
+@pytest.mark.parametrize("owners", [("unseen", "a", "b"), ("unseen",)], ids=["gained", "lost"])
+def test_a_change_among_living_owners_needs_no_check(owners: tuple[str, ...]) -> None:
+    graph = observed(thing("a"), thing("b"), thing("child", ("unseen", "a")))
+    assert graph.observe(identity("child"), thing("child", owners)) == Changed()
+
+
+def test_a_stranger_is_reported_only_when_its_reference_is_new() -> None:
+    graph, child = observed(thing("owner")), replace(identity("child"), namespace="elsewhere")
+    graph.observe(child, thing("child", ("owner",)))
+    assert not graph.observe(identity("owner"), thing("owner")).strangers
+    assert not graph.observe(child, thing("child", ("owner", "second"))).strangers
+
+
+def test_nobody_is_a_stranger_to_an_owner_whose_namespace_is_a_guess() -> None:
+    graph, second = observed(thing("a", ("owner",))), replace(identity("b"), namespace="elsewhere")
+    assert not graph.observe(second, thing("b", ("owner",))).strangers
+
+
+def test_an_unseen_owner_is_remembered_until_its_last_dependent_goes() -> None:
+    graph = observed(thing("a", ("owner",)), thing("b", ("owner",)))
+    graph.remove("a")
+    assert [each.identity for each in graph.dependents("owner")] == [identity("b")]
+    graph.remove("b")
+    assert (graph.nodes, graph.dependents("owner"), graph.remove("owner")) == ({}, [], Changed())
 
 
 SOLID, ABSENT, WAITING = OwnerState.SOLID, OwnerState.ABSENT, OwnerState.WAITING

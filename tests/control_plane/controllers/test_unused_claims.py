@@ -9,6 +9,7 @@ from control_plane.api.meta import Object
 from control_plane.client.gvr import PERSISTENT_VOLUME_CLAIMS as CLAIMS
 from control_plane.client.gvr import PODS
 from control_plane.controllers.volumes import protection
+from tests import builders
 from tests.control_plane.controllers.objects import pod
 from tests.control_plane.controllers.stepping import DELETING, Stepper, at, changed, object_named
 
@@ -33,6 +34,7 @@ def unused(loop: Stepper) -> Object:
         ({"status": {"phase": "Succeeded"}}, "True"),
         ({"metadata": DELETING, "status": RUNS}, "False"),
         ({"metadata": DELETING, "status": {"containerStatuses": None}}, "True"),
+        ({"metadata": DELETING, "status": {"containerStatuses": [{"state": {"terminated": {}}}]}}, "True"),
         ({"spec": {"volumes": None}}, "True"),
     ],
 )
@@ -61,3 +63,23 @@ async def test_nothing_is_said_before_the_release_or_the_binding(gates, minor: i
     async with Stepper(protection.ClaimProtectionController) as loop:
         add_claim(loop, phase)
         assert (await loop.step(), loop.writes) == (None, [])
+
+
+@pytest.mark.parametrize(("uid", "expected"), [("uid-p", "False"), ("earlier", "True")])
+async def test_an_ephemeral_claim_is_needed_only_by_the_pod_that_owns_it(uid: str, expected: str) -> None:
+    async with Stepper(protection.ClaimProtectionController) as loop:
+        loop.add(PODS, pod("p", spec={"volumes": [{"name": "d", "ephemeral": {}}]}))
+        fields = {"metadata": {"finalizers": [protection.CLAIM_FINALIZER]}, "status": {"phase": "Bound"}}
+        loop.add(CLAIMS, builders.claim("p-d", namespace="default", owner=builders.pod(uid=uid), **fields))
+        await loop.step("default/p-d")
+        assert meta.condition(loop.one(CLAIMS, "p-d"), "Unused")["status"] == expected
+
+
+async def test_the_condition_replaces_its_earlier_self_and_no_other() -> None:
+    async with Stepper(protection.ClaimProtectionController) as loop:
+        add_claim(loop)
+        before = [builders.condition("Unused", "False"), builders.condition("Resizing")]
+        loop.edit(CLAIMS, status={"conditions": before})
+        await loop.step()
+        after = [(each["type"], each["status"]) for each in loop.one(CLAIMS)["status"]["conditions"]]
+        assert after == [("Resizing", "True"), ("Unused", "True")]

@@ -1,0 +1,117 @@
+"""Which kinds the garbage collector watches, and what it concludes while they come and go."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from control_plane.client.gvr import EVENTS, GVR, JOBS, PODS, SECRETS
+from control_plane.controllers.garbage_collector.loop import MAX_STARTING, GarbageCollector
+from tests import builders
+from tests.control_plane.controllers.stepping import Stepper
+from tests.control_plane.controllers.test_garbage_steps import FOREGROUND, VERBS, job, watching
+from tests.control_plane.virtual_clock import settle
+
+DEFINITIONS = GVR("apiextensions.k8s.io", "v1", "customresourcedefinitions", False)
+POD, JOB, SECRET = (PODS, "Pod", VERBS), (JOBS, "Job", VERBS), (SECRETS, "Secret", VERBS)
+
+
+async def discovered(loop: Stepper, *kinds: tuple[GVR, str, str]) -> None:
+    loop.serve(*kinds)
+    await loop.step("sync")
+
+
+async def test_events_are_not_watched() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await discovered(loop, POD, (EVENTS, "Event", VERBS))
+        assert list(loop.controller.kinds) == [("v1", "Pod")]
+
+
+async def test_orphaning_waits_for_the_first_discovery() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        assert await loop.step("orphan:uid-web") == 0.2
+
+
+async def test_only_a_few_first_lists_run_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("control_plane.controllers.garbage_collector.loop.START_TIMEOUT_S", None)
+    async with Stepper(GarbageCollector) as loop:
+        many = range(MAX_STARTING + 2)
+        loop.serve(*((GVR("example.com", "v1", f"things{n}", True), f"Thing{n}", VERBS) for n in many))
+        syncing = asyncio.ensure_future(loop.controller.reconcile("sync"))
+        await settle()
+        unlisted = len(loop.controller.kinds)
+        await loop.controller.monitors.start()
+        await syncing
+        await loop.controller.monitors.stop()
+        assert (unlisted, len(loop.controller.kinds)) == (MAX_STARTING, len(many))
+
+
+async def test_a_shared_informer_is_subscribed_to_once_even_if_its_kind_goes_and_returns() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        await loop.woken()
+        await discovered(loop, POD)
+        await discovered(loop, POD, JOB)
+        assert await loop.woken() == []
+
+
+async def test_a_dependent_blocks_its_owner_until_a_new_list_lacks_it() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        loop.add(JOBS, job(**FOREGROUND))
+        blocking = [builders.owner_reference(job(), blockOwnerDeletion=True)]
+        loop.add(SECRETS, builders.secret(namespace="default", metadata={"ownerReferences": blocking}))
+        await loop.controller.monitors.start()
+        await discovered(loop, POD, JOB, SECRET)
+        await settle()
+        await loop.controller.monitors.stop()
+        await discovered(loop, POD, JOB)
+        await discovered(loop, POD, JOB, SECRET)
+        loop.clock.freeze(30)
+        assert (await loop.step("uid-web"), loop.writes) == (None, [])
+        loop.drop(SECRETS, "secret")
+        await loop.controller.monitors.start()
+        await loop.step("sync")
+        await loop.controller.monitors.stop()
+        assert (await loop.step("uid-web"), loop.writes) == (None, ["PATCH jobs web"])
+
+
+async def test_a_new_version_takes_the_place_of_the_earlier_one_of_its_kind() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await watching(loop)
+        newer = replace(JOBS, version="v2")
+        await discovered(loop, POD, (newer, "Job", VERBS))
+        assert {key: each.gvr for key, each in loop.controller.kinds.items()} == {
+            ("v1", "Pod"): PODS,
+            ("batch/v1", "Job"): newer,
+            ("batch/v2", "Job"): newer,
+        }
+
+
+@pytest.mark.parametrize(
+    ("gvr", "kind", "period_s"), [(DEFINITIONS, "CustomResourceDefinition", 5), (PODS, "Pod", 30)]
+)
+async def test_only_what_brings_kinds_speeds_up_discovery(gvr: GVR, kind: str, period_s: int) -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await loop.controller.context.informers.informer(gvr).wait_synced()
+        await discovered(loop, (gvr, kind, VERBS))
+        loop.clock.freeze(30)
+        loop.add(
+            gvr, builders.build(gvr.api_version, kind, "a", namespace="default" if gvr.namespaced else None)
+        )
+        assert await loop.step("sync") == pytest.approx(period_s)
+
+
+async def test_the_watch_of_a_kind_ends_when_it_is_no_longer_served() -> None:
+    async with Stepper(GarbageCollector) as loop:
+        await loop.controller.monitors.start()
+        watches = []
+        for kinds in ([POD, SECRET], [POD]):
+            await discovered(loop, *kinds)
+            await settle()
+            watches.append(loop.watch_count)
+        await loop.controller.monitors.stop()
+        assert watches == [2, 1]
