@@ -93,7 +93,7 @@ def server(handler=echo):
 async def test_a_request_is_answered_or_ends_the_connection(sent, is_served):
     await (end := server()).receive(sent)
     statuses = [wire.decode_response(payload)[0] for _, _, payload in end.frames()]
-    assert (statuses, end.is_aborted) == ([200] * is_served, not is_served)
+    assert (statuses, end.is_aborted) == (([200] if is_served else []), not is_served)
 
 
 async def test_a_number_is_free_again_once_its_request_is_answered():

@@ -118,7 +118,7 @@ async def test_a_request_without_a_good_credential_gets_no_further(user, anonymo
     assert (answer.status, answer.headers["WWW-Authenticate"]) == (401, 'Bearer realm="kubernetes"')
     assert b"signature" not in answer.body
     assert server.asked == server.handled == []
-    assert [each["responseStatus"]["code"] for each in server.events[1:]] == [401] * bool(audit)
+    assert [each["responseStatus"]["code"] for each in server.events[1:]] == ([401] if audit else [])
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ async def test_only_probes_need_no_permission_where_anonymous_requests_are_let_i
     server = Server(anonymous=anonymous)
     server.decide = lambda _: Decision.DENY
     assert (await server.send(path, user="")).status == status
-    assert server.handled == [(ANONYMOUS, "path")] * (status == 200)
+    assert server.handled == ([(ANONYMOUS, "path")] if status == 200 else [])
 
 
 @pytest.mark.parametrize(("user", "result"), [("ann", "success"), ("", "failure"), ("forged", "error")])
@@ -157,11 +157,11 @@ async def test_only_what_is_allowed_is_handled_however_it_is_observed(decision, 
     server, is_allowed = Server(audit=audit, is_traced=is_traced), decision is Decision.ALLOW
     server.decide = lambda _: decision
     assert (await server.send()).status == (200 if is_allowed else 403)
-    assert server.handled == [("ann", "pods")] * is_allowed
-    assert server.spans == ["ann"] * is_traced
+    assert server.handled == ([("ann", "pods")] if is_allowed else [])
+    assert server.spans == (["ann"] if is_traced else [])
     noted = {pipeline.DECISION: "allow" if is_allowed else "forbid", pipeline.REASON: "because"}
     assert server.request.audit_annotations == (noted if audit else {})
-    assert [each["annotations"] for each in server.events[1:]] == [noted] * (audit == "Metadata")
+    assert [each["annotations"] for each in server.events[1:]] == ([noted] if audit == "Metadata" else [])
 
 
 @pytest.mark.parametrize(
@@ -202,7 +202,7 @@ async def test_who_impersonates_has_only_the_rights_of_the_other(granted, status
     server = Server(audit=audit)
     server.decide = lambda a: Decision.ALLOW if (a.user.name, a.verb) in granted else Decision.NO_OPINION
     assert (await server.send(headers={"Impersonate-User": "bob"})).status == status
-    assert server.handled == [("bob", "pods")] * (status == 200)
+    assert server.handled == ([("bob", "pods")] if status == 200 else [])
     if audit and status == 200:
         event = server.events[-1]
         assert (event["user"]["username"], event["impersonatedUser"]["username"]) == ("ann", "bob")
@@ -349,7 +349,7 @@ async def test_only_what_was_certainly_not_applied_may_be_repeated(
     assert set(answer.headers) - {pipeline.AUDIT_ID} == ({"Retry-After"} if may_repeat else set())
     assert b"secret" not in answer.body
     assert any(each.exc_info for each in caplog.records) is is_logged
-    assert [each["responseStatus"]["code"] for each in server.events[1:]] == [status] * bool(audit)
+    assert [each["responseStatus"]["code"] for each in server.events[1:]] == ([status] if audit else [])
 
 
 @pytest.mark.parametrize("leaving", [ConnectionResetError, asyncio.CancelledError])

@@ -37,9 +37,10 @@ async def test_a_read_needs_no_lease(method: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "status", "told"), [("PUT", 200, ["/a"]), ("PUT", 400, []), ("PUT", 500, []), ("GET", 200, [])]
+    ("method", "status", "reported"),
+    [("PUT", 200, ["/a"]), ("PUT", 400, []), ("PUT", 500, []), ("GET", 200, [])],
 )
-async def test_only_accepted_writes_are_reported(method: str, status: int, told: list[str]) -> None:
+async def test_only_accepted_writes_are_reported(method: str, status: int, reported: list[str]) -> None:
     writes: list[str] = []
     await FencedTransport(Server(status), lambda: True, writes.append).request(method, "/a", {}, b"", 1)
-    assert writes == told
+    assert writes == reported

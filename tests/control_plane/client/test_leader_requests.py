@@ -197,13 +197,13 @@ async def test_only_ones_own_lease_is_given_back(a):
     assert a.record["holderIdentity"] == "b"
 
 
-@pytest.mark.parametrize(("trouble", "holder"), [("a late renewal", ""), ("an error", "a")])
-async def test_giving_back_is_repeated_only_after_a_conflict(a, trouble, holder):
+@pytest.mark.parametrize(("problem", "holder"), [("a late renewal", ""), ("an error", "a")])
+async def test_giving_back_is_repeated_only_after_a_conflict(a, problem, holder):
     async def renew():
         a.write("a")
 
     await a.lead()
-    a.before["PUT"] = [fail if trouble == "an error" else renew]
+    a.before["PUT"] = [fail if problem == "an error" else renew]
     await a.stop()
     assert a.record["holderIdentity"] == holder
 

@@ -81,7 +81,7 @@ async def test_a_request_is_approved_if_its_sender_may_ask_for_it(is_allowed: bo
         world.add(REQUESTS, request(KUBELET_CLIENT, OF_NODE, CLIENT_USAGES, username="token", **sender))
         asked = answer_reviews(world, is_allowed)
         assert await world.step("r") == (None if is_allowed else 15)
-        assert world.writes == ["PUT certificatesigningrequests r approval"] * is_allowed
+        assert world.writes == (["PUT certificatesigningrequests r approval"] if is_allowed else [])
     [review] = asked
     assert review.pop("resourceAttributes")["subresource"] == "nodeclient"
     assert review == {"user": "token", **sender}
@@ -125,7 +125,7 @@ async def test_only_an_approved_request_is_signed(
             REQUESTS, changed(request(KUBELET_CLIENT, OF_NODE, CLIENT_USAGES, *conditions), metadata=metadata)
         )
         await world.step("r")
-        assert world.writes == ["PUT certificatesigningrequests r status"] * is_signed
+        assert world.writes == (["PUT certificatesigningrequests r status"] if is_signed else [])
 
 
 async def test_without_an_authority_the_signer_does_nothing() -> None:

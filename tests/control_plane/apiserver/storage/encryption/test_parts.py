@@ -293,7 +293,7 @@ async def test_the_store_is_read_again_if_new_keys_may_help(
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(encryption.run(refill), 1.5 * RELOAD_INTERVAL_S)
     assert (encryption.values.encrypt(PATH, VALUE) == VALUE) is (reloads and is_changed)
-    assert refills == [None] * (reloads and is_changed and has_unreadable)
+    assert refills == ([None] if reloads and is_changed and has_unreadable else [])
 
 
 def with_services(*settings: Object) -> bytes:
