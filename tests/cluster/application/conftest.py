@@ -19,6 +19,7 @@ from cluster.home import Home
 from cluster.lifecycle import manifests, tools
 from cluster.lifecycle.objects import Key, Objects
 from cluster.lifecycle.progress import Progress
+from tests import builders
 from tests.control_plane.apiserver.local import Local
 
 _NUMBERS = itertools.count()
@@ -44,18 +45,17 @@ class Project:
         patch.setattr(client, "request", self._request)
         patch.setattr(tools, "run", self.helm.run)
         patch.setattr(helm, "_version", helm._version.__wrapped__)
-        api.create("/api/v1/namespaces", {"metadata": {"name": self.namespace}})
+        api.create("/api/v1/namespaces", builders.namespace(self.namespace))
 
     def make(self, kind: str, name: str, version: str = "v1", **fields) -> dict:
-        metadata = {"name": name, "namespace": self.namespace, **fields.pop("metadata", {})}
-        return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
+        return builders.build(version, kind, name, has_spec=False, namespace=self.namespace, **fields)
 
     def chart(self, *objects: dict, name: str = "db", hooks: tuple = ()) -> Chart:
         (source := self.directory / f"chart{next(_NUMBERS)}").mkdir()
         (source / "rendered").write_text(json.dumps({"objects": objects, "hooks": hooks}))
         return Chart(name, str(source), self.namespace)
 
-    def up(self, *listed: dict | Chart, file: str | None = "balsa.yaml") -> list[str]:
+    def up(self, *listed: dict | Chart, file: str | None = "balsa.yaml", rebuilt: tuple = ()) -> list[str]:
         """Converge, and return the lines that are printed, without their times."""
         out, path, self.is_killed = io.StringIO(), file and self.directory / file, False
         if path:
@@ -68,7 +68,7 @@ class Project:
             run = applying.Run(
                 self.home, self.objects, known, progress, lambda it: self.asked.append(it) or self.agrees
             )
-            converge.converge(run, charts, plain, (), lambda _: None)
+            converge.converge(run, charts, plain, rebuilt, lambda _: None)
         lines = out.getvalue().replace(f"chart {self.namespace}/", "chart ").splitlines()
         return [each.strip() for each in lines if not each.endswith(" applied")]
 

@@ -1,0 +1,93 @@
+"""Applying one manifest: whose the object is afterwards, and when it is replaced."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from cluster.errors import ClusterError
+from cluster.lifecycle import objects
+from tests.cluster.application.conftest import Killed
+from tests.cluster.application.test_converge import OTHERS, claim, job, settings, stateful_set
+
+IMMUTABLE = json.dumps({"details": {"causes": [{"field": "data", "message": "field is immutable"}]}}).encode()
+
+
+def once(project, method: str, action) -> None:
+    """Call `action` after the next such request about the ConfigMap `a`. It may return another answer."""
+
+    def intercept(sent, url):
+        if sent != method or not url.path.endswith("/configmaps/a"):
+            return None
+        project.intercept = lambda *_: None
+        return action()
+
+    project.intercept = intercept
+
+
+def test_an_object_whose_creation_had_to_be_repeated_is_ours(project, monkeypatch):
+    monkeypatch.setattr(objects, "POLL_S", 0)
+    once(project, "PATCH", lambda: (503, b"{}"))
+    project.up(settings(project))
+    assert project.up() == ["configmap/a deleted"]
+
+
+def test_an_object_that_somebody_makes_a_moment_earlier_is_not(project):
+    once(project, "GET", lambda: project.by_hand(settings(project)) and None)
+    project.up(settings(project))
+    assert project.up() == [f"! configmap/a {OTHERS}"]
+
+
+def test_the_successor_of_an_object_that_was_being_deleted_is_ours_even_after_a_kill(project):
+    def release():
+        path = f"/api/v1/namespaces/{project.namespace}/configmaps/a"
+        project.api.patch(path, {"metadata": {"finalizers": None}})
+        once(project, "PATCH", project.kill)
+
+    project.objects.delete(project.by_hand(settings(project, metadata={"finalizers": ["a.io/b"]})))
+    once(project, "GET", lambda: once(project, "GET", release))
+    with pytest.raises(Killed):
+        project.up(settings(project))
+    assert project.up() == ["configmap/a deleted"]
+
+
+@pytest.mark.parametrize(
+    ("exists", "answer"), [(True, (403, b"{}")), (False, (422, IMMUTABLE))], ids=["forbidden", "a new one"]
+)
+def test_only_a_refused_change_is_a_reason_to_replace(project, exists, answer):
+    if exists:
+        project.up(settings(project))
+    once(project, "PATCH", lambda: answer)
+    with pytest.raises(ClusterError, match="refused"):
+        project.up(settings(project))
+
+
+def test_claims_are_asked_about_only_if_some_would_go_and_go_with_a_yes(project):
+    project.by_hand(claim(project, "data-db-1"))
+    for replicas in (1, 2):
+        project.up(stateful_set(project, "whenScaled", replicas=replicas))
+    assert project.asked == []
+    project.agrees = True
+    project.up(moved := stateful_set(project, "whenScaled", replicas=2, ordinals={"start": 2}))
+    assert project.asked == ["persistentvolumeclaim/data-db-1"]
+    assert project.objects.find(moved)["spec"]["ordinals"] == {"start": 2}
+
+
+def test_the_command_that_gives_an_object_up_names_its_namespace_if_it_has_one(project):
+    project.by_hand(job(project, "one"))
+    with pytest.raises(ClusterError, match=f"kubectl delete job/migrate -n {project.namespace}$"):
+        project.up(job(project, "two"))
+    project.by_hand(
+        made := project.make("StorageClass", project.namespace, "storage.k8s.io/v1", provisioner="a")
+    )
+    with pytest.raises(ClusterError, match=f"kubectl delete storageclass/{project.namespace}$"):
+        project.up(made | {"provisioner": "b"})
+
+
+def test_what_only_the_manifest_had_is_replaced_without_a_word(project):
+    without_claims = stateful_set(project, "whenScaled", volumeClaimTemplates=[])
+    project.up(settings(project, immutable=True), without_claims)
+    without_claims["spec"]["serviceName"] = "other"
+    lines = project.up(settings(project, immutable=True, data={"other": "key"}), without_claims)
+    assert lines == ["configmap/a replaced", "statefulset/db replaced"]

@@ -1,0 +1,109 @@
+"""Which objects with data a deletion or a scale-down would take with it."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from cluster.application import losses
+from cluster.application.losses import Losses
+from cluster.lifecycle.objects import Key
+from control_plane.api.meta import Object, name_of
+from tests import builders
+from tests.builders import build, claim, config_map, owner_reference, workload
+
+
+def cluster_with(*objects: Object) -> Losses:
+    return Losses(
+        SimpleNamespace(
+            list=lambda _version, kind, _resource: [each for each in objects if each["kind"] == kind],
+            find=lambda wanted: next((each for each in objects if Key.of(each) == Key.of(wanted)), None),
+        )
+    )
+
+
+def database(start: int | None = None, kind: str = "StatefulSet", replicas: int = 2, **policy: str) -> Object:
+    return workload(
+        kind,
+        "db",
+        uid="db",
+        replicas=replicas,
+        ordinals=None if start is None else {"start": start},
+        volumeClaimTemplates=[claim("data")],
+        persistentVolumeClaimRetentionPolicy=policy or None,
+    )
+
+
+CLAIMS = [claim(f"data-db-{each}", uid=str(each)) for each in (0, 1, 2, 10, 11)]
+BYSTANDERS = [
+    claim("data-db-1", uid="elsewhere", namespace="other"),
+    claim("data-db-1-copy", uid="copy"),
+    claim("old-data-db-1", uid="old"),
+    build("v1", "PersistentVolume", "data-db-1", uid="volume"),
+]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "lost"),
+    [
+        pytest.param((None, 2), (None, 1), ["1"], id="one fewer"),
+        pytest.param((None, 2), (None, 3), [], id="one more"),
+        pytest.param((None, 3), (0, 0), ["0", "1", "2"], id="to none"),
+        pytest.param((10, 2), (10, 1), ["11"], id="one fewer, counted from ten"),
+        pytest.param((None, 2), (1, 2), ["0"], id="a later start"),
+        pytest.param((10, 2), (None, 2), ["10", "11"], id="the start is dropped"),
+    ],
+)
+def test_a_stateful_set_loses_the_claims_of_the_ordinals_that_it_gives_up(before, after, lost):
+    live, changed = (
+        database(before[0], replicas=before[1]),
+        database(after[0], replicas=after[1], whenScaled="Delete"),
+    )
+    found = cluster_with(*CLAIMS, *BYSTANDERS).of_scaling(live, changed)
+    assert [each["metadata"]["uid"] for each in found] == lost
+
+
+@pytest.mark.parametrize("policy", [{}, {"whenScaled": "Retain", "whenDeleted": "Delete"}])
+def test_the_new_policy_decides_whether_scaling_loses_claims(policy):
+    assert (
+        cluster_with(*CLAIMS).of_scaling(database(whenScaled="Delete"), database(replicas=0, **policy)) == []
+    )
+
+
+@pytest.mark.parametrize(
+    ("doomed", "lost"),
+    [
+        pytest.param(database(whenDeleted="Delete"), CLAIMS, id="with its claims"),
+        pytest.param(database(whenDeleted="Retain", whenScaled="Delete"), [], id="they are retained"),
+        pytest.param(database(kind="Deployment", whenDeleted="Delete"), [], id="another kind"),
+    ],
+)
+def test_a_deleted_stateful_set_loses_all_its_claims_if_its_policy_says_so(doomed, lost):
+    assert cluster_with(*CLAIMS, *BYSTANDERS).of_deleting([doomed]) == lost
+
+
+def test_owners_are_followed_through_circles_and_past_those_that_are_gone():
+    one, gone, other = (config_map(each, uid=each) for each in ("one", "gone", "other"))
+    two = config_map("two", uid="two", owner=one)
+    one["metadata"]["ownerReferences"] = [owner_reference(two)]
+    data = claim(uid="data", metadata={"ownerReferences": [owner_reference(gone), owner_reference(two)]})
+    found = cluster_with(one, two, other, data)
+    assert [found.of_deleting(each) for each in ([one], [one, data], [other], [])] == [[data], [data], [], []]
+
+
+@pytest.mark.parametrize(
+    ("made", "holds"),
+    [
+        (claim(), True),
+        (builders.namespace(), True),
+        (build("v1", "PersistentVolume", "volume"), True),
+        (build("snapshot.storage.k8s.io/v1", "VolumeSnapshot", "snapshot"), True),
+        (build("snapshot.storage.k8s.io/v1", "VolumeSnapshotClass", "class"), False),
+        (build("example.com/v1", "Namespace", "namesake"), False),
+        (config_map(), False),
+    ],
+    ids=lambda each: name_of(each) if isinstance(each, dict) else None,
+)
+def test_what_no_manifest_brings_back_counts_as_data(made, holds):
+    assert losses.holds_data(made) == holds

@@ -1,0 +1,94 @@
+"""What is deleted because a cluster file no longer lists it, and when."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.application import converge, helm, pruning
+from cluster.errors import ClusterError
+from cluster.lifecycle import objects
+from tests.builders import build, service
+from tests.cluster.application.test_converge import OTHERS, claim, settings
+
+
+def forgotten(project) -> bool:
+    return not list(converge.deletions(project.home, project.directory / "balsa.yaml", {}, []))
+
+
+def test_a_claim_with_the_name_of_a_namespace_is_not_needed_like_one(project):
+    project.agrees = True
+    project.up(claim(project, project.namespace))
+    assert project.up(settings(project)) == [f"persistentvolumeclaim/{project.namespace} deleted"]
+
+
+def test_what_is_gone_or_going_is_forgotten_without_a_question(project):
+    project.up(*(listed := [claim(project, metadata={"finalizers": ["a.io/b"]}), settings(project)]))
+    for each in listed:
+        project.objects.delete(each)
+    assert (project.up(), project.asked, forgotten(project)) == ([], [], True)
+
+
+def test_an_object_that_a_release_has_adopted_stays(project):
+    project.up(adopted := settings(project))
+    project.objects.apply(helm.marked(adopted, "default/theirs"), "helm")
+    assert project.up() == [f"! configmap/a {OTHERS}"]
+
+
+def test_only_what_is_in_the_way_goes_before_the_rest_is_applied(project):
+    project.up(
+        moved := settings(project), old := settings(project, "old"), project.chart(settings(project, "b"))
+    )
+    before = project.uid(moved)
+    with pytest.raises(ClusterError):
+        project.up(project.chart(moved, name="new"), settings(project, "Not a name"))
+    assert (project.uid(moved) != before, bool(project.uid(old)), "db" in project.helm.releases) == (
+        True,
+        True,
+        True,
+    )
+
+
+def test_what_is_in_the_way_is_gone_before_helm_runs(project, monkeypatch):
+    monkeypatch.setattr(objects, "_GONE_TIMEOUT_S", -1)
+    project.up(held := settings(project, metadata={"finalizers": ["a.io/b"]}))
+    with pytest.raises(ClusterError, match="is still being deleted"):
+        project.up(project.chart(held))
+
+
+def test_a_release_that_another_file_lists_or_that_is_uninstalled_is_only_forgotten(project):
+    shared, gone = project.chart(settings(project)), project.chart(settings(project, "b"), name="gone")
+    project.up(shared, gone, project.chart(settings(project, "c"), name="purged"))
+    project.up(shared, file="other.yaml")
+    project.helm.releases["gone"][-1]["info"]["status"] = "uninstalled"
+    project.helm.releases["purged"].clear()
+    assert (project.up(), project.up(file="balsa.yaml"), bool(project.uid(settings(project)))) == (
+        [],
+        [],
+        True,
+    )
+
+
+@pytest.mark.parametrize("is_shared", [False, True], ids=["it has data", "another file lists its object"])
+def test_a_release_that_is_in_the_way_and_has_to_stay_is_named_once(project, is_shared):
+    project.up(project.chart(moved := settings(project), claim(project)))
+    if is_shared:
+        project.agrees = True
+        project.up(moved, file="other.yaml")
+    (line,) = project.up(moved)
+    assert (line.startswith("! chart db is no longer in the file"), "db" in project.helm.releases) == (
+        True,
+        True,
+    )
+
+
+@pytest.mark.parametrize(
+    ("made", "ports"),
+    [
+        (service(ports=[{"nodePort": 30001}, {"nodePort": 0}, {"nodePort": "30002"}, {}, 7]), [30001]),
+        (service(ports=7), []),
+        (build("example.com/v1", "Service", "web", ports=[{"nodePort": 30001}]), []),
+    ],
+    ids=["chosen ones", "no list", "another kind"],
+)
+def test_the_node_ports_of_a_manifest_that_nobody_has_validated(made, ports):
+    assert list(pruning._node_ports(made)) == ports

@@ -1,0 +1,139 @@
+"""When a chart gets a new revision, and which release is ours after a failure."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from cluster.application import helm
+from cluster.errors import ClusterError
+from cluster.lifecycle import tools
+from node.images.reference import normalise
+from tests.cluster.application.conftest import Killed
+from tests.cluster.application.test_converge import claim, definition, job, settings, stateful_set
+
+UPGRADED, UNCHANGED, UNINSTALLED = ["chart db"], ["chart db unchanged"], ["chart db uninstalled"]
+
+
+@pytest.mark.parametrize("is_job", [True, False])
+def test_a_rebuilt_image_runs_a_charts_job_again(project, is_job):
+    project.up(
+        chart := project.chart(
+            job(project, "one") if is_job else stateful_set(project, "whenScaled", volumeClaimTemplates=[])
+        )
+    )
+    assert project.up(chart, rebuilt=(normalise("a"),)) == (UPGRADED if is_job else UNCHANGED)
+
+
+def test_a_chart_that_renders_other_kinds_for_this_cluster_is_upgraded(project):
+    project.up(chart := project.chart(settings(project)))
+    project.helm.releases["db"][-1]["manifest"] = ""
+    assert project.up(chart) == UPGRADED
+
+
+def test_a_value_that_the_server_spells_otherwise_is_no_change(project):
+    project.up(
+        chart := project.chart(quota := project.make("ResourceQuota", "a", spec={"hard": {"cpu": "1000m"}}))
+    )
+    assert project.up(chart) == UNCHANGED
+    project.objects.delete(quota)
+    assert project.up(chart) == ["resourcequota/a restored", *UNCHANGED]
+
+
+def test_putting_a_stateful_set_back_deletes_no_claim_without_a_yes(project):
+    project.up(chart := project.chart(stateful_set(project, "whenScaled", replicas=1)))
+    project.objects.apply(stateful_set(project, "whenScaled", replicas=2), "kubectl")
+    project.by_hand(claim(project, "data-db-1"))
+    with pytest.raises(ClusterError, match="would delete persistentvolumeclaim/data-db-1"):
+        project.up(chart)
+
+
+def test_an_upgrade_that_keeps_a_claim_and_has_a_definition_as_a_hook_asks_nothing(project):
+    project.up(project.chart(claim(project), hooks=(hooks := (definition(project),))))
+    assert project.up(project.chart(claim(project), settings(project), hooks=hooks)) == UPGRADED
+
+
+def test_a_job_that_has_only_lost_a_field_is_replaced_under_helm_3(project):
+    project.up(
+        project.chart(
+            job(project, "one", workingDir="/a"),
+            same := job(project, "one") | {"metadata": {"name": "same", "namespace": project.namespace}},
+            stateful_set(project, "whenScaled"),
+        )
+    )
+    project.objects.apply(job(project, "one", workingDir="/a"), "helm3")
+    changed = stateful_set(project, "whenScaled")
+    changed["spec"]["template"]["spec"]["hostname"] = "other"
+    assert project.up(project.chart(job(project, "one"), same, changed)) == [
+        "job/migrate replaced",
+        *UPGRADED,
+    ]
+
+
+def test_an_object_whose_change_is_forbidden_is_not_replaced(project):
+    project.up(project.chart(made := settings(project)))
+    before = project.uid(made)
+    project.intercept = lambda method, _: (403, b"{}") if method == "PATCH" else None
+    with pytest.raises(ClusterError):
+        project.up(project.chart(settings(project, data={"a": "c"})))
+    assert project.uid(made) == before
+
+
+def test_a_release_stays_ours_when_the_user_upgrades_it(project):
+    project.up(chart := project.chart(settings(project)))
+    tools.install(project.home, chart)
+    assert project.up() == UNINSTALLED
+
+
+@pytest.mark.parametrize("status", ["deployed", "uninstalled"])
+def test_a_release_of_the_users_becomes_ours_only_if_it_was_uninstalled(project, status):
+    tools.install(project.home, chart := project.chart(settings(project)))
+    project.helm.releases["db"][-1]["info"]["status"] = status
+    project.up(chart)
+    assert (project.up() == UNINSTALLED) == (status == "uninstalled")
+
+
+def test_an_installation_of_which_helm_has_kept_nothing_is_begun_again(project, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(helm, "upgrade", Mock())
+        with pytest.raises(ClusterError, match="does not find its release"):
+            project.up(chart := project.chart(settings(project)))
+    assert project.up(chart) == UPGRADED
+
+
+@pytest.mark.parametrize("driver", ["secret", "configmap"])
+def test_an_upgrade_whose_helm_was_killed_is_finished(project, monkeypatch, driver):
+    monkeypatch.setenv("HELM_DRIVER", driver)
+    record = project.make({"secret": "Secret", "configmap": "ConfigMap"}[driver], "sh.helm.release.v1.db.v2")
+    project.up(project.chart(settings(project)))
+    project.helm._secret, project.helm.before_applying = lambda _: record, Mock(side_effect=[Killed, None])
+    with pytest.raises(Killed):
+        project.up(chart := project.chart(settings(project, "b")))
+    assert project.up(chart) == UPGRADED
+
+
+def test_a_revision_that_was_deployed_before_the_kill_keeps_its_record(project, monkeypatch):
+    upgrade = helm.upgrade
+    monkeypatch.setattr(helm, "upgrade", lambda *given: upgrade(*given) or project.kill())
+    with pytest.raises(Killed):
+        project.up(chart := project.chart(settings(project)))
+    assert (project.up(chart), bool(project.uid(project.make("Secret", "sh.helm.release.v1.db.v1")))) == (
+        UNCHANGED,
+        True,
+    )
+
+
+def test_a_pending_release_of_the_users_is_not_touched(project):
+    project.helm.before_applying = project.kill
+    with pytest.raises(Killed):
+        tools.install(project.home, chart := project.chart(settings(project)))
+    with pytest.raises(ClusterError, match="another operation is in progress"):
+        project.up(chart)
+
+
+def test_an_object_that_somebody_else_has_made_is_not_replaced_for_a_chart(project):
+    project.up(project.chart(settings(project)))
+    project.by_hand(job(project, "one"))
+    with pytest.raises(ClusterError, match="somebody else has made it"):
+        project.up(project.chart(settings(project), job(project, "two")))
