@@ -8,13 +8,16 @@ import json
 import tarfile
 import time
 import tracemalloc
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgpack
 import pytest
 import zstandard
 
 from cluster import cli, settings
+from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
@@ -22,6 +25,7 @@ from cluster.saved import file, load
 from cluster.state import pod_rights, spec_file
 from node.images.store import Store
 from store.api import recovery
+from tests import builders
 from tests.node.images.build import layer
 
 FIXTURE = Path(__file__).with_name("format-1.balsa")
@@ -109,9 +113,7 @@ def test_a_newer_format_is_named(tmp_path):
 
 
 def pod(uid="u", spec=None):
-    metadata = {"name": "p", "namespace": "default", "uid": uid}
-    spec = spec or {"containers": [{"name": "c", "image": "i"}]}
-    return json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}).encode()
+    return json.dumps(builders.pod(namespace="default", uid=uid) | ({"spec": spec} if spec else {})).encode()
 
 
 def with_objects(values):
@@ -222,3 +224,35 @@ def test_settings_that_contradict_the_objects_are_refused(home, tmp_path, capsys
 def test_a_file_given_to_the_wrong_flag_gets_the_right_one(home, capsys, words, expected):
     assert cli.main(list(map(str, words))) == 1
     assert expected in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("chosen", [{"hostnames": ""}, {"nodes": 2}, {"node_shapes": []}], ids=str)
+def test_settings_that_fit_the_objects_may_be_typed(home, chosen):
+    assert chosen.items() <= load.request(file.read(FIXTURE), home, ChangeRequest(chosen)).chosen.items()
+
+
+@pytest.fixture
+def fill_without_a_store(home, monkeypatch):
+    def filled(**changes) -> str:
+        spec = replace(spec_file.create(), **changes)
+        load.request(file.read(FIXTURE), home, ChangeRequest({})).fill(
+            spec, Progress(output := io.StringIO(), 0)
+        )
+        return output.getvalue()
+
+    monkeypatch.setattr(load, "_write_store", lambda *_: None)
+    return filled
+
+
+@pytest.mark.parametrize("is_here", [False, True])
+def test_an_image_is_unpacked_unless_it_is_here(home, fill_without_a_store, tmp_path, monkeypatch, is_here):
+    monkeypatch.setattr(Store, "is_whole", lambda *_: is_here)
+    monkeypatch.setattr(load.archive, "keep", AsyncMock(return_value="sha256:new"))
+    assert "!" not in fill_without_a_store(listen="192.0.2.1:6443"), "what the user has typed is no news"
+    assert (Store(tmp_path / "images", home.images).name_of(IMAGE).id == "sha256:new") != is_here
+
+
+def test_a_failure_of_this_machine_is_not_blamed_on_the_file(fill_without_a_store, monkeypatch):
+    monkeypatch.setattr(load.archive, "keep", AsyncMock(side_effect=ClusterError("of this machine")))
+    with pytest.raises(ClusterError, match=r"^of this machine$"):
+        fill_without_a_store()

@@ -66,3 +66,25 @@ def test_all_but_the_control_plane_stand_still_while_volumes_are_copied(tmp_path
             freeze.frozen(Home(tmp_path)),
         ):
             pytest.fail("volumes are copied while pods write")
+
+
+@pytest.mark.parametrize(
+    ("state", "wchan", "runs"),
+    [("T", "", False), ("D", "kernel_clone", False), ("D", "io_schedule", True), ("R", "kernel_clone", True)],
+    ids=["stopped", "waits for its stopped child", "writes to a disk", "forks"],
+)
+def test_which_threads_can_still_write(tmp_path, monkeypatch, state, wchan, runs):
+    (task := tmp_path / "7").mkdir()
+    (task / "stat").write_text(f"7 (a) b) {state} 1")
+    (task / "wchan").write_text(wchan)
+    monkeypatch.setattr(freeze, "Path", lambda _: tmp_path)
+    assert freeze._runs(7) == runs
+
+
+def test_an_earlier_releases_supervisor_its_standby_and_ended_processes_are_left_alone(tmp_path, monkeypatch):
+    status = {"supervisor_pid": 7, "standby_pid": 8, "processes": [{"pid": 0, "component": "node"}]}
+    monkeypatch.setattr(control, "call", lambda _, request: {"status": status}[request["op"]])
+    monkeypatch.setattr(freeze.process_table, "descendants", lambda *_: [8, 9])
+    monkeypatch.setattr(freeze, "_runs", (looked_at := []).append)
+    with freeze.frozen(Home(tmp_path)):
+        assert looked_at == [9]

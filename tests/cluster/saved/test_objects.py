@@ -7,6 +7,7 @@ import pytest
 from cluster.saved import objects
 from cluster.saved.objects import Place
 from control_plane.api import machines
+from tests import builders
 
 
 def stored(**fields):
@@ -56,9 +57,11 @@ def test_images_are_found_in_templates_volumes_and_custom_resources():
     values = {
         b"/registry/deployments/a/d": stored(spec={"template": {"spec": pod}}),
         b"/registry/shop.example/shops/a/s": stored(spec={"image": "c"}),
+        b"/registry/podtemplates/a/t": stored(template={"spec": {"containers": [{"image": "d"}]}}),
         b"/registry/configmaps/a/c": stored(data={"image": "no"}),
+        b"/registry/secrets/a/s": b"k8s:enc:",
     }
-    assert objects.images(values) == {"a", "b", "c"}
+    assert objects.images(values) == {"a", "b", "c", "d"}
 
 
 def test_services_move_into_another_range():
@@ -66,30 +69,37 @@ def test_services_move_into_another_range():
     values = {
         objects.SERVICES + b"a/web": stored(spec={"clusterIP": "10.96.3.4", "clusterIPs": ["10.96.3.4"]}),
         objects.SERVICES + b"a/headless": stored(spec={"clusterIP": "None", "clusterIPs": ["None"]}),
+        objects.SERVICES + b"a/external": stored(spec={"externalName": "example.com"}),
+        objects.SERVICES + b"a/other": stored(spec={"clusterIP": "10.97.0.1", "clusterIPs": ["10.97.0.1"]}),
         objects.NODES + b"node-1": stored(spec={"podCIDR": "10.244.1.0/24", "providerID": "x"}),
         b"/registry/ipaddresses/10.96.3.4": stored(spec={}),
     }
     assert [json.loads(each)["spec"] for each in objects.moved(values, old, new).values()] == [
         {"clusterIP": "127.70.3.4", "clusterIPs": ["127.70.3.4"]},
         {"clusterIP": "None", "clusterIPs": ["None"]},
+        {"externalName": "example.com"},
+        {"clusterIP": "10.97.0.1", "clusterIPs": ["10.97.0.1"]},
         {"providerID": "x"},
     ]
+    same = objects.moved(values, old, old)
+    assert json.loads(same.pop(objects.NODES + b"node-1"))["spec"]["podCIDR"] == "10.244.1.0/24"
+    assert same == {key: value for key, value in values.items() if not key.startswith(objects.NODES)}
 
 
-def pod(name="p", node="node-1", metadata=(), **spec):
-    spec = {"nodeName": node, "containers": [{"name": "c", "image": "i"}], **spec}
-    metadata = {"name": name, "namespace": "a", "uid": "u", **dict(metadata)}
-    status = {"phase": "Running", "conditions": [{"type": "PodScheduled", "status": "True"}]}
-    return stored(kind="Pod", metadata=metadata, spec=spec, status=status)
+def pod(name="p", node="node-1", metadata=(), phase="Running", **spec):
+    status = {"phase": phase, "conditions": [builders.condition("PodScheduled")]}
+    return stored(
+        **builders.pod(name, namespace="a", uid="u", metadata=metadata, nodeName=node, status=status, **spec)
+    )
 
 
-def volume(name, node):
-    rule = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+def volume(name, node, operator="In"):
+    rule = {"key": "kubernetes.io/hostname", "operator": operator, "values": [node]}
     spec = {
         "claimRef": {"namespace": "a", "name": f"data-{name}"},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [rule]}]}},
     }
-    return stored(kind="PersistentVolume", metadata={"name": name}, spec=spec)
+    return stored(**builders.build("v1", "PersistentVolume", name, **spec))
 
 
 WITH_A_MACHINE = {
@@ -101,7 +111,7 @@ WITH_A_MACHINE = {
         kind="Secret", metadata={"name": "balsa-machine-m2", "namespace": "kube-system"}, type=machines.SIGNER
     ),
     b"/registry/pods/a/here": pod("here"),
-    b"/registry/pods/a/there": pod("there", "m2"),
+    b"/registry/pods/a/there": pod("there", "m2", {"ownerReferences": [{"kind": "ReplicaSet"}]}),
     b"/registry/pods/a/daemon": pod("daemon", "m2", {"ownerReferences": [{"kind": "DaemonSet"}]}),
     b"/registry/persistentvolumes/0": volume("0", "node-1"),
     b"/registry/persistentvolumes/1": volume("1", "m2"),
@@ -123,6 +133,7 @@ def test_joined_machines_are_left_out_and_their_pods_are_scheduled_anew(step):
     ]
     assert [found[f"pods/a/{each}"]["spec"].get("nodeName") for each in ("here", "there")] == ["node-1", None]
     assert not found["pods/a/there"]["status"]["conditions"]
+    assert found["pods/a/there"]["spec"]["containers"]
 
 
 def test_the_volumes_of_joined_machines_are_named_and_keep_their_paths():
@@ -157,3 +168,85 @@ def test_the_volumes_of_joined_machines_are_named_and_keep_their_paths():
 def test_an_object_that_no_api_server_would_store_is_refused(key, value, reason):
     with pytest.raises(objects.Unreadable, match=reason):
         objects.loadable({b"/registry/" + key.encode(): value})
+
+
+LOCAL = {"loadBalancer": {"ingress": [{"ip": "127.70.0.1"}]}}
+OLD, NEW = Place("/a", "10.96.0.0/16", "10.244.0.0/16"), Place("/b", "10.97.0.0/16", "10.245.0.0/16")
+
+
+def test_a_custom_resource_is_saved_as_it_is_whatever_it_looks_like():
+    spec = json.loads(volume("v", "m2"))["spec"] | {"csi": {"driver": "disk.balsa.dev"}, "path": "/a/data"}
+    spec |= {"nodeName": "m2", "signerName": machines.SIGNER, "podCIDR": "", "clusterIPs": ["10.96.0.1"]}
+    metadata = {"name": "node-1", "labels": dict([objects.SLICE_MANAGER, (machines.JOINED, "true")])}
+    own = {
+        b"/registry/shop.example/shops/node-1": stored(
+            metadata=metadata, type=objects.TOKEN, spec=spec, status=LOCAL
+        )
+    }
+    assert own.items() <= objects.portable(WITH_A_MACHINE | own).items()
+    assert objects.moved(own, OLD, NEW) == own
+    assert (objects.joined_machines(own), objects.volumes_on({"m2"}, own), objects.disks(own)) == (
+        set(),
+        [],
+        [],
+    )
+
+
+@pytest.mark.parametrize(
+    ("key", "fields", "is_saved"),
+    [
+        (b"pods/a/static", {"metadata": {"annotations": {"kubernetes.io/config.mirror": ""}}}, False),
+        (b"endpointslices/a/s", {"metadata": {"labels": dict([objects.SLICE_MANAGER])}}, False),
+        (b"endpointslices/a/s", {"metadata": {"labels": {objects.SLICE_MANAGER[0]: "mine"}}}, True),
+    ],
+    ids=["a static pod", "a Service's slice", "a user's slice"],
+)
+def test_what_the_new_cluster_makes_again_is_left_out(key, fields, is_saved):
+    assert (saved(key, **fields) is not None) == is_saved
+
+
+def test_only_the_addresses_of_the_local_cloud_are_given_up():
+    foreign = {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"hostname": "example.com"}]}}
+    assert [saved(b"services/specs/a/s", status=each)["status"] for each in (LOCAL, foreign)] == [
+        {"loadBalancer": {}},
+        foreign,
+    ]
+
+
+def test_of_a_joined_machine_an_ended_pod_keeps_its_status_and_an_attachment_goes():
+    more = {
+        b"/registry/pods/a/done": pod("done", "m2", phase="Succeeded"),
+        b"/registry/volumeattachments/v": stored(spec={"nodeName": "m2"}),
+    }
+    found = objects.portable(WITH_A_MACHINE | more)
+    assert found.keys() & more.keys() == {b"/registry/pods/a/done"}
+    assert (
+        json.loads(found[b"/registry/pods/a/done"])["status"]
+        == json.loads(more[b"/registry/pods/a/done"])["status"]
+    )
+
+
+def test_whose_nodes_and_volumes_they_are():
+    values = WITH_A_MACHINE | {b"node-2": b"", b"/registry/persistentvolumes/1": volume("1", "m2", "NotIn")}
+    assert objects.first_machines_nodes(values) == {"node-1"}
+    assert (objects.volumes_on({"m2"}, values), objects.disks(values)) == ([], [])
+
+
+def test_a_loaded_object_gets_its_defaults_and_is_otherwise_kept_byte_for_byte():
+    key, custom = (
+        b"/registry/pods/a/p",
+        {b"/registry/shop.example/shops/a": stored(apiVersion="shop.example/v1")},
+    )
+    found = objects.loadable({key: pod(phase="Succeeded")} | custom)
+    assert (json.loads(found.pop(key))["spec"]["restartPolicy"], found) == ("Always", custom)
+
+
+def test_no_key_outside_the_registry_is_an_object():
+    with pytest.raises(objects.Unreadable):
+        objects.portable({b"/elsewhere": stored()})
+
+
+def test_paths_into_the_state_directory_move_with_it():
+    key, paths = b"/registry/persistentvolumes/1", ["/a/data", "/a-2/data", 7]
+    (moved,) = objects.moved({key: stored(spec={"paths": paths})}, OLD, NEW).values()
+    assert json.loads(moved)["spec"]["paths"] == ["/b/data", *paths[1:]]

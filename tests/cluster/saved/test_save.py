@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import errno
+import io
 import json
 import os
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from cluster import health
 from cluster.cluster_spec import Identity
 from cluster.errors import ClusterError
-from cluster.saved import file, save
+from cluster.home import Home
+from cluster.lifecycle.progress import Progress
+from cluster.saved import file, freeze, save
 from cluster.snapshots.restore import State
-from cluster.state import spec_file
+from cluster.state import pod_rights, spec_file
 from control_plane.api import machines
 from control_plane.api.machines import Server
 from node.images.store import Store
@@ -104,14 +109,98 @@ def test_a_file_names_the_data_that_other_machines_have(number: int, nodes: int,
     assert (counts["stores"], counts["nodes"]) == (3, nodes)
 
 
-@pytest.mark.parametrize("is_pulled", [False, True])
-async def test_a_layer_is_saved_once_for_all_images(tmp_path: Path, is_pulled: bool) -> None:
+def test_a_joined_machine_that_is_left_alone_saves_a_cluster_with_nodes() -> None:
+    spec = replace(spec_file.create(nodes=0), machine=Identity("m2", 1, "b"))
+    assert save._of_one_machine(spec, State(1, {})).counts["nodes"] == spec_file.create().counts["nodes"]
+    assert list(save._of_other_machines(spec, State(1, {}))) == []
+
+
+@pytest.mark.parametrize("missing", ["", "its configuration", "its layer"])
+async def test_a_layer_is_saved_once_for_all_images(tmp_path: Path, missing: str) -> None:
     (store := Store(tmp_path / "images")).create()
     image = Image([layer(("a", b"x"))])
     await load(store, tmp_path, image, "shop:dev")
-    if is_pulled:
-        store.packed_config(image.id).unlink()
+    if missing:  # of the archive from which it was loaded
+        (
+            store.packed_layer(*store.diff_ids(image.id))
+            if "layer" in missing
+            else store.packed_config(image.id)
+        ).unlink()
     with (tmp_path / "file").open("a+b") as out:
         layers = save._Layers(store, out, save._Meter(SimpleNamespace(), ""))
         first, second = (layers.image(image.id, []).layers for _ in range(2))
         assert (first, first[0].size_bytes) == (second, file.end(out))
+        assert (layers.image(image.id, []).config == image.blobs[image.id]) != bool(missing)
+
+
+class Running:
+    """A cluster whose store has `values` at `revision`. `freezes` counts how often its pods stood still."""
+
+    def __init__(self, directory: Path, patch: pytest.MonkeyPatch) -> None:
+        self.home, self.path, self.spec = Home(directory / "home"), directory / "saved", spec_file.create()
+        self.values, self.revision, self.freezes = {}, 5, []
+        patch.setenv("BALSA_IMAGES", str(directory / "images"))
+        patch.setattr(health, "require", lambda *_, **__: None)
+        patch.setattr(health, "guarded", lambda *_, **__: State(self.revision, self.values))
+        patch.setattr(pod_rights, "call", lambda work: work())
+        patch.setattr(freeze, "frozen", lambda home: nullcontext(self.freezes.append(home)))
+
+    def save(self) -> tuple[save.Summary, file.Index]:
+        return save.save(self.home, self.spec, self.path, Progress(io.StringIO(), 0)), file.read(
+            self.path
+        ).index
+
+
+@pytest.fixture
+def running(tmp_path, monkeypatch) -> Running:
+    return Running(tmp_path, monkeypatch)
+
+
+def test_a_plain_cluster_is_saved_whole_without_a_pause(running):
+    running.spec = running.spec.with_counts({"stores": 1})
+    summary, index = running.save()
+    assert (summary, running.freezes) == (save.Summary(0, 0, 0, 0), [])
+    assert index.settings.keys() - {"kubernetes-version"} == {"stores"}
+    assert save.saved_settings().keys().isdisjoint({"listen", "service-cidr"})
+
+
+def test_volumes_are_copied_while_pods_stand_still_and_no_link_is_followed(running, tmp_path):
+    names = ["nodes/node-1/local-volumes/a", "nodes/node-1/host", "images/a/rootfs"]
+    for each in (*names, "nodes/node-removed/host"):
+        (running.home.root / each).mkdir(parents=True)
+    (running.home.nodes / "node-1/local-volumes/link").symlink_to(tmp_path)
+    summary, index = running.save()
+    assert (list(index.directories), summary.volumes, len(running.freezes)) == (names, 2, 1)
+
+
+@pytest.mark.parametrize("change", ["later", "same", "earlier", "another cluster", "damaged"])
+def test_only_an_earlier_save_of_the_same_cluster_is_overwritten(running, tmp_path, change):
+    running.save()
+    running.revision += {"later": 1, "earlier": -1}.get(change, 0)
+    if change == "another cluster":
+        running.home = Home(tmp_path / "other")
+    if change == "damaged":
+        running.path.write_bytes(file.HEAD)
+    assert (running.save()[0].previous is None) == (change in ("later", "same"))
+
+
+def test_images_that_are_missing_or_not_whole_and_flags_are_named(running, tmp_path):
+    (store := Store(tmp_path / "images")).create()
+    store.save("sha256:" + "1" * 64, {}, [], 0)
+    for name, digit in (("whole", "1"), ("half", "2")):
+        store.name(f"r.test/{name}:1", "sha256:" + digit * 64)
+    running.values = stored(
+        "shop.example/shops", "a", parts=[{"image": f"r.test/{each}:1"} for each in ("whole", "half")]
+    )
+    running.spec = running.spec.with_flags("node", ["--max-pods=5"])
+    summary, index = running.save()
+    assert [each.layers for each in index.images] == [[]]
+    assert summary.left_out == [
+        "images that are not on this machine: r.test/half:1",
+        "the flags of components: node=--max-pods",
+    ]
+
+
+def test_a_named_draft_becomes_the_file(running, monkeypatch):
+    monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)
+    assert running.save()[1].revision == running.revision

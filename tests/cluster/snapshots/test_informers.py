@@ -51,7 +51,12 @@ class Scripted(Informers):
 
     async def _metrics(self, port: int, name: str) -> str:
         line = NAME + '{{resource="pods",field_selector="{}",label_selector="{}",namespace=""}} {}\n'
-        others = line.format("spec.nodeName=other", "", 1) + line.format("", "app=web", 1)
+        others = (
+            line.format("spec.nodeName=other", "", 1)
+            + line.format("spec.nodeName=", "", 1)
+            + line.format("", "app=web", 1)
+        )
+        others += line.format("", "", 1).replace('namespace=""', 'namespace="other"')
         return others + line.format("spec.nodeName=node-1", "", self.versions.pop(0))
 
 
@@ -59,11 +64,12 @@ class Scripted(Informers):
 def news(monkeypatch: pytest.MonkeyPatch) -> News:
     """A pod of node-1 was written at revision 7. That node runs, at a port where nothing listens."""
     rows = [
-        {"name": "node-1", "component": "node", "state": state, "port": free_port()}
-        for state in ("running", "paused")
+        {"name": f"{component}-1", "component": component, "state": state, "port": free_port()}
+        for component, state in (("node", "running"), ("node", "paused"), ("store", "running"))
     ]
     monkeypatch.setattr(control, "call", lambda *_: {"processes": rows})
     (made := News()).add(b"/registry/pods/default/web", "node-1", 7)
+    made.add(b"/registry/pods/default/unscheduled", "", 7)
     made.add(b"/elsewhere", "", 8)
     return made
 
@@ -83,5 +89,6 @@ async def test_it_waits_until_a_node_has_seen_its_own_pods(
 
 async def test_a_process_that_was_killed_is_not_waited_for(news: News) -> None:
     informers = Informers(cast(Any, None), Scripted()._cluster)
+    await informers.close()
     await informers.reach(news)
     await informers.close()

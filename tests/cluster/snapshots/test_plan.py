@@ -11,7 +11,9 @@ from certs.kubeconfig import KubeConfig
 from cluster.machines import invitation
 from cluster.snapshots import plan as planning
 from control_plane.api import machines
+from control_plane.api.lost_volumes import GONE
 from control_plane.apiserver.storage import codec, keys
+from tests import builders
 
 NOW = "2026-12-21T07:00:00Z"
 CONFIG = b"/registry/configmaps/default/settings"
@@ -19,15 +21,8 @@ POD = b"/registry/pods/default/web"
 
 
 def pod(uid: str = "1", phase: str = "Running", node: str = "node-1", **metadata: Any) -> bytes:
-    return codec.encode(
-        {
-            "apiVersion": "v1",
-            "kind": "Pod",
-            "metadata": {"name": "web", "uid": uid, **metadata},
-            "spec": {"nodeName": node} if node else {},
-            "status": {"phase": phase, "qosClass": "BestEffort", "podIP": "10.0.0.1"},
-        }
-    )
+    status = {"phase": phase, "qosClass": "BestEffort", "podIP": "10.0.0.1"}
+    return codec.encode(builders.pod("web", uid=uid, metadata=metadata, nodeName=node or None, status=status))
 
 
 def plan(before: dict[bytes, bytes], now: dict[bytes, bytes]) -> planning.Plan:
@@ -43,20 +38,45 @@ def plan(before: dict[bytes, bytes], now: dict[bytes, bytes]) -> planning.Plan:
         ({CONFIG: b"a"}, {}, set(), {CONFIG: b"a"}),
         ({}, {CONFIG: b"a"}, {CONFIG}, {}),
         ({POD: b"k8s:enc:1"}, {POD: b"k8s:enc:2"}, set(), {POD: b"k8s:enc:1"}),
+        ({POD: pod()}, {POD: b"k8s:enc:2"}, set(), {POD: pod()}),
+        ({POD: b"k8s:enc:1"}, {}, set(), {POD: b"k8s:enc:1"}),
+        ({}, {POD: b"k8s:enc:1"}, {POD}, {}),
+        ({}, {POD: pod(node="")}, {POD}, {}),
+        ({CONFIG: pod()}, {}, set(), {CONFIG: pod()}),
+        ({}, {CONFIG: pod()}, {CONFIG}, {}),
     ],
-    ids=["same", "changed", "deleted", "new", "encrypted"],
+    ids=[
+        "same",
+        "changed",
+        "deleted",
+        "new",
+        "encrypted",
+        "encrypted since",
+        "encrypted and deleted",
+        "encrypted and new",
+        "a pod without a node",
+        "deleted, and like a pod",
+        "new, and like a pod",
+    ],
 )
 def test_objects(
     before: dict[bytes, bytes], now: dict[bytes, bytes], delete: set[bytes], put: dict[bytes, bytes]
 ) -> None:
-    assert plan(before, now) == planning.Plan(delete=delete, put=put)
+    assert (
+        plan(before, now)
+        == planning.make(before, now.keys(), now, NOW)
+        == planning.Plan(delete=delete, put=put)
+    )
+    if not now:
+        assert planning.leftovers(before, set(), {}, NOW) == plan(before, now)
 
 
 def test_a_new_pod_ends_without_grace() -> None:
-    found = plan({}, {POD: pod()})
+    found = plan({}, {POD: pod(annotations={"own": "kept"})})
     assert found.delete == {POD}
     metadata = orjson.loads(found.mark[POD])["metadata"]
     assert (metadata["deletionTimestamp"], metadata["deletionGracePeriodSeconds"]) == (NOW, 0)
+    assert metadata["annotations"] == {"own": "kept", planning.QUICK_STOP: "true"}
 
 
 def test_a_pod_that_goes_on_keeps_the_status_that_its_node_reports() -> None:
@@ -65,7 +85,9 @@ def test_a_pod_that_goes_on_keeps_the_status_that_its_node_reports() -> None:
 
 
 def test_a_status_alone_is_the_node_s_matter() -> None:
-    assert plan({POD: pod()}, {POD: pod().replace(b"10.0.0.1", b"10.0.0.2")}).size == 0
+    assert plan({POD: pod()}, {POD: pod(managedFields=[{}]).replace(b"10.0.0.1", b"10.0.0.2")}).size == 0
+    leaving = pod(deletionTimestamp=NOW)
+    assert plan({POD: leaving}, {POD: leaving.replace(b"10.0.0.1", b"10.0.0.2")}).size == 0
 
 
 @pytest.mark.parametrize(
@@ -89,7 +111,11 @@ def test_a_pod_that_runs_no_longer_starts_again(now: dict[bytes, bytes], delete:
 
 def test_a_pod_that_had_ended_comes_back_as_it_was() -> None:
     ended = pod(phase="Succeeded")
-    assert plan({POD: ended}, {}).again == {POD: ended}
+    assert (
+        plan({POD: ended}, {})
+        == planning.leftovers({POD: ended}, set(), {}, NOW)
+        == planning.Plan(again={POD: ended})
+    )
 
 
 def test_static_pods_are_left_to_their_nodes() -> None:
@@ -99,9 +125,7 @@ def test_static_pods_are_left_to_their_nodes() -> None:
 
 
 def test_leftovers_are_what_has_lost_its_owner_and_what_is_missing() -> None:
-    owner = codec.encode(
-        {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web", "uid": "7"}}
-    )
+    owner = codec.encode(builders.workload("ReplicaSet", uid="7"))
     key, orphan, child = (
         b"/registry/replicasets/default/web",
         b"/registry/pods/default/a",
@@ -110,9 +134,10 @@ def test_leftovers_are_what_has_lost_its_owner_and_what_is_missing() -> None:
     before = {key: owner, CONFIG: b"a"}
     changed = {
         orphan: pod(ownerReferences=[{"uid": "8"}]),
-        child: pod(ownerReferences=[{"uid": "7"}]),
+        child: pod(ownerReferences=[{"uid": "8"}, {"uid": "7"}]),
+        POD: pod(),
     }
-    found = planning.leftovers(before, {key, orphan, child}, changed, NOW)
+    found = planning.leftovers(before, {key, *changed}, changed, NOW)
     assert (found.delete, found.put) == ({orphan}, {CONFIG: b"a"})
 
 
@@ -127,8 +152,9 @@ def test_what_tells_of_the_machine_is_left_alone(key: bytes, kept: bool) -> None
 def test_the_accounts_of_built_in_controllers_stay() -> None:
     before = {planning.CONTROLLER_ROLES + b"job-controller": b"{}"}
     made = {planning.SYSTEM_ACCOUNTS + name: b"{}" for name in (b"job-controller", b"my-controller")}
+    made[b"job-controller"] = b"{}"
     found = planning.make(before, {*before, *made}, made, NOW)
-    assert found.delete == {planning.SYSTEM_ACCOUNTS + b"my-controller"}
+    assert found.delete == {planning.SYSTEM_ACCOUNTS + b"my-controller", b"job-controller"}
 
 
 def test_what_lets_machines_in_is_neither_removed_nor_brought_back() -> None:
@@ -147,3 +173,39 @@ def test_what_lets_machines_in_is_neither_removed_nor_brought_back() -> None:
 def test_a_snapshot_writes_no_key_outside_the_objects() -> None:
     foreign = {b"/registry.balsa_owner": b"another cluster"}
     assert plan(foreign, {}) == planning.leftovers(foreign, set(), {}, NOW) == planning.Plan()
+
+
+def test_a_key_that_was_deleted_after_its_last_write_comes_back() -> None:
+    assert planning.make({POD: pod()}, set(), {POD: pod()}, NOW).again.keys() == {POD}
+
+
+def test_a_pod_that_starts_again_keeps_only_that_it_is_scheduled() -> None:
+    scheduled = builders.condition("PodScheduled")
+    was = builders.pod(status={"phase": "Running", "conditions": [scheduled, builders.condition("Ready")]})
+    assert planning.fresh_status(was) == {"phase": "Pending", "conditions": [scheduled]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "status", "is_ready"),
+    [("Ready", "True", True), ("Ready", "False", False), ("PodScheduled", "True", False)],
+)
+def test_whether_a_stored_pod_is_ready(kind: str, status: str, is_ready: bool) -> None:
+    stored = codec.encode(builders.pod(status={"conditions": [builders.condition(kind, status)]}))
+    assert planning.is_ready(stored) == is_ready
+
+
+def test_only_a_pod_has_a_node() -> None:
+    found = [
+        planning.node_of(*each) for each in ((pod(), POD), (pod(), CONFIG), (b"", POD), (pod(node=""), POD))
+    ]
+    assert found == ["node-1", "", "", ""]
+
+
+def test_only_a_pods_own_event_says_that_its_data_is_lost() -> None:
+    def event(uid: str, message: str) -> bytes:
+        return codec.encode(
+            builders.build("v1", "Event", "e", has_spec=False, involvedObject={"uid": uid}, message=message)
+        )
+
+    events = [event("1", "pulled"), event("2", f"{GONE}: theirs"), event("1", f"no mount: {GONE}: own")]
+    assert planning.lost_data(pod(), events) == f"{GONE}: own"

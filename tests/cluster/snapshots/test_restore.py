@@ -2,20 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from cluster import control, health
+from cluster.client import other_servers
 from cluster.client.store_access import StoreAccess
+from cluster.cluster_spec import ClusterSpec, Identity
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
 from cluster.snapshots import restore
 from cluster.snapshots.restore import States
+from cluster.state import spec_file, unfinished_restore
 from control_plane.api.lost_volumes import GONE
+from control_plane.api.machines import Server
+from store.lease.table import LeaseTable
+from store.mvcc import messages as kv
+from store.mvcc.store import MvccStore
+from tests import builders
 from tests.store.in_memory import MemoryStore
 
 PROCESSES = [
@@ -24,6 +33,7 @@ PROCESSES = [
     {"name": "apiserver-3", "component": "apiserver", "state": "running", "pid": 0},
     {"name": "node-1", "component": "node", "state": "running", "pid": 0},
     {"name": "node-2", "component": "node", "state": "paused"},
+    {"name": "node-3", "component": "node", "state": "restarting", "pid": 0},
 ]
 
 
@@ -53,7 +63,7 @@ def signals(monkeypatch, store: MemoryStore) -> list[tuple]:
 
 
 @pytest.fixture
-async def states(tmp_path, monkeypatch, signals) -> AsyncIterator[States]:
+async def states(tmp_path, monkeypatch, signals, virtual_time) -> AsyncIterator[States]:
     monkeypatch.setattr(restore, "Informers", lambda *_: AsyncMock())
     monkeypatch.setattr(restore, "PAGE", 2)
     made = States(Home(tmp_path), SimpleNamespace(store_access=StoreAccess("http://127.0.0.1:1")))
@@ -87,29 +97,34 @@ async def test_only_differences_are_written_while_the_api_servers_are_paused(
 
 
 @pytest.mark.parametrize(
-    ("count", "size_bytes", "transactions"), [(100, 0, 1), (101, 0, 2), (2, 2**19, 1), (3, 2**19 + 1, 3)]
+    ("count", "size_bytes", "transactions"),
+    [(100, 0, 1), (101, 0, 2), (2, 2**19, 1), (3, 2**19 + 1, 3), (1, 2**20 + 1, 1)],
 )
 async def test_a_transaction_has_100_writes_or_a_mebibyte(
     store, states, count, size_bytes, transactions
 ) -> None:
     rest = len(config_maps("a")["/registry/configmaps/ns/a"])
     values = config_maps(range(count), "v" * max(size_bytes - rest, 0))
-    before = store.store.revision
+    before, states._notes = store.store.revision, Mock()
     await states.restore(
         restore.State(before, {key.encode(): value.encode() for key, value in values.items()})
     )
     assert (store.store.revision - before, store.values() == values) == (transactions, True)
+    assert states._notes.write.call_count == transactions, "no other write is put down to the restore"
 
 
 def pod(node: str, phase: str, is_ready: bool = False) -> dict[str, str]:
-    status = {"phase": phase, "conditions": [{"type": "Ready", "status": str(is_ready)}]}
-    value = {"metadata": {"uid": "u"}, "spec": {"nodeName": node}, "status": status}
-    return {"/registry/pods/ns/web": json.dumps({"apiVersion": "v1", "kind": "Pod", **value})}
+    status = {"phase": phase, "conditions": [builders.condition("Ready", str(is_ready))]}
+    return {"/registry/pods/ns/web": json.dumps(builders.pod("web", uid="u", nodeName=node, status=status))}
 
 
 @pytest.mark.parametrize(
     ("node", "timeout_s", "message"),
-    [("node-1", -1, "not ready again after .*: ns/web"), ("node-2", 60, "wait for node-2, which is paused")],
+    [
+        ("node-1", -1, "not ready again after .*: ns/web"),
+        ("node-3", -1, "not ready again"),
+        ("node-2", 60, "wait for node-2, which is paused"),
+    ],
 )
 async def test_a_pod_that_does_not_come_back_is_named(store, states, monkeypatch, node, timeout_s, message):
     monkeypatch.setattr(health, "POLL_INTERVAL_S", -1)
@@ -157,7 +172,110 @@ async def test_a_pod_that_a_late_status_has_ended_starts_once_more(store, states
     async def node(_):
         seen.append(json.loads(*store.values().values())["status"]["phase"])
         store.put(ready if len(seen) > 1 else {})
+        assert len(seen) < 3, "it waits for a pod that is ready"
 
     monkeypatch.setattr(restore, "asyncio", SimpleNamespace(sleep=node))
     await states.wait_for_pods(state, plan, 60)
     assert seen == ["Pending", "Pending"]
+
+
+async def test_a_pod_that_keeps_failing_is_started_three_more_times(store, states):
+    store.put(pod("node-1", "Running", is_ready=True))
+    state = await states.take()
+    store.put(failed := pod("node-1", "Failed"))
+    plan, starts = await states.restore(state), []
+
+    async def fail():
+        while True:
+            starts.append(store.values() != failed)
+            store.put(failed)
+            await asyncio.sleep(2.5 * restore.POLL_S)
+
+    node = asyncio.create_task(fail())
+    with pytest.raises(ClusterError, match="not ready again"):
+        await states.wait_for_pods(state, plan, 1)
+    node.cancel()
+    assert sum(starts) == 1 + restore.ROUNDS
+
+
+async def test_a_pod_that_is_only_slow_is_left_alone_and_its_node_is_not_asked_at_once(store, states):
+    store.put(pod("node-2", "Running", is_ready=True))
+    state = await states.take()
+    store.put(pod("node-2", "Failed"))
+    plan = await states.restore(state)
+    store.put(slow := pod("node-2", "Pending"))
+    revision = store.store.revision
+    with pytest.raises(ClusterError, match="not ready again"):
+        await states.wait_for_pods(state, plan, health.POLL_INTERVAL_S / 2)
+    assert (store.values(), store.store.revision) == (slow, revision)
+
+
+async def test_a_pod_that_was_not_ready_is_not_waited_for(store, states):
+    store.put(pod("node-1", "Running"))
+    state = await states.take()
+    store.put(pod("node-1", "Failed"))
+    await states.wait_for_pods(state, plan := await states.restore(state), -1)
+    assert list(plan.again) == [b"/registry/pods/ns/web"]
+
+
+@pytest.mark.parametrize("differs", [False, True])
+async def test_the_present_state_is_kept_and_marked_only_if_a_restore_changes_it(
+    store, states, monkeypatch, differs
+):
+    store.put(config_maps("a") | (nodes := {"/registry/minions/node-1": "{}"}))
+    state, kept, marks = await states.take(), [], []
+    store.put(config_maps("a", "new" if differs else ""))
+    monkeypatch.setattr(unfinished_restore, "mark", lambda _, name: marks.append(name))
+    await states.restore(state, "file", kept.append)
+    assert [each.values for each in kept] == [
+        {b"/registry/configmaps/ns/a": b'{"metadata": {}, "data": "new"}'}
+    ] * differs
+    assert (marks, states._informers.reach.called) == (["file"] * differs, differs)
+    assert store.values() == config_maps("a") | nodes
+
+
+async def test_a_key_with_a_lease_is_not_lasting(store, states):
+    store.store = MvccStore(leases := LeaseTable())
+    store.store.put(kv.PutRequest(b"/registry/events/ns/a", b"", leases.grant(1, 60).id))
+    assert (await states.lasting()).values == {}
+
+
+async def test_all_pages_are_of_one_revision(store, states, monkeypatch):
+    async def write_meanwhile(operation):
+        answer = await operate(operation)
+        store.put(config_maps("e", "later"))
+        return answer
+
+    store.put(config_maps("abcde"))
+    operate = store._operate
+    monkeypatch.setattr(store, "_operate", write_meanwhile)
+    assert len(set((await states.take()).values.values())) == 1
+
+
+async def test_the_informer_of_a_node_has_to_see_its_pods_end_and_begin(store, states):
+    store.put(pod("node-1", "Running"))
+    before = await states.take()
+    for state in (restore.State(0, {}), before):
+        await states.restore(state, "file")
+        (news,) = states._informers.reach.await_args.args
+        assert news.revisions["pods", "spec.nodeName=node-1"] == store.store.revision
+
+
+async def test_the_api_servers_of_other_machines_are_paused_too(store, states, tmp_path, monkeypatch):
+    servers, sent = tuple(Server(f"m{each}", "", each, str(each)) for each in range(3)), []
+    Home(tmp_path).roster.touch()
+    await states.restore(restore.State(0, {}))  # without a specification
+    monkeypatch.setattr(
+        spec_file, "load", lambda _: ClusterSpec(machine=Identity("m0", 0, "0"), servers=servers)
+    )
+    monkeypatch.setattr(
+        other_servers, "report", lambda _, it: {"processes": PROCESSES[:2]} if it.name == "m1" else None
+    )
+    monkeypatch.setattr(
+        other_servers, "call", lambda _, name, request: sent.append(f"{name} {request['signal']}")
+    )
+    await states.restore(restore.State(0, {}))
+    assert sent == ["m1 SIGSTOP", "m1 SIGCONT"]
+    Home(tmp_path).roster.unlink()
+    await states.restore(restore.State(0, {}))
+    assert len(sent) == 2, "a machine without a list of others asks none"
