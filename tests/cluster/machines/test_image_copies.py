@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
@@ -55,8 +57,11 @@ class Machine:
         await archive.load(self.store, file)
         return image.id
 
-    async def copy(self) -> list[str]:
-        return await (await self.session.post(f"{self.url}/images", json={"machine": "other"})).json()
+    async def copy(self, machine: str = "other") -> list[str]:
+        return await (await self.session.post(f"{self.url}/images", json={"machine": machine})).json()
+
+    async def offered(self) -> list[str]:
+        return list(await (await self.session.get(f"{self.url}/images")).json())
 
 
 @pytest.fixture
@@ -103,7 +108,71 @@ async def test_what_cannot_be_copied_is_named(pair, monkeypatch):
     monkeypatch.setattr(PullClient, "load", fail)
     assert await other.copy() == [f"{NAME}: the disk is full"]
     one.store.name("pulled", one.image)
-    assert list(await (await one.session.get(f"{one.url}/images")).json()) == [NAME]
+    assert await one.offered() == [NAME]
+    with pytest.raises(aiohttp.ClientResponseError, match="Not Found"):
+        await one.session.get(f"{one.url}/images/pulled")
     await one.server.close()
     one.server.port = 1
     assert "Cannot connect" in (await other.copy())[0]
+
+
+async def test_images_are_copied_only_from_the_machine_that_asks(pair):
+    one, other = pair
+    await one.load(b"first")
+    assert (await other.copy("stranger"), other.image) == ([], None)
+
+
+async def test_a_new_image_wins_over_one_from_a_machine_whose_clock_is_ahead(pair):
+    one, other = pair
+    await one.load(b"first")
+    named = one.store.name_of(NAME)
+    one.store.name_in_cluster(replace(named, at_s=named.at_s + 3600))
+    await other.copy()
+    second = await other.load(b"second")
+    one.store.forget(NAME)
+    assert (await one.copy(), one.image) == ([], second)
+
+
+async def test_an_image_is_fetched_again_only_if_an_archive_of_it_is_missing(pair, monkeypatch):
+    one, other = pair
+    image = await one.load(b"first")
+    await other.copy()
+    (archived := other.store.packed_layer(other.store.diff_ids(image)[0])).unlink()
+    await one.load(b"first")
+    assert (await other.copy(), archived.exists()) == ([], True)
+    await one.load(b"first")
+    monkeypatch.setattr(PullClient, "load", AsyncMock(side_effect=ImagesError("it was fetched")))
+    assert await other.copy() == []
+
+
+async def test_a_copy_that_has_failed_is_not_tried_again_unasked(pair, monkeypatch):
+    one, other = pair
+    await one.load(b"first")
+    monkeypatch.setattr(PullClient, "load", AsyncMock(side_effect=ImagesError("full")))
+    assert await other.copy() == [f"{NAME}: full"]
+    assert await other.copies._copy_from(Server("other", "")) == []
+    monkeypatch.setattr(PullClient, "load", AsyncMock(side_effect=TimeoutError))
+    assert await other.copy() == ["TimeoutError"]
+
+
+async def test_a_copy_is_not_offered_before_it_is_noted_as_one(pair, monkeypatch):
+    async def load_and_remove(_, name, file):
+        await archive.load(other.store, file, name=name)
+        meanwhile.extend(await other.offered())
+        other.store.forget(name)
+
+    (one, other), meanwhile = pair, []
+    await one.load(b"first")
+    monkeypatch.setattr(PullClient, "load", load_and_remove)
+    assert (await other.copy(), meanwhile) == ([], [])
+
+
+async def test_a_pushed_image_is_offered_but_not_what_is_attached_to_it(pair):
+    one, _ = pair
+    one.store.create()
+    for name, digit, layers in (("image", "1", ["sha256:" + "a" * 64]), ("signature", "2", [])):
+        one.store.save(image := "sha256:" + digit * 64, {}, [], 0)
+        one.store._update(image, {"layers": [each[7:] for each in layers]})
+        one.store.keep_blobs(image, ["sha256:" + "b" * 64])
+        one.store.name(name, image)
+    assert await one.offered() == ["image"]

@@ -2,11 +2,15 @@
 
 import re
 import secrets
+from types import SimpleNamespace
 
+import pytest
 from cryptography import x509
 
 from certs import yaml_text
 from certs.kubeconfig import KubeConfig
+from cluster.cluster_spec import ClusterSpec
+from cluster.home import Home
 from cluster.machines import invitation
 from tests.cluster.simulated.cluster import SMALL
 from tests.tables import text
@@ -117,3 +121,20 @@ def test_the_own_kubeconfig(sim):
         $ kubeconfig --merge
         the current context in TMP/user/.kube/config is …
     """)
+
+
+@pytest.mark.parametrize(
+    ("namespace", "kind", "place"),
+    [("", "ClusterRoleBinding", {}), ("shop", "RoleBinding", {"namespace": "shop"})],
+)
+def test_a_binding_with_a_namespace_grants_nothing_beyond_it(namespace, kind, place):
+    made = invitation.binding("guest", "view", "guests", namespace)
+    assert (made["kind"], made["metadata"]) == (kind, {"name": "guest", **place})
+
+
+@pytest.mark.parametrize(("listen", "server"), [("192.0.2.1:7443", "192.0.2.1:7443"), ("", "127.0.0.1:1")])
+def test_others_get_the_address_that_they_can_reach_and_no_credential(tmp_path, listen, server):
+    (home := Home(tmp_path)).pki.mkdir()
+    (home.pki / "ca.crt").write_bytes(b"authority")
+    ask = SimpleNamespace(home=home, spec=ClusterSpec(listen=listen, ports={"apiserver": 1}))
+    assert invitation.outside_config(ask) == KubeConfig(f"https://{server}", b"authority")

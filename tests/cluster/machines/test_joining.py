@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import io
+import os
 import shutil
 import socket
+import subprocess
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -19,6 +21,7 @@ from cluster.lifecycle import flag_check
 from cluster.lifecycle.progress import Progress
 from cluster.machines import autostart, discovery, join
 from cluster.state import joined
+from cluster.supervisor import scope
 from control_plane.controllers.bootstrap_tokens import signature
 
 
@@ -114,3 +117,28 @@ def test_systemd_itself_executes_nothing_in_a_home_directory(monkeypatch: pytest
 def test_the_unit_waits_for_the_network_and_tries_again_within_a_bound() -> None:
     lines = set(autostart.unit(Home(Path("/a")), {}).splitlines())
     assert {"Wants=network-online.target", "Restart=on-failure", "StartLimitBurst=20"} <= lines
+
+
+def test_the_unit_keeps_where_images_are_and_no_other_variable() -> None:
+    lines = autostart.unit(Home(Path("/a")), {"BALSA_IMAGES": "/b", "SECRET": "1"}).splitlines()
+    assert 'Environment="BALSA_IMAGES=/b" "BALSA_HOME=/a"' in lines
+
+
+@pytest.mark.parametrize(
+    ("uid", "folder", "flags", "target", "when"),
+    [
+        (0, "etc/systemd/system", [], "multi-user", "after a reboot"),
+        (1000, "config/systemd/user", ["--user"], "default", "`loginctl enable-linger`"),
+    ],
+    ids=["root", "an ordinary user"],
+)
+def test_only_roots_unit_is_the_systems(tmp_path, monkeypatch, uid, folder, flags, target, when) -> None:
+    monkeypatch.setattr(scope, "SYSTEMD_BOOTED", tmp_path)
+    monkeypatch.setattr(autostart, "Path", lambda path: tmp_path / str(path).lstrip("/"))
+    monkeypatch.setenv("XDG_CONFIG_HOME", "/config")
+    monkeypatch.setattr(os, "geteuid", lambda: uid)
+    monkeypatch.setattr(subprocess, "run", run := Mock())
+    assert autostart.enable(Home(Path("/a"))).endswith(when)
+    (unit,) = (tmp_path / folder).iterdir()
+    assert unit.read_text().endswith(f"WantedBy={target}.target\n")
+    assert run.call_args.args == (["systemctl", *flags, "enable", unit.name],)

@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
+from cluster.client import other_servers
+from cluster.cluster_spec import ClusterSpec, Identity
 from cluster.errors import ClusterError
+from cluster.home import Home
 from cluster.lifecycle import changes, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.machines import load_balancers
 from cluster.machines.load_balancers import StandIn
 from control_plane.api.load_balancers import elsewhere, ingress
+from control_plane.api.machines import Server
 from control_plane.client.gvr import LEASES, SERVICES
+from tests.builders import service
 from tests.cluster.machines.test_server_agent import running
+from tests.control_plane.fakeapi import FakeApi
 from tests.waiting import eventually
 
 CLOUD = "cloud-controller-manager"
@@ -30,8 +40,8 @@ def two(site, monkeypatch):
 
 
 def expose(site, name: str, port: int, **more) -> None:
-    spec = {"type": "LoadBalancer", "ports": [{"port": port, "protocol": "TCP"}]}
-    site.api.create(SERVICES, {"metadata": {"name": name, "namespace": "default"}, "spec": spec, **more})
+    ports = [{"port": port, "protocol": "TCP"}]
+    site.api.create(SERVICES, service(name, namespace="default", type="LoadBalancer", ports=ports, **more))
 
 
 def balancer(site, name: str) -> list[dict]:
@@ -58,14 +68,27 @@ async def test_another_machine_gives_addresses_until_the_first_one_is_back(site,
         await eventually(lambda: not holder(site))
 
 
-async def test_a_machine_stands_in_only_for_a_cloud_that_is_away(site, two):
-    async def is_needed(spec) -> bool:
-        return bool(await StandIn(second.home, lambda: spec)._range_to_serve())
-
-    first, second = two
-    alone = replace(second.spec, servers=second.spec.servers[1:])
-    assert [await is_needed(each) for each in (first.spec, second.spec, alone)] == [False, False, True]
-    assert not await is_needed(replace(alone, load_balancer_range="")), "the cloud was turned off"
+@pytest.mark.parametrize(
+    ("own", "others", "alive", "addresses", "stands_in"),
+    [
+        pytest.param(1, [0, 2], [0], "10.0.0.0/24", False, id="the first machine answers"),
+        pytest.param(1, [0, 2], [2], "10.0.0.0/24", True, id="only another answers"),
+        pytest.param(1, [2], [2], "10.0.0.0/24", True, id="the first machine has left"),
+        pytest.param(1, [0], None, "", False, id="the cloud is turned off, and nobody is asked"),
+    ],
+)
+async def test_a_machine_stands_in_only_for_a_cloud_that_is_away(
+    monkeypatch, own, others, alive, addresses, stands_in
+):
+    servers = tuple(Server(f"m{each}", "", each, str(each)) for each in (own, *others))
+    spec = ClusterSpec(
+        machine=Identity(f"m{own}", own, str(own)), servers=servers, load_balancer_range=addresses
+    )
+    monkeypatch.setattr(other_servers, "is_alive", lambda _, server: server.number in alive)
+    monkeypatch.setattr(StandIn, "_stand_in", served := mock.AsyncMock())
+    with mock.patch.object(asyncio, "sleep", side_effect=EOFError("one round")), pytest.raises(EOFError):
+        await StandIn(Home(Path("/nowhere")), lambda: spec).run()
+    assert served.called == stands_in
 
 
 async def test_a_missing_kubeconfig_is_logged_and_tried_again(site, two, caplog):
@@ -91,3 +114,19 @@ def test_what_only_the_first_machine_has_is_refused_elsewhere_with_a_remedy(site
         up._choose_store(second.home, request, None)
     site.machines[0].balsa("leave")
     assert "the local cloud has left with the first machine" in second.balsa("cloud ls")
+
+
+async def test_a_stand_in_keeps_the_lease_for_as_long_as_its_range_is_the_same(
+    tmp_path, virtual_time, monkeypatch
+):
+    api, spec = FakeApi(), ClusterSpec(machine=Identity("m1", 1, "1"), load_balancer_range="10.0.0.0/24")
+    monkeypatch.setattr(load_balancers, "Client", lambda *_, **__: api.client())
+    monkeypatch.setattr(load_balancers, "in_thread", asyncio.to_thread)  # which virtual time does on the spot
+    monkeypatch.setattr(load_balancers.KubeConfig, "load", lambda _: None)
+    monkeypatch.setattr(load_balancers, "keep_renewed", lambda *_: asyncio.Event().wait())
+    async with running(StandIn(Home(tmp_path), lambda: spec).run()):
+        await asyncio.sleep(1.5 * load_balancers.INTERVAL_S)
+        assert holder(SimpleNamespace(api=api)) == "m1/machine-agent-1"
+        spec = replace(spec, load_balancer_range="")
+        await asyncio.sleep(load_balancers.INTERVAL_S)
+        assert holder(SimpleNamespace(api=api)) == ""

@@ -6,12 +6,12 @@ import asyncio
 import base64
 import shutil
 import ssl
-from contextlib import closing
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import aiohttp
 import msgspec
@@ -20,11 +20,10 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from certs import kubeconfig_merge, tls
-from certs.errors import CertsError
 from certs.kubeconfig import KubeConfig
 from cluster import client, control, settings
 from cluster.client import ClusterClient, other_servers, store_context
-from cluster.cluster_spec import Identity
+from cluster.cluster_spec import ClusterSpec, Identity
 from cluster.components import plan
 from cluster.errors import ClusterError, StateNewer
 from cluster.home import Home
@@ -133,11 +132,13 @@ def test_keys_come_only_from_a_cluster_that_offers_them_in_this_format(first, mo
         keys.fetch(bootstrap, key)
 
 
-@pytest.mark.parametrize("name", ["ca.crt", "store-ca.crt", "sa.key"])
-def test_one_of_several_machines_never_makes_a_new_key(first, name):
-    (first[0].pki / name).unlink()
-    with pytest.raises(CertsError, match="other control-plane machines have a copy"):
-        pki.ensure(*first)
+def test_of_the_files_that_are_handed_over_others_may_read_only_certificates(tmp_path):
+    (home := Home(tmp_path)).pki.mkdir()
+    keys.Handover(keys.FORMAT, dict.fromkeys(pki.SHARED_FILES, b""), None, None).write_keys(home)
+    assert {(each.suffix, each.stat().st_mode & 0o777) for each in home.pki.iterdir()} == {
+        (".crt", 0o644),
+        (".key", 0o600),
+    }
 
 
 async def test_only_other_servers_are_heard_and_only_about_faults(first, monkeypatch):
@@ -265,3 +266,26 @@ async def test_a_quiet_stream_of_authors_shows_that_its_machine_lives(first, mon
     async with RawTestServer(short) as server, aiohttp.ClientSession() as session:
         await authors._receive(session, str(server.make_url("/")), SimpleNamespace(write=written.append))
     assert written == [note]
+
+
+async def test_a_quiet_stream_of_authors_sends_only_a_few_signs_of_life(tmp_path, virtual_time, monkeypatch):
+    response = AsyncMock()
+    monkeypatch.setattr(web, "StreamResponse", lambda: response)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(authors.send(Home(tmp_path), None), authors.SILENCE_S * 0.9)
+    assert [each.args for each in response.write.await_args_list] == [(b"\n",)] * 3
+
+
+@pytest.mark.parametrize(("lasts_s", "streams"), [(60, 1), (0, 3)], ids=["it lasts", "it ends"])
+async def test_a_machine_has_one_stream_of_authors_at_a_time(tmp_path, virtual_time, lasts_s, streams):
+    @asynccontextmanager
+    async def get(url):
+        opened.append(url)
+        await asyncio.sleep(lasts_s)
+        raise aiohttp.ClientError
+        yield
+
+    opened, spec = [], ClusterSpec(listen="192.0.2.1:6443", machine=Identity("m1", 0, "a"), servers=SERVERS)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(authors.follow(Home(tmp_path), SimpleNamespace(get=get), lambda: spec), 1.2)
+    assert opened == ["https://192.0.2.2:6446/notes"] * streams

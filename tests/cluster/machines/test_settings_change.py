@@ -209,6 +209,34 @@ def test_a_machine_that_cannot_try_the_settings_adopts_them_afterwards(
     assert machines.settled() == EVERYWHERE
 
 
+def test_the_only_machine_that_runs_does_not_try_the_settings_twice(machines: Machines) -> None:
+    machines.all[0].reaction = "hang"
+    for each in machines.all[1:]:
+        each.is_off = True
+    machines.up()
+    assert machines.record().roster.generation == 2
+
+
+def test_a_machine_that_never_answers_an_offer_ends_the_change(machines: Machines, monkeypatch) -> None:
+    def refuse(_: trial.Request) -> None:
+        raise Unavailable("no answer")
+
+    monkeypatch.setattr(machines.all[1].trials, "answer", refuse)
+    with pytest.raises(ClusterError, match="m2 does not take the settings: it has not answered for 20 s"):
+        machines.up()
+
+
+def test_no_change_is_committed_to_a_store_that_has_lost_its_record(machines: Machines) -> None:
+    def lose_record() -> None:
+        if FLAG in machines.all[2].running:
+            machines.store.store.delete_keys([store_record.KEY])
+            machines.before_request = lambda: None
+
+    machines.before_request = lose_record
+    with pytest.raises(ClusterError, match=shared.CHANGED_MEANWHILE):
+        machines.up()
+
+
 def test_a_machine_that_is_behind_catches_up_before_it_tries(machines: Machines) -> None:
     last, settings = machines.all[2], shared_settings.of(spec_file.load(machines.all[0].home))
     verdicts = [

@@ -57,6 +57,7 @@ def test_the_first_machines_three_members_count_as_one_machine():
         ("vvv", "1", "m2"),
         ("vl", "1", ""),
         ("vl", "", "m1"),
+        ("vll", "2", ""),
         ("vvvvv", "123", ""),
         ("vvvvv", "12", "m3, m4"),
     ],
@@ -64,6 +65,17 @@ def test_the_first_machines_three_members_count_as_one_machine():
 def test_no_machine_leaves_if_the_others_have_no_majority(roles, alive, silent):
     why = voters.refusal(SERVERS[0], SERVERS[: len(roles)], members(roles), {f"m{each}" for each in alive})
     assert why == (silent and f"the store would have no majority without m0, since {silent} does not answer")
+
+
+@pytest.mark.parametrize(
+    ("roles", "leaving", "promoted", "removed"),
+    [("vvv", 1, [], [1]), ("vl", 0, [1], []), ("vl", 1, [], [1]), ("ll", 2, [], [])],
+    ids=["a voter", "the only voter", "a learner", "no member"],
+)
+def test_only_the_member_of_the_machine_that_leaves_is_removed(roles, leaving, promoted, removed):
+    staying = [each for each in SERVERS[: len(roles)] if each.number != leaving]
+    changes = voters.next_change(SERVERS[leaving], staying, members(roles))
+    assert [[each.id for each in them] for them in changes] == [promoted, removed]
 
 
 class Store:
@@ -103,6 +115,9 @@ async def test_two_learners_get_their_votes_only_if_both_answer(failing, promote
 
 def test_a_member_that_has_not_started_is_known_by_its_address():
     assert [voters.belongs(members("vn")[1], each) for each in SERVERS[:3]] == [False, True, False]
+    local = MemberInfo(9, "", ["https://127.0.0.1:1"], [])
+    assert [voters.belongs(local, each) for each in SERVERS[:2]] == [True, False]
+    assert voters.voting(SERVERS, [local]) == []
 
 
 GONE = ", or if it is gone for good, type `balsa leave {}`"

@@ -1,0 +1,120 @@
+"""What a command finds out about the control-plane machines before it plans."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from certs.errors import CertsError
+from cluster.client import ClusterClient, other_servers
+from cluster.cluster_spec import ClusterSpec, Identity
+from cluster.errors import ClocksDiffer, ClusterError, Unavailable
+from cluster.home import Home
+from cluster.machines import facts
+from cluster.machines.plan import Facts, Standing
+from cluster.state import store_record
+from cluster.state.roster import Roster
+from control_plane.api.machines import Server
+from store.client import MemberInfo
+
+M0, M1, M2 = (Server(f"m{each}", f"192.0.2.{each + 1}", each, f"uid{each}") for each in range(3))
+TWO = Roster(servers=(M0, M1))
+OWN_MEMBER, MEMBER_OF_M1 = "https://127.0.0.1:1", "https://192.0.2.2:6444"
+SPEC = ClusterSpec(
+    counts={"stores": 1},
+    ports={"store-1/client": 1},
+    listen=f"{M0.address}:6443",
+    machine=Identity(M0.name, 0, M0.uid),
+    servers=TWO.servers,
+)
+ON_ETCD = replace(SPEC, etcd_servers="http://127.0.0.1:1")
+LEADERLESS, FOLLOWING, LEADING = ({"leader": each, "header": {"member_id": "2"}} for each in "012")
+BY_MAJORITY = [MemberInfo(1, "as a majority knows it", [], [])]
+
+
+@pytest.fixture
+def gather(monkeypatch):
+    """Gather on m0. `agents` has answers by name and `members` by URL, and `record` is the store's answer."""
+
+    def given(answer):
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+    def gathered(agents=(), members=(), record=None, spec=SPEC) -> Facts:
+        async def read(_):
+            return given(record) and store_record.Record(record, b"")
+
+        def ask(_, server, __):
+            assert server not in asked, "a machine that is off costs one timeout"
+            asked.append(server)
+            return msgspec.to_builtins(given(dict(agents).get(server.name, Unavailable("silent"))))
+
+        asked = []
+        store = SimpleNamespace(members=lambda: asyncio.sleep(0, BY_MAJORITY))
+        monkeypatch.setattr(store_record, "run", lambda _home, _spec, work: asyncio.run(work(store)))
+        monkeypatch.setattr(store_record, "read", read)
+        monkeypatch.setattr(other_servers, "ask", ask)
+        monkeypatch.setattr(other_servers, "member_status", lambda _, url: given(dict(members).get(url)))
+        monkeypatch.setattr(other_servers, "members", lambda _, url: [{"name": url}])
+        return facts.gather(ClusterClient(Home(Path("/nowhere")), spec), Roster(servers=spec.servers))
+
+    return gathered
+
+
+@pytest.mark.parametrize(
+    ("agent", "member", "standing"),
+    [
+        pytest.param(Unavailable("silent"), None, Standing.SILENT, id="nothing"),
+        pytest.param(CertsError("none"), CertsError("none"), Standing.SILENT, id="no certificates"),
+        pytest.param(TWO.without(M1), None, Standing.SILENT, id="another machine has its address"),
+        pytest.param({"servers": 1}, None, Standing.SILENT, id="no roster"),
+        pytest.param(ClocksDiffer("late"), None, Standing.OTHER_CLOCK, id="another clock"),
+        pytest.param(TWO, None, Standing.AGENT, id="only the agent"),
+        pytest.param(TWO, LEADERLESS, Standing.LEADERLESS, id="no leader"),
+        pytest.param(Unavailable("silent"), FOLLOWING, Standing.SERVING, id="only the member"),
+        pytest.param(TWO, LEADING, Standing.LEADING, id="the leader"),
+    ],
+)
+def test_a_machine_stands_as_high_as_the_best_of_its_answers(gather, agent, member, standing):
+    assert gather({"m1": agent}, {MEMBER_OF_M1: member}).standing(M1) is standing
+
+
+def test_on_an_etcd_an_agent_is_enough_and_the_store_is_always_asked(gather):
+    assert gather({"m1": TWO}, {MEMBER_OF_M1: LEADING}, spec=ON_ETCD).standing(M1) is Standing.SERVING
+    found = gather(record=TWO, spec=ON_ETCD)
+    assert (found.record, found.members) == (TWO, [])
+    assert gather({"m1": TWO}, spec=ON_ETCD).members == []
+
+
+@pytest.mark.parametrize(
+    ("members", "record", "known"),
+    [
+        pytest.param({OWN_MEMBER: FOLLOWING}, TWO, BY_MAJORITY[0].name, id="its own knows a leader"),
+        pytest.param({MEMBER_OF_M1: LEADERLESS}, None, MEMBER_OF_M1, id="one without a leader answers"),
+    ],
+)
+def test_the_store_is_asked_only_if_a_member_knows_a_leader(gather, members, record, known):
+    found = gather(members=members, record=TWO)
+    assert (found.record, [each.name for each in found.members]) == (record, [known])
+
+
+def test_machines_that_only_the_record_names_are_asked_too(gather):
+    found = gather({"m2": TWO.with_server(M2)}, {OWN_MEMBER: LEADING}, TWO.with_server(M2))
+    assert found.standing(M2) is Standing.AGENT
+
+
+def test_a_silent_store_is_a_fact_and_a_damaged_record_an_error_unless_the_machine_is_alone(gather):
+    serving = {OWN_MEMBER: LEADING}
+    assert gather(members=serving, record=Unavailable("silent")).record is None
+    assert (
+        gather(members=serving, record=ClusterError("damaged"), spec=replace(SPEC, servers=(M0,))).record
+        is None
+    )
+    with pytest.raises(ClusterError, match="damaged"):
+        gather(members=serving, record=ClusterError("damaged"))

@@ -1,0 +1,171 @@
+"""The parts of `join --control-plane`, each by itself. test_membership.py has whole joins."""
+
+from __future__ import annotations
+
+import io
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import msgspec
+import pytest
+
+from cluster.client import ClusterClient, other_servers
+from cluster.cluster_spec import ClusterSpec, Identity, member_name
+from cluster.errors import ClusterError, StateDamaged
+from cluster.home import Home
+from cluster.lifecycle import up
+from cluster.lifecycle.progress import Progress
+from cluster.machines import discovery, join, keys, member, servers
+from cluster.state import intents, roster, spec_file, store_record
+from cluster.state.roster import Roster
+from control_plane.api import machines
+from store.client import MemberInfo
+from tests.builders import node
+from tests.cluster.machines.test_plan import M1, SERVERS
+from tests.tables import outcome
+
+QUIET = Progress(io.StringIO(), 0)
+SERVER = ClusterSpec(machine=Identity(M1.name, M1.number, M1.uid))
+
+
+def having(directory, files: str) -> Home:
+    """Make a state directory with some of roster, membership, data and intent."""
+    (home := Home(directory)).pki.mkdir()
+    for name in {"roster", "membership"} & {*files.split()}:
+        getattr(home, name).touch()
+    if "data" in files:
+        (home.stores / "store-1").mkdir(parents=True)
+    if "intent" in files:
+        intents.Join(name="m1", server="", authority=b"", token="").write(home)
+    return home
+
+
+@pytest.mark.parametrize(
+    ("files", "stored", "expected"),
+    [
+        pytest.param("roster", SERVER, SERVER, id="one of several"),
+        pytest.param("membership", None, None, id="a worker"),
+        pytest.param("roster", ClusterSpec(), None, id="killed before it had an identity"),
+        pytest.param("roster intent", None, None, id="killed before it had a specification"),
+        pytest.param("roster", None, "lost", id="the specification is lost"),
+        pytest.param("roster intent data", None, "lost", id="also during a join"),
+    ],
+)
+def test_a_machine_with_data_does_not_pass_for_one_that_has_not_joined(
+    tmp_path, monkeypatch, files, stored, expected
+):
+    monkeypatch.setattr(spec_file, "load", lambda _: stored)
+    monkeypatch.setattr(spec_file, "lost", lambda _: StateDamaged("lost"))
+    assert outcome(StateDamaged, servers.own_spec, having(tmp_path, files)) == expected
+
+
+@pytest.mark.parametrize(
+    ("files", "before", "is_again", "checked", "has_keys"),
+    [
+        pytest.param("", None, True, "blank", None, id="a blank machine"),
+        pytest.param("membership", None, False, "blank", False, id="a worker"),
+        pytest.param("membership", None, True, "name", False, id="a worker that rejoins"),
+        pytest.param("membership intent", None, False, "name", False, id="a worker whose join was killed"),
+        pytest.param("roster membership", SERVER, False, "name", True, id="a joined control-plane machine"),
+        pytest.param(
+            "roster", replace(SERVER, machine=Identity("m0", 0, "")), True, "", True, id="the first one"
+        ),
+    ],
+)
+def test_what_is_checked_before_a_join_and_what_its_failure_leaves(
+    tmp_path, monkeypatch, files, before, is_again, checked, has_keys
+):
+    home, done = having(tmp_path, files), []
+    (key := home.pki / "ca.key").touch(0o600)
+    monkeypatch.setattr(servers, "own_spec", lambda _: before)
+    monkeypatch.setattr(join, "check_name", lambda *_: done.append("name"))
+    monkeypatch.setattr(join, "check_machine", lambda *_: done.append("blank"))
+    monkeypatch.setattr(discovery, "discover", Mock())
+    monkeypatch.setattr(keys, "fetch", Mock())
+    monkeypatch.setattr(servers._Joining, "run", Mock(side_effect=ClusterError("it fails")))
+    monkeypatch.setattr(servers, "_give_up", gave_up := Mock())
+    with pytest.raises(ClusterError, match="it fails"):
+        servers.join_as_server(home, join.Request("", 0, "", "", "m1"), "", QUIET, list, is_again)
+    assert ("".join(done), None if gave_up.called else key.exists()) == (checked, has_keys)
+    assert (intents.Join.read(home) is not None) == ("intent" in files)
+
+
+JOINED = {machines.JOINED: "true"}
+
+
+@pytest.mark.parametrize(
+    ("found", "is_deleted"),
+    [(None, False), (node(labels=JOINED), True), (node(labels=JOINED, ready="True"), False), (node(), False)],
+    ids=["none", "abandoned", "its machine runs", "not of a joined machine"],
+)
+def test_only_an_abandoned_node_makes_room_for_a_new_machine(found, is_deleted):
+    servers._delete_abandoned_node(api := SimpleNamespace(find=lambda _: found, send=Mock()), "m1")
+    assert api.send.called == is_deleted
+
+
+@pytest.mark.parametrize(
+    ("count", "polls", "starts"),
+    [(2, 1, True), (2, 99, False), (3, 99, True)],
+    ids=["it takes note", "it never does", "two others have each other"],
+)
+def test_a_machine_waits_until_a_sole_other_one_knows_of_it(
+    tmp_path, virtual_time, monkeypatch, count, polls, starts
+):
+    roster.write(home := Home(tmp_path), listed := Roster(servers=tuple(SERVERS[:count])))
+    answers = [*[listed.without(M1)] * polls, listed]
+    monkeypatch.setattr(other_servers, "ask", lambda *_: msgspec.to_builtins(answers.pop(0)))
+    monkeypatch.setattr(servers, "VOTE_TIMEOUT_S", 1)
+    assert (
+        outcome(ClusterError, servers._await_notice, ClusterClient(home, SERVER), QUIET) is None
+    ) == starts
+    assert (answers == []) == (polls == 1)
+
+
+@pytest.mark.parametrize(
+    ("roles", "changes", "answers", "is_settled"),
+    [
+        pytest.param("vvv", {}, True, True, id="three vote"),
+        pytest.param("vvv", {}, False, False, id="its agent is silent"),
+        pytest.param("vvv", None, True, False, id="no specification"),
+        pytest.param("vvvl", {}, True, True, id="a fourth stays a learner"),
+        pytest.param("vvl", {}, True, False, id="a third gets its vote"),
+        pytest.param("vvl", {"etcd_servers": "e"}, True, True, id="on an etcd"),
+        pytest.param("3l", {}, True, True, id="the first keeps its three members"),
+        pytest.param("3vv", {}, True, False, id="until three machines vote"),
+    ],
+)
+def test_when_a_join_is_complete(tmp_path, monkeypatch, roles, changes, answers, is_settled):
+    members = [
+        MemberInfo(0, member_name(it), [], [], role == "l") for it, role in zip(SERVERS, roles, strict=False)
+    ]
+    members += [MemberInfo(0, f"store-{each}", [], []) for each in (2, 3) if "3" in roles]
+    spec = None if changes is None else replace(SERVER, servers=tuple(SERVERS[: len(roles)]), **changes)
+    monkeypatch.setattr(spec_file, "load", lambda _: spec)
+    monkeypatch.setattr(other_servers, "reports", lambda *_: {M1: {"uid": M1.uid} if answers else None})
+    monkeypatch.setattr(store_record, "run", lambda *_: members)
+    assert servers._is_settled(Home(tmp_path)) == is_settled
+
+
+@pytest.mark.parametrize(
+    ("files", "why", "polls", "error", "left"),
+    [
+        ("membership", "", 2, None, 0),
+        ("membership", "", 9, None, 4),
+        ("membership", "not Ready", 0, "not Ready", 1),
+        ("roster", "not Ready", 0, None, 0),
+    ],
+    ids=["it settles", "it does not", "its node fails", "the first machine has no such node"],
+)
+def test_a_start_waits_for_the_node_and_a_while_for_the_voters(
+    tmp_path, virtual_time, monkeypatch, files, why, polls, error, left
+):
+    settled = [*[False] * polls, True]
+    monkeypatch.setattr(up, "up", Mock())
+    monkeypatch.setattr(member, "start", lambda *_: why)
+    monkeypatch.setattr(servers, "_is_settled", lambda _: settled.pop(0))
+    monkeypatch.setattr(servers, "_POLL_S", servers.VOTE_TIMEOUT_S / 4.5)
+    assert (outcome(ClusterError, servers._start, having(tmp_path, files), QUIET), len(settled)) == (
+        error,
+        left,
+    )
