@@ -79,9 +79,6 @@ def _skip_compacted(
     """Drop the entries of an append that are compacted here. They were committed, so they match the leader's."""
     base = log.base_index
     entries = tuple(entry for entry in message["entries"] if entry[1] > base)
-    reaches = message["prevLogIdx"] + len(message["entries"]) >= base
-    if not reaches:  # all its entries are compacted here, so acknowledge the base without comparing
-        entries = ()
     message = {**message, "prevLogIdx": base, "prevLogTerm": log.entries[0][2], "entries": entries}
     return base, entries, message
 

@@ -1,10 +1,14 @@
-"""An append that comes late, when the follower has compacted what it begins with."""
+"""An append that comes late or overlaps the log, and one that contradicts what is committed."""
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 
-from store.raft.safety import trim_append
+from store.raft import Diverged
+from store.raft.safety import check_agreement, trim_append
+from tests.store.raft.scripted import Scripted, commands
 from tests.store.raft.simulated import SimulatedCluster
 
 
@@ -24,3 +28,30 @@ def test_only_what_lies_behind_the_snapshot_is_appended(new: int) -> None:
     trimmed, acknowledged = trim_append(late, log)
     assert (trimmed["prevLogIdx"], trimmed["entries"]) == (base, entries[4:])
     assert acknowledged == (None if new > 0 else base + 1)
+
+
+@pytest.fixture
+def follower() -> Scripted:
+    """It has the entries 2 to 5 of term 2. Those up to 4 are committed, and those up to 3 compacted."""
+    (made := Scripted()).append(*[commands(b"x")] * 4, term=2, commit_index=4)
+    made.log.compact(3)
+    return made
+
+
+@pytest.mark.parametrize(
+    ("index", "term", "diverges"),
+    [(5, 3, False), (4, 2, False), (4, 3, True), (3, 1, True), (2, 1, False), (2, 3, True)],
+)
+def test_a_leader_must_agree_with_what_is_committed(
+    follower: Scripted, index: int, term: int, diverges: bool
+) -> None:
+    with pytest.raises(Diverged) if diverges else nullcontext():
+        check_agreement(index, term, follower.log)
+
+
+def test_entries_that_the_log_has_are_not_written_again(follower: Scripted) -> None:
+    follower.append(*[commands(b"x")] * 3, after=3)
+    assert (follower.log.last_index, [each.what for each in follower.replica.view().events]) == (
+        6,
+        ["leader"],
+    )
