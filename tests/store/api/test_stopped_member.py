@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import os
+import stat
 
 import msgspec
 import pytest
@@ -85,6 +87,26 @@ def test_a_new_cluster_has_this_members_urls_and_data_and_deletes_nothing(tmp_pa
     machine, status, _ = recovery.load(tmp_path)
     assert (machine.store.revision, [each.peer_urls for each in status.members]) == (2, [tuple(url(name))])
     assert (tmp_path / "member.former-2" / "wal").is_dir()
+
+
+def test_a_saved_file_and_the_names_of_new_directories_are_synced(tmp_path, monkeypatch):
+    stop_with(data := tmp_path / "data", PUT)
+    synced, file = [], tmp_path / "saved"
+
+    def note(descriptor):
+        is_folder = stat.S_ISDIR((status := os.fstat(descriptor)).st_mode)
+        synced.append((status.st_ino, sorted(os.listdir(descriptor)) if is_folder else status.st_size))  # noqa: PTH208
+
+    monkeypatch.setattr("certs.durability.sync", note)
+    main.main(["snapshot", "save", str(file), "--data-dir", str(data)])
+    assert (file.stat().st_ino, file.stat().st_size) in synced
+    main.main(["snapshot", "restore", str(file), "--data-dir", str(tmp_path / "restored")])
+    assert synced[-1] == (tmp_path.stat().st_ino, ["data", "restored", "saved"])
+    new_cluster.prepare(data, "A", is_forced=True)
+    assert [names for inode, names in synced if inode == data.stat().st_ino] == [
+        ["lock", "member", "new-cluster"],
+        ["lock", "member", "member.former-1"],
+    ]
 
 
 def test_an_empty_directory_needs_no_new_cluster(tmp_path):

@@ -5,10 +5,17 @@ import ssl
 
 import pytest
 
+from store.api import commands as c
 from store.api import credentials
-from store.api.auth import MAX_PASSWORD_BYTES
+from store.api.auth import MAX_PASSWORD_BYTES, TokenKeeper
+from store.api.leases import LeaseKeeper
+from store.api.machine import StoreMachine
 from store.auth import errors as e
+from store.auth import messages as m
+from store.auth.tokens import digest
 from store.component.process import FatalError
+from store.mvcc.errors import RequestError
+from store.raft import ReadTimeout
 from tests.store.api.test_service import Fixture
 from tests.store.auth.test_table import table
 
@@ -46,6 +53,36 @@ async def test_a_certificate_of_no_user_reads_roles_only_while_authentication_is
     service.machine.auth = table()
     with pytest.raises(e.UserNotFound):
         await stranger.role_permissions("r")
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        ("authenticate", "alice", ""),
+        ("user_roles", "alice"),
+        ("role_permissions", "r"),
+        ("user_names",),
+        ("role_names",),
+    ],
+)
+async def test_a_member_that_may_be_behind_tells_nothing_from_its_table(service, call):
+    service.machine.auth, service.engine.read_failure = table(enabled=False), ReadTimeout()
+    with pytest.raises(RequestError) as error:
+        await getattr(service.auth, call[0])(*call[1:])
+    assert not isinstance(error.value, e.AuthError)
+
+
+@pytest.mark.parametrize(
+    "command", [m.UserDelete("alice"), m.UserChangePassword("alice", b""), m.Disable()], ids=repr
+)
+def test_a_token_ends_with_its_user_its_password_or_authentication(command):
+    machine = StoreMachine(LeaseKeeper(lambda: 0.0), tokens := TokenKeeper(lambda: 0.0))
+    machine.auth = table()
+    machine.apply(1, [c.encode(m.AssignToken("alice", digest("token"), machine.auth.revision))])
+    assert tokens.user("token") == "alice"
+    machine.apply(2, [c.encode(m.As("root", machine.auth.revision, c.encode(command)))])
+    with pytest.raises(e.InvalidToken):
+        tokens.user("token")
 
 
 def test_a_command_trusts_only_the_authority_that_it_is_given(tls):

@@ -63,9 +63,16 @@ def test_reads(store, request_, found, count):
     assert response.count == count
 
 
+def test_without_an_order_the_limit_comes_first_even_behind_deleted_keys(store):
+    store.delete_range(DeleteRangeRequest(b"a"))
+    store.put(PutRequest(b"z"))
+    found = store.range(RangeRequest(b"a", b"z", limit=1, revision=6, sort_target="VALUE"))
+    assert [each.key for each in found.kvs] == [b"c"]
+
+
 REFUSED = {
     "a put without a key": (PutRequest(b""), EmptyKey),
-    "a put on no lease": (PutRequest(b"a", lease=8), LeaseNotFound),
+    "a put on no lease": (PutRequest(b"b", lease=8), LeaseNotFound),
     "a key twice in a nested transaction": (txn(txn(PutRequest(b"a"), PutRequest(b"a"))), DuplicateKey),
     "a put of the first key of a deletion": (
         txn(PutRequest(b"a"), DeleteRangeRequest(b"a", b"c")),
@@ -78,7 +85,7 @@ REFUSED = {
 def test_a_refused_write_changes_nothing(store, request_, error):
     with pytest.raises(error):
         (store.put if isinstance(request_, PutRequest) else store.txn)(request_)
-    assert (store.revision, store.log.last_revision) == (5, 5)
+    assert (store.revision, store.log.last_revision, store.leases.keys_of(7)) == (5, 5, {b"b"})
 
 
 @pytest.mark.parametrize("prev_kv", [False, True])

@@ -2,7 +2,10 @@
 
 import pytest
 
-from tests.store.raft.scripted import Scripted, fields, to
+from store.raft import Stopped
+from store.raft.leadership import Leadership
+from store.raft.membership import Operation
+from tests.store.raft.scripted import Scripted, change, commands, fields, to
 from tests.store.raft.simulated import ident
 
 
@@ -70,3 +73,30 @@ def test_a_round_of_reads_does_not_outlast_its_leadership(leader):
     leader.hear("B", "stale", term=2)
     leader.win()
     assert to(leader.acknowledge("BC", round=1), "read_reply") == ""
+
+
+def test_the_store_hears_once_that_a_leader_has_stepped_down_in_its_own_term(leader):
+    leader.replica.leadership.callbacks.append((heard := []).append)
+    leader.replica.step_down()
+    leader.turn()
+    assert heard == [False]
+    leader.replica.abandon(Stopped(), Stopped())
+    assert heard == [False]
+
+
+def test_changes_of_the_leader_are_counted_without_a_record_of_events(leader):
+    (leadership := Leadership(leader.core, leader.replica.requests, leader.replica._replication)).note()
+    assert leadership.changes == 1
+
+
+def test_entries_of_an_earlier_leadership_that_were_overwritten_hold_up_no_change_and_no_read(leader):
+    for number in range(1, 5):
+        leader.hear("B", "propose", session=7, numbers=(number,), commands=(b"x",))
+    leader.hear("B", "propose_change", session=7, number=5, change=change(Operation.REMOVE, "C").pack())
+    leader.append(commands(b"y"), after=2, term=2, name="C")
+    leader.lead()
+    read = leader.member.read()
+    leader.member.change(change(Operation.REMOVE, "C"))
+    leader.turn()
+    leader.acknowledge("B", 4, round=1)
+    assert (leader.log.last_index, read.result) == (5, 4)

@@ -1,14 +1,19 @@
 """The log in memory, and what of it reaches the WAL."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from store.component import scratch
 from store.raft import log as log_module
 from store.raft.log import RaftLog
+from store.raft.packed_entries import BlockFiles
 from store.raft.wal import Wal, WalState
+from tests.store import scratch_files
 from tests.store.raft.memory_disk import MemoryDisk
 
+space = scratch_files.space
 BASE = (b"", 5, 1)
 
 
@@ -68,8 +73,16 @@ def test_a_commit_index_that_is_required_is_synced_once():
 def test_only_committed_entries_are_compressed(monkeypatch, commit):
     monkeypatch.setattr(log_module, "PLAIN_BYTES", 0)
     monkeypatch.setattr(log_module, "BLOCK_BYTES", 8)
-    log, compressed = opened(commit=commit), []
+    log, compressed, blocks = opened(commit=commit), [], []
+    log.block_files = SimpleNamespace(kept=lambda block: blocks.append(block) or block)
     for index in (9, 10):
         log.append((b"..", index, 2))
         compressed.append([each[1] for each in log.entries if not isinstance(each[0], bytes)])
     assert (compressed, log.entry(6)) == ([[], list(range(6, commit + 1))], (b"6.", 6, 2))
+    assert len(blocks) == (commit > 5)
+
+
+def test_a_scratch_file_that_is_full_is_followed_by_another(space):
+    files = BlockFiles(space, lambda: scratch.LARGE_STATE_BYTES)
+    kept = [files.kept(bytes(size)) for size in (scratch.FILE_BYTES - 1, 1, 1)]
+    assert [each.offset for each in kept] == [0, scratch.FILE_BYTES - 1, 0]

@@ -185,3 +185,11 @@ def test_a_member_applies_the_changes_that_must_be_committed_before_it_stands(
     later = [*follower.turn(), *follower.turn()]
     assert (to(first, asks), to(later, asks)) == (("", "BC") if commit == 1 else ("BC", ""))
     assert (follower.core.commit, ident("D") in follower.replica.membership.members) == (learnt, True)
+
+
+def test_a_member_that_is_asked_to_lead_applies_those_changes_first_even_if_a_vote_has_reset_its_timer(
+    follower,
+):
+    follower.append(learner_added("D"), learner_added("E"))
+    follower.receive("B", "timeout_now")
+    assert to(follower.hear("C", "request_vote", term=2, **VOTE), "request_vote") == ""

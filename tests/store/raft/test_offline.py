@@ -136,3 +136,22 @@ def test_a_copy_of_a_snapshot_under_another_name_is_none():
     member = Stopped()
     member.disk.create(Path("/A/member/snap/copy.snap"))
     assert member.read().snapshot is None
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_without_a_snapshot_one_that_was_being_written_is_left_alone(is_damaged):
+    (member := Stopped()).disk.create(Path("/A/member/snap/a.tmp"))
+    if is_damaged:
+        member.disk.corrupt(*member.place(4))
+    assert (member.read(up_to_damage=True).snapshot_index, member.disk.list(Path("/A/member/snap"))) == (
+        0,
+        ["a.tmp"],
+    )
+
+
+def test_a_log_is_whole_without_a_mark_and_when_it_has_reached_the_floor_of_one():
+    member, path = Stopped(), watermark.path_of(WAL)
+    member.disk.overwrite(path).write(watermark.read(member.disk, WAL)._replace(floor=(1, 8)).pack())
+    assert member.read().damage is None
+    member.disk.remove(path)
+    assert member.read().damage is None

@@ -229,7 +229,7 @@ async def test_a_cut_link_loses_only_its_own_messages(pair, cut: str, heard: lis
     assert pair.high.heard[1:] == heard
 
 
-async def test_a_slow_network_keeps_the_order(pair) -> None:
+async def test_a_slow_network_keeps_the_order(pair, caplog) -> None:
     await pair.start()
     seen = []
     for term, fault in enumerate(({"delay_s": 3}, {"delay_s": 3}, {"deaf": True}, {"mute": True}, {}, {})):
@@ -238,6 +238,7 @@ async def test_a_slow_network_keeps_the_order(pair) -> None:
         await asyncio.sleep(0.9)
         seen.append(pair.high.heard[1:])
     assert seen == [[], [], [], [0], [0, 1, 4], [0, 1, 4, 5]]
+    assert caplog.records == []
 
 
 async def test_too_many_delayed_messages_end_the_connection(pair, monkeypatch) -> None:

@@ -59,10 +59,11 @@ def test_a_write_that_is_cut_anywhere_is_torn_and_dropped_whole(reserved_bytes):
         assert list(intact_records(data))[count:] == [Gap(len(data), False)] * bool(rest), size
 
 
-def test_a_damaged_byte_before_the_last_write_is_corruption_at_its_record():
-    for offset in range(HEADER_BYTES, ENDS[2]):
+@pytest.mark.parametrize("batches", [2, 3])
+def test_a_damaged_byte_before_the_last_write_is_corruption_at_its_record(batches):
+    for offset in range(HEADER_BYTES, ENDS[batches - 1]):
         with pytest.raises(Corrupted, match="later ones were synced") as error:
-            scan(PATH, flipped(DATA, offset), 6)
+            scan(PATH, flipped(DATA[: ENDS[batches]], offset), 6)
         assert error.value.offset == offset - (offset - HEADER_BYTES) % SIZE
 
 
@@ -167,3 +168,20 @@ def test_only_an_intact_header_tells_of_a_later_format(monkeypatch):
             check()
     for damaged in (later[:-1], flipped(later, 12)):
         check_version(PATH, damaged)
+
+
+def test_a_damaged_length_lets_in_no_batch_that_cannot_come_next():
+    data = segment(BATCHES[0], flipped(BATCHES[1], 4), pack_batch(99, [entry()]), BATCHES[2])
+    assert payloads(data)[2:4] == [None, b"<record 3>"]
+
+
+def test_a_damaged_length_and_a_damaged_record_behind_it_are_one_gap():
+    data = bytearray(flipped(DATA, HEADER_BYTES + SIZE))
+    data[HEADER_BYTES + 4] += 2 * SIZE
+    assert payloads(bytes(data)) == [None, *(each.payload for each in RECORDS[2:])]
+
+
+def test_a_damaged_length_that_points_into_its_own_value_loses_no_later_record():
+    data = bytearray(segment(pack_batch(7, [entry(BATCHES[0])]), BATCHES[1]))
+    data[HEADER_BYTES + 4] -= SIZE
+    assert payloads(bytes(data))[-1] == b"<record 2>"

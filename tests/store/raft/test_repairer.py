@@ -1,10 +1,12 @@
 """What a member under repair takes from the answers of another, and what it answers itself."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from store.raft import offline
+from store.raft import Member, offline
+from store.raft.disk import OsDisk
 from store.raft.errors import Corrupted
 from store.raft.membership import Membership
 from store.raft.repair import answers, scrub
@@ -61,6 +63,9 @@ class Damaged:
 
     def finish(self):
         self.repairer.finish()
+        return self.reopen()
+
+    def reopen(self):
         self.disk.crash()
         storage = open_storage(self.config, self.disk)
         assert len(storage.snapshots.all()) == 1
@@ -161,3 +166,27 @@ def test_a_scrub_pauses_after_each_step_of_the_log(monkeypatch):
 def test_what_is_saved_of_a_damaged_member_begins_with_its_snapshot(member):
     remains = offline.read(member.disk, Path("/A"), up_to_damage=True)
     assert (remains.snapshot_index, [each[1] for each in remains.state.entries]) == (2, [2, 3, 4])
+
+
+def test_a_member_without_a_snapshot_is_scrubbed_and_repaired_and_offers_none(tmp_path):
+    member = Damaged()
+    storage = member.running.member.storage
+    storage.snapshots.remove(storage.snapshots.latest())
+    assert list(scrub.steps(member.disk, storage)) == []
+    assert member.damage().attempt(pieces=[(DATA[5], 5, 1, 1)])
+    assert answers.reply({}, (1, 6), (), SnapshotStore(OsDisk(), tmp_path), None)["snapshot"] == 0
+
+
+def test_it_asks_the_members_that_its_snapshot_names_even_if_its_flags_do_not():
+    member = Damaged()
+    added = {3: Member(3, "C", ("c",), ()), 4: Member(4, "", ("not started",), ())}
+    meta = SnapshotMeta(3, 1, Membership({**member.members.members, **added}))
+    member.running.member.storage.snapshots.write(meta).finish()
+    member.config = replace(member.config, initial_members={"A": ["a"]})
+    assert member.damage().repairer.silent == ["B", "C"]
+
+
+def test_a_damaged_identity_is_put_back_from_its_spare_copy():
+    (member := Damaged()).disk.corrupt(Path("/A/member/identity"), 6)
+    member.damage().attempt(pieces=[(DATA[5], 5, 1, 1)])
+    assert member.finish() == (2, (1, 6), 2)

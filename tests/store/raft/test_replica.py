@@ -1,10 +1,12 @@
 """A member's turn: what leaves before the sync, which inputs wake it, and how long it sleeps."""
 
+from dataclasses import replace
+
 import pytest
 
 from store.raft import NotLeader, ReadTimeout
 from store.raft.entry import pack_change
-from store.raft.membership import Operation
+from store.raft.membership import Membership, Operation
 from tests.store.raft.scripted import Scripted, change, commands, fields, to
 from tests.store.raft.simulated import ident
 
@@ -183,3 +185,26 @@ def test_a_follower_that_loads_a_snapshot_answers_heartbeats_with_its_offset(fol
     follower.replica.step()
     follower.replica.complete()
     assert fields(follower.sent(), "B", "snapshot_reply", "offset") == [3, 3]
+
+
+def test_a_leader_sends_heartbeats_during_a_sync_and_however_many_turns_it_takes(leader):
+    leader.replica.heartbeat()
+    assert to(leader.sent(), "append_entries") == "BC"
+    assert set(to(leader.run(0.5), "append_entries")) == {"B", "C"}
+
+
+def test_a_learner_of_a_lone_voter_says_so_and_only_answers(follower):
+    assert follower.replica.status().role == "follower"
+    members = follower.replica.membership.members
+    learners = {each: replace(members[each], is_learner=each != ident("B")) for each in members}
+    follower.replica._adopt(Membership(learners))
+    assert (to(follower.append(X), "append_entries"), follower.replica.status().role) == ("", "learner")
+
+
+def test_no_snapshot_is_due_before_its_time_or_in_the_middle_of_an_entry(follower):
+    follower.append(X, commit_index=2)
+    assert not follower.replica.snapshot_due
+    follower.replica.compaction.damaged(2, "so that one is due")
+    assert follower.replica.snapshot_due
+    follower.replica._applier._unfinished = 3, (), iter(())
+    assert not follower.replica.snapshot_due

@@ -4,7 +4,8 @@ import pytest
 
 from store.raft import Limits
 from store.raft.membership import Operation
-from store.raft.replication import SNAPSHOT_RETRY_S
+from store.raft.replication import BURST_S, SNAPSHOT_RETRY_S
+from store.raft.snapshot import SnapshotMeta
 from tests.store.raft.scripted import Scripted, change, fields, to
 from tests.store.raft.simulated import ident
 
@@ -71,6 +72,14 @@ def test_a_commit_is_told_once_and_nothing_to_a_follower_that_is_gone():
     assert fields(leader.acknowledge("B") + leader.turn(), "B", "append_entries", "commit_index") == [3]
 
 
+def test_an_acknowledgement_counts_even_if_its_connection_has_closed_since():
+    leader = Scripted().lead()
+    leader.propose()
+    leader.disconnect("B")
+    leader.acknowledge("B")
+    assert leader.core.commit == 3
+
+
 def test_a_new_connection_gets_a_heartbeat_at_once():
     leader = Scripted().lead()
     leader.disconnect("C")
@@ -119,6 +128,55 @@ def test_a_read_waits_for_what_was_vouched_for_even_if_that_follower_is_gone():
     assert read.result == 3
 
 
+def test_a_leader_vouches_only_for_what_it_has_synced_and_not_while_members_change():
+    leader = Scripted().lead()
+    leader.member.change(change(Operation.ADD, "D", is_learner=True))
+    leader.turn()
+    assert commits(forward(leader)) == [2]
+    leader.replica._replication.vouch(0, synced=3)
+    assert commits(leader.turn()) == []
+
+
+@pytest.fixture
+def burst():
+    """A leader in a burst of writes, whose follower `spare` has just been sent entries."""
+    leader = Scripted(limits=Limits(burst_turns=1)).lead()
+    leader.needed, leader.spare = sorted("BC", key=ident)
+    return leader
+
+
+def test_in_a_burst_the_spare_follower_gets_entries_only_with_a_heartbeat(burst):
+    assert to(burst.propose(), "append_entries") == burst.needed
+    burst.replica.heartbeat()
+    assert entries(burst.sent(), burst.spare) == [[3]]
+
+
+def test_entries_are_not_held_back_when_the_follower_is_needed_or_the_burst_is_over(burst):
+    burst.disconnect(burst.needed)
+    assert entries(burst.propose(), burst.spare) == [[3]]
+    burst.acknowledge(burst.spare)
+    burst.propose()
+    burst.turn(BURST_S + 0.1)
+    burst.acknowledge(burst.spare, 3, reset=True, success=False)
+    assert commits(burst.acknowledge(burst.spare), burst.spare) == [4]
+
+
+def test_nothing_is_held_back_from_a_follower_while_it_waits_for_its_entry():
+    leader = Scripted("ABCDE", limits=Limits(burst_turns=1)).lead()
+    last = max("BCDE", key=ident)
+    assert entries(forward(leader, last), last) == [[3]]
+    assert commits(leader.acknowledge("BCDE"), last) == [3]
+    assert entries(leader.propose(), last) == []
+
+
+@pytest.mark.parametrize("back", "BCDE")
+def test_a_follower_may_come_back_in_a_burst(back):
+    leader = Scripted("ABCDE", limits=Limits(burst_turns=1)).lead()
+    leader.disconnect(back)
+    leader.replica._connected.add(ident(back))
+    assert entries(leader.propose(), back) == [[3]]
+
+
 class Transfer:
     """C lacks an entry that the leader has only in its snapshot, whose first pieces are `begun`."""
 
@@ -142,9 +200,9 @@ class Transfer:
 
     def is_held(self):
         """Tell whether the file outlasts a newer snapshot."""
-        self.leader.propose()
-        self.leader.acknowledge("B")
-        self.leader.member.take_snapshot()
+        newer = self.snapshots.write(SnapshotMeta(9, 1, self.leader.replica.membership))
+        newer.finish()
+        list(self.snapshots.pruning(newer.path))
         return self.snapshots.path(3, 1) in self.snapshots.all()
 
 
@@ -202,10 +260,18 @@ def test_a_snapshot_that_the_follower_cannot_read_is_written_anew(transfer):
             lambda leader: leader.acknowledge("C", 2, reset=True, success=False), True, id="not yet"
         ),
         pytest.param(lambda leader: leader.acknowledge("C"), False, id="installed"),
+        pytest.param(lambda leader: leader.replica.step_down(), False, id="it leads no more"),
         pytest.param(lambda leader: leader.disconnect("C"), False, id="disconnected"),
         pytest.param(lambda leader: leader.disconnect("B"), True, id="another is disconnected"),
     ],
 )
 def test_the_file_is_kept_as_long_as_it_is_sent(transfer, end, is_held):
-    end(transfer.leader)
-    assert transfer.is_held() is is_held
+    sent = (end(transfer.leader) or []) + transfer.leader.turn()
+    assert (offsets(sent), transfer.is_held()) == ([], is_held)
+
+
+def test_a_reply_is_ignored_when_its_sender_is_gone_or_the_leader_has_stepped_down(transfer):
+    transfer.leader.disconnect("B")
+    assert transfer.leader.hear("B", "snapshot_reply", index=3, offset=PIECE) == []
+    transfer.leader.replica.step_down()
+    assert transfer.reply(PIECE) == []

@@ -56,8 +56,9 @@ def test_a_forwarded_proposal_is_taken_once_and_only_in_its_term(leader):
 
 
 def test_a_forwarded_change_is_taken_once_and_only_in_its_term(leader):
-    for number, term in ((3, 0), (2, 1), (2, 1), (1, 1)):
-        forward_change(leader, number, change(REMOVE, "D"), term=term)
+    forward_change(leader, 3, change(REMOVE, "C"), term=0)
+    for number in (2, 2, 1):
+        forward_change(leader, number, change(REMOVE, "D"))
     leader.turn()
     assert appended(leader) == ["member not found"]
 
@@ -250,3 +251,20 @@ def test_a_follower_answers_no_request_for_a_read_index_even_when_it_leads_later
     a.hear("C", "read_request", number=7)
     a.win()
     assert to(a.acknowledge("BC", round=9), "read_reply") == ""
+
+
+def test_a_leader_that_has_stepped_down_answers_no_read_of_its_term(leader):
+    leader.replica.step_down()
+    assert to(leader.hear("B", "read_request", number=7), "read_reply") == ""
+
+
+def test_a_follower_sends_its_proposal_again_under_its_name_when_it_finds_the_leader_again():
+    (a := Scripted()).append()
+    sent = a.propose() + a.disconnect("B") + a.connect("B") + a.append()
+    assert fields(sent, "B", "propose", "numbers") == [(1,), (1,)]
+
+
+def test_a_leader_sends_one_message_for_a_round_of_reads_and_none_without_a_read(leader):
+    assert leader.turn() == []
+    leader.member.read()
+    assert [to(leader.turn(), "append_entries") for _ in range(2)] == ["BC", ""]

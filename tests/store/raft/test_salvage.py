@@ -154,7 +154,7 @@ def test_the_term_before_an_entry_is_never_guessed(pattern, last, previous_term)
 
 
 def test_a_gap_that_is_too_small_for_an_entry_leaves_the_end_known():
-    assert read("... .. ... x.", batches=[*BATCHES[:3], [commit(3), vote(3)]]).end == (2, 4)
+    assert read("... .. ... .x.", batches=[*BATCHES[:3], [vote(3), commit(3), vote(3)]]).end == (2, 4)
 
 
 def test_the_start_of_a_segment_tells_that_its_term_had_begun():
@@ -164,3 +164,11 @@ def test_the_start_of_a_segment_tells_that_its_term_had_begun():
         mark="exact 1",
     )
     assert found.pool.assemble((0, 1), (2, 7)).wanted == 6
+
+
+def test_the_metadata_counts_even_in_a_torn_write():
+    assert read("x.. .. ... .-", batches=[*BATCHES[:3], OPENING[:2]]).metadata == b"whose"
+
+
+def test_an_old_mark_states_the_vote_for_the_records_after_it():
+    assert read("... .x ... .", "old 2", [*BATCHES[:3], [entry(5, 2)]]).promises == (2, 77)

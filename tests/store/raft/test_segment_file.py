@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from store.raft.disk import OsDisk
-from store.raft.segment_file import BLOCK_BYTES, BUFFER_BYTES, ZEROS_BYTES
+from store.raft.segment_file import BLOCK_BYTES, BUFFER_BYTES, SMALL_WRITE_BYTES, ZEROS_BYTES
 
 RESERVED_BYTES = 3 * ZEROS_BYTES
 REOPEN = None
@@ -105,3 +105,54 @@ def test_a_write_that_the_disk_fails_is_not_tried_again(tmp_path, monkeypatch):
         file.write(b"record")
         with pytest.raises(OSError, match="Input/output error"):
             file.sync()
+
+
+@pytest.mark.parametrize(
+    ("is_direct", "errors"), [(True, [errno.EIO]), (False, [errno.EINVAL]), (True, [errno.EINVAL] * 2)]
+)
+def test_only_the_first_refusal_of_direct_io_is_tried_again(tmp_path, monkeypatch, is_direct, errors):
+    writes = iter([*map(failing, errors), *[os.pwrite] * 2])
+    monkeypatch.setattr(fcntl, "fcntl", (lambda *_: 0) if is_direct else failing(errno.EINVAL))
+    with closing(OsDisk().create(tmp_path / "0.wal", RESERVED_BYTES)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", lambda *call: next(writes)(*call))
+        file.write(b"record")
+        with pytest.raises(OSError, match=os.strerror(errors[-1])):
+            file.sync()
+
+
+@pytest.mark.parametrize("lacking", ["O_DIRECT", "posix_fallocate"])
+def test_a_large_record_is_written_on_a_system_that_lacks_a_call(tmp_path, monkeypatch, lacking):
+    monkeypatch.delattr(os, lacking)
+    with closing(OsDisk().create(tmp_path / "0.wal", RESERVED_BYTES)) as file:
+        file.write(record := b"x" * (BUFFER_BYTES + 1))
+        file.sync()
+    assert (tmp_path / "0.wal").read_bytes().rstrip(b"\0") == record
+
+
+AHEAD = BLOCK_BYTES + ZEROS_BYTES
+
+
+@pytest.mark.parametrize(
+    ("reserved_bytes", "sizes", "ends"),
+    [
+        pytest.param(AHEAD, [1, 0, 1], [BLOCK_BYTES, AHEAD, BLOCK_BYTES], id="once, ahead of a small record"),
+        pytest.param(AHEAD - 1, [1], [BLOCK_BYTES], id="not beyond the reserved room"),
+        pytest.param(RESERVED_BYTES, [SMALL_WRITE_BYTES], [SMALL_WRITE_BYTES], id="not ahead of a large one"),
+        pytest.param(
+            RESERVED_BYTES,
+            [BLOCK_BYTES, ZEROS_BYTES - BLOCK_BYTES, 1],
+            [BLOCK_BYTES, AHEAD, ZEROS_BYTES, AHEAD],
+            id="not while some are left",
+        ),
+    ],
+)
+def test_where_zeros_are_written(tmp_path, monkeypatch, reserved_bytes, sizes, ends):
+    written = []
+    with closing(OsDisk().create(tmp_path / "0.wal", reserved_bytes)) as file, monkeypatch.context() as patch:
+        patch.setattr(os, "pwrite", lambda _, data, at: written.append(at + len(data)) or len(data))
+        patch.setattr(os, "fdatasync", lambda _: None)
+        for size in sizes:
+            if size:
+                file.write(b"x" * size)
+            file.sync()
+    assert written == ends

@@ -97,3 +97,12 @@ def test_a_start_removes_only_what_was_being_written_and_pruning_only_older_snap
     assert store.size_bytes == store.file_bytes() == disk.size(newest)
     list(store.pruning(newest))
     assert disk.list(DIRECTORY) == [newest.name, "copy.snap"]
+
+
+def test_a_file_is_kept_until_its_last_reader_is_closed():
+    store = SnapshotStore(MemoryDisk(), DIRECTORY)
+    old, newest = (write(store, index) for index in (7, 8))
+    for reader, left in ((store.open(old), [old, newest]), (store.open(old), [newest])):
+        reader.close()
+        list(store.pruning(newest))
+        assert store.all() == left

@@ -217,3 +217,9 @@ def test_a_small_file_may_be_empty_and_a_spare_copy_is_written_only_when_it_diff
         operations.append(disk.operations)
     disk.crash()
     assert (small_file.read(disk, MEMBER / "spare"), operations[1]) == (b"", operations[2])
+
+
+def test_an_empty_log_of_an_earlier_release_may_be_that_of_an_emptied_member():
+    open_storage(CONFIG, disk := MemoryDisk())
+    disk.remove(MEMBER / "identity")
+    assert not open_storage(CONFIG, disk).identity.founded

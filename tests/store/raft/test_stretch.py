@@ -52,3 +52,8 @@ def test_suspensions_are_no_overload_and_hide_none():
     for now in (12, 14):
         stretch.woke(now, 1)
     assert stretch.timeout_s == 4
+
+
+def test_a_change_of_the_timeout_is_told_once():
+    stretch = Stretch(1.0)
+    assert [stretch.synced(2, is_leader=False) for _ in range(3)] == [False, True, False]

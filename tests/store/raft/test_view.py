@@ -132,3 +132,8 @@ def test_a_member_without_a_name_goes_by_its_id() -> None:
     kept = Events(lambda: 0)
     kept.members = {1: Member(1, "one", (), ()), 0xAB: Member(0xAB, "", (), ())}
     assert [kept.name(each) for each in (1, 0xAB, 0xC)] == ["one", "ab", "c"]
+
+
+def test_a_member_that_knows_no_leader_names_none() -> None:
+    seen = SimulatedCluster("AB").members["A"].replica.view()
+    assert (seen.leader, seen.vote) == ("", "")

@@ -149,7 +149,7 @@ def test_a_watcher_that_ends_takes_no_other_along_and_the_last_leaves_nothing(be
     bench.put(b"a")
     assert changes(bench, staying) == "+a@3"
     bench.hub.close_stream(staying)
-    assert (bench.hub._by_key, vars(bench.hub._ranges)) == ({}, vars(RangeIndex()))
+    assert [*bench.hub._by_key, *bench.hub._ranges._by_prefix, *bench.hub._ranges._lengths] == []
 
 
 def test_a_range_is_a_candidate_once_and_only_for_keys_near_it():
