@@ -91,3 +91,9 @@ def test_what_only_the_manifest_had_is_replaced_without_a_word(project):
     without_claims["spec"]["serviceName"] = "other"
     lines = project.up(settings(project, immutable=True, data={"other": "key"}), without_claims)
     assert lines == ["configmap/a replaced", "statefulset/db replaced"]
+
+
+def test_the_user_is_told_that_a_replaced_stateful_set_keeps_its_claims(project):
+    project.up(stateful_set(project, "whenScaled"))
+    _, warning = project.up(stateful_set(project, "whenScaled", serviceName="other"))
+    assert warning == "! claims that statefulset/db still has keep their size and class"

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.application import helm
 from cluster.errors import ClusterError
-from cluster.lifecycle import tools
+from cluster.lifecycle import objects, tools
 from node.images.reference import normalise
 from tests.cluster.application.conftest import Killed
 from tests.cluster.application.test_converge import claim, definition, job, settings, stateful_set
@@ -137,3 +137,11 @@ def test_an_object_that_somebody_else_has_made_is_not_replaced_for_a_chart(proje
     project.by_hand(job(project, "one"))
     with pytest.raises(ClusterError, match="somebody else has made it"):
         project.up(project.chart(settings(project), job(project, "two")))
+
+
+def test_helm_does_not_run_while_an_object_of_its_chart_is_being_deleted(project, monkeypatch):
+    monkeypatch.setattr(objects, "_GONE_TIMEOUT_S", -1)
+    project.up(project.chart(held := settings(project, metadata={"finalizers": ["a.io/b"]})))
+    project.objects.delete(held)
+    with pytest.raises(ClusterError, match="is still being deleted"):
+        project.up(project.chart(held, settings(project, "b")))

@@ -37,12 +37,12 @@ PEER_URL = "https://192.0.2.1:6445"
 
 
 class Machine:
-    """The first one. `record` is in the store, and `told` is what its supervisor was told."""
+    """The first one. `record` is in the store, and `requests` are those that its supervisor has got."""
 
     def __init__(self, home: Home, patch: pytest.MonkeyPatch) -> None:
         (home.root / "pki").mkdir()
         (home.pki / "sa.key").touch(0o600)
-        self.home, self.told, self.mode = home, [], Mode.ROOT
+        self.home, self.requests, self.mode = home, [], Mode.ROOT
         self.members = [MemberInfo(1, "store-1", [PEER_URL], []), MemberInfo(2, "m2-store", ["theirs"], [])]
         self.store = SimpleNamespace(
             set_endpoints=Mock(), members=lambda: asyncio.sleep(0, self.members), member_update=AsyncMock()
@@ -51,7 +51,7 @@ class Machine:
         patch.setattr(control, "call", self._call)
         patch.setattr(store_record, "change", self._change)
         patch.setattr(voters, "promote", AsyncMock(return_value="promoted"))
-        patch.setattr(store_size, "remove_last", lambda *_: self.told.append("remove a member"))
+        patch.setattr(store_size, "remove_last", lambda *_: self.requests.append("remove a member"))
         patch.setattr(server_agent, "in_thread", asyncio.to_thread)  # which virtual time does on the spot
         self.agent = ServerAgent(home.root)
 
@@ -66,7 +66,7 @@ class Machine:
         return await self.agent._step(self.store)
 
     def _call(self, _, request):
-        self.told += {request["op"]} - {"status"}
+        self.requests += {request["op"]} - {"status"}
         return {"network_reason": network.HOW[self.mode]}
 
     async def _change(self, _, changed):
@@ -81,11 +81,21 @@ def machine(home, virtual_time, monkeypatch) -> Machine:
 
 async def test_a_machine_that_is_in_step_tells_its_supervisor_once(machine):
     assert [await machine.step() for _ in range(2)] == ["promoted"] * 2
-    assert (machine.told, machine.record.roster, machine.store.member_update.called) == (
+    assert (machine.requests, machine.record.roster, machine.store.member_update.called) == (
         ["follow"],
         SERVERS,
         False,
     )
+
+
+async def test_the_supervisor_is_told_again_when_a_file_has_changed(machine):
+    await machine.step()
+    machine.home.membership.touch()
+    await machine.step()
+    assert machine.requests == ["follow"] * 2
+    machine.home.spec.unlink()
+    with pytest.raises(ClusterError, match=r"cluster\.json is missing"):
+        await machine.step()
 
 
 @pytest.mark.parametrize(("generation", "name"), [(1, "on-trial.test"), (2, "stored.test")])
@@ -119,7 +129,7 @@ async def test_a_removed_machine_stops_and_does_not_write_itself_in_again(machin
     else:
         roster.write(machine.home, SERVERS.after_reset(OTHER))
     before = machine.record
-    assert (await machine.step(), machine.told, machine.record) == (True, ["stop"], before)
+    assert (await machine.step(), machine.requests, machine.record) == (True, ["stop"], before)
 
 
 async def test_a_machine_that_is_removed_during_a_step_writes_nothing(machine):
@@ -169,7 +179,7 @@ async def test_the_first_machine_gives_up_its_further_members_when_three_machine
     machine.set(counts=spec_file.load(machine.home).counts | {"stores": stores}, etcd_servers=etcd)
     machine.store_has(SERVERS.with_server(THIRD))
     machine.members.append(MemberInfo(3, "m3-store", [], [], machines < 3))
-    assert (await machine.step(), "remove a member" in machine.told) == (result, result is False)
+    assert (await machine.step(), "remove a member" in machine.requests) == (result, result is False)
 
 
 async def for_a_while(work, seconds: float) -> None:
@@ -199,7 +209,7 @@ async def test_a_machine_that_hears_of_its_removal_stops_without_the_store(machi
     monkeypatch.setattr(rivals, "in_thread", asyncio.to_thread)
     monkeypatch.setattr(other_servers, "ask", lambda *_: msgspec.to_builtins(theirs))
     await for_a_while(machine.agent._keep_asking_others(), 1)
-    assert (roster.load(machine.home), machine.told) == (theirs, [] if theirs is SERVERS else ["stop"])
+    assert (roster.load(machine.home), machine.requests) == (theirs, [] if theirs is SERVERS else ["stop"])
 
 
 async def test_only_a_machine_that_a_reset_has_left_out_is_sent_the_list(home, monkeypatch):

@@ -136,5 +136,5 @@ def test_a_binding_with_a_namespace_grants_nothing_beyond_it(namespace, kind, pl
 def test_others_get_the_address_that_they_can_reach_and_no_credential(tmp_path, listen, server):
     (home := Home(tmp_path)).pki.mkdir()
     (home.pki / "ca.crt").write_bytes(b"authority")
-    ask = SimpleNamespace(home=home, spec=ClusterSpec(listen=listen, ports={"apiserver": 1}))
-    assert invitation.outside_config(ask) == KubeConfig(f"https://{server}", b"authority")
+    client = SimpleNamespace(home=home, spec=ClusterSpec(listen=listen, ports={"apiserver": 1}))
+    assert invitation.outside_config(client) == KubeConfig(f"https://{server}", b"authority")

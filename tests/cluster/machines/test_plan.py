@@ -41,7 +41,7 @@ def removed(standings: str, **more) -> Facts:
     return replace(facts, rosters=[facts.copy.without(M1)])
 
 
-def told(made: Plan) -> str:
+def described(made: Plan) -> str:
     if isinstance(made, Refusal):
         return f"refused: {made.why}"
     return ", ".join(f"{it.act.name.lower()} {it.server.name if it.server else ''}".strip() for it in made)
@@ -50,10 +50,10 @@ def told(made: Plan) -> str:
 def check(made: Plan, expected: str) -> None:
     """`expected` has the steps, or after "!" a part of the refusal."""
     if expected.startswith("!"):
-        assert told(made).startswith("refused: ")
-        assert expected[1:] in told(made)
+        assert described(made).startswith("refused: ")
+        assert expected[1:] in described(made)
     else:
-        assert told(made) == expected
+        assert described(made) == expected
 
 
 def cases(names: str, table: dict[str, tuple]):

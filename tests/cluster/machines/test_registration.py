@@ -110,7 +110,16 @@ async def test_a_machine_is_removed_if_it_is_silent_since_its_node_was_deleted(a
         await agent.look()
         if each == "node":
             agent.api.delete(NODES, "m2")
-    assert agent.removed == ["m2"] * is_removed
+    assert agent.removed == (["m2"] if is_removed else [])
+
+
+async def test_a_machine_that_has_its_node_is_not_asked(agent, monkeypatch):
+    agent.record = None
+    agent.api.create(NODES, node("m2"))
+    monkeypatch.setattr(other_servers, "is_alive", lambda *_: pytest.fail("it is asked"))
+    for _ in range(2):
+        await agent.look()
+    assert agent.removed == []
 
 
 async def test_a_node_is_made_again_with_its_role_and_its_credential(agent):

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import threading
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -129,3 +131,27 @@ def test_a_member_restarts_when_the_missing_one_is_back(machines: Machines) -> N
         SHARED_MEMBER, waiting=lambda what: what == SHARED_MEMBER and machines.leaders.update({3: 2})
     ):
         assert 3 in machines.leaders
+
+
+def test_an_api_server_restarts_whatever_the_other_members_do(machines: Machines, monkeypatch) -> None:
+    monkeypatch.setattr(restart_lock, "MEMBERS_TIMEOUT_S", 0.0)
+    machines.leaders = {2: 2}
+    with machines.held("apiserver-1"):
+        assert KEY in machines.memory.values()
+
+
+def test_a_store_that_loses_its_leader_after_the_lease_does_not_hold_up_its_repair(
+    machines: Machines,
+) -> None:
+    machines.memory.refusals[b""], machines.leaders = Unavailable("no leader"), {}
+    with machines.held(SHARED_MEMBER):
+        assert KEY not in machines.memory.values()
+
+
+async def test_the_lock_is_tried_again_only_when_it_was_released() -> None:
+    news = [SimpleNamespace(events=each) for each in ([], [], ["deleted"])]
+    watch = AsyncMock(__anext__=AsyncMock(side_effect=lambda: news.pop(0)))
+    tries = [SimpleNamespace(succeeded=each, revision=1) for each in (False, True)]
+    store = SimpleNamespace(txn=AsyncMock(side_effect=tries), watch=lambda *_, **__: watch)
+    await restart_lock._take(store, 1, taken := threading.Event())
+    assert (taken.is_set(), news) == (True, [])

@@ -1,4 +1,4 @@
-"""The parts of `join --control-plane`, each by itself. test_membership.py has whole joins."""
+"""The parts of `join --control-plane` and `leave`, each by itself. test_membership.py has whole commands."""
 
 from __future__ import annotations
 
@@ -10,19 +10,23 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
+from certs.kubeconfig import KubeConfig
 from cluster.client import ClusterClient, other_servers
 from cluster.cluster_spec import ClusterSpec, Identity, member_name
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
-from cluster.lifecycle import up
+from cluster.lifecycle import shared, up
 from cluster.lifecycle.progress import Progress
-from cluster.machines import discovery, join, keys, member, servers
-from cluster.state import intents, roster, spec_file, store_record
+from cluster.machines import discovery, join, keys, member, servers, steps
+from cluster.machines.plan import Act, Step
+from cluster.state import intents, joined, pki, ports, roster, shared_settings, spec_file, store_record
 from cluster.state.roster import Roster
+from cluster.supervisor import rolling
 from control_plane.api import machines
+from node.network.overlay import probe
 from store.client import MemberInfo
 from tests.builders import node
-from tests.cluster.machines.test_plan import M1, SERVERS
+from tests.cluster.machines.test_plan import M1, SERVERS, THREE, known, removed
 from tests.tables import outcome
 
 QUIET = Progress(io.StringIO(), 0)
@@ -67,7 +71,7 @@ def test_a_machine_with_data_does_not_pass_for_one_that_has_not_joined(
         pytest.param("membership", None, False, "blank", False, id="a worker"),
         pytest.param("membership", None, True, "name", False, id="a worker that rejoins"),
         pytest.param("membership intent", None, False, "name", False, id="a worker whose join was killed"),
-        pytest.param("roster membership", SERVER, False, "name", True, id="a joined control-plane machine"),
+        pytest.param("roster", SERVER, False, "name", True, id="a joined control-plane machine"),
         pytest.param(
             "roster", replace(SERVER, machine=Identity("m0", 0, "")), True, "", True, id="the first one"
         ),
@@ -169,3 +173,148 @@ def test_a_start_waits_for_the_node_and_a_while_for_the_voters(
         error,
         left,
     )
+
+
+FIRST, WANTED = (
+    replace(SERVER, machine=Identity("m0", 0, "uid0")),
+    join.Request("192.0.2.1", 1, "", "", "typed"),
+)
+
+
+@pytest.mark.parametrize("files", ["membership", "membership roster"], ids=["at its end", "at its beginning"])
+def test_a_machine_that_is_a_member_at_any_time_of_a_failed_join_keeps_the_keys(tmp_path, monkeypatch, files):
+    def fail_late(*_):
+        home.roster.unlink() if "roster" in files else home.roster.touch()
+        raise ClusterError("it fails")
+
+    (key := (home := having(tmp_path, files)).pki / "ca.key").touch(0o600)
+    for owner, name in ((join, "check_name"), (discovery, "discover"), (keys, "fetch")):
+        monkeypatch.setattr(owner, name, Mock())
+    monkeypatch.setattr(servers, "own_spec", lambda _: SERVER if "roster" in files else None)
+    monkeypatch.setattr(servers._Joining, "run", fail_late)
+    assert (
+        outcome(ClusterError, servers.join_as_server, home, WANTED, "", QUIET, list, True),
+        key.exists(),
+    ) == ("it fails", True)
+
+
+@pytest.mark.parametrize("files", ["", "intent"])
+def test_a_join_that_has_written_nothing_deletes_nothing(tmp_path, monkeypatch, files):
+    monkeypatch.setattr(member, "resign_unfinished", Mock())
+    monkeypatch.setattr(member, "forget", forget := Mock())
+    servers._give_up(having(tmp_path, files), QUIET)
+    assert forget.called == bool(files)
+
+
+@pytest.mark.parametrize("restarted", [[], ["apiserver-1"]])
+def test_a_machine_that_is_open_already_keeps_its_identity(tmp_path, monkeypatch, restarted):
+    monkeypatch.setattr(rolling, "replace_pending", lambda *_: restarted)
+    monkeypatch.setattr(shared, "check_ports", lambda _: pytest.fail("it is opened again"))
+    assert servers.open_up(Home(tmp_path), FIRST, Progress(output := io.StringIO(), 0)) == FIRST
+    assert ("open to other machines" in output.getvalue()) == bool(restarted)
+
+
+@pytest.mark.parametrize(
+    ("files", "before", "name", "has_own_node", "waits"),
+    [
+        ("", None, "typed", True, False),
+        ("membership", None, "typed", True, True),
+        ("roster", FIRST, "m0", False, True),
+    ],
+    ids=["a blank machine", "a worker", "the first machine"],
+)
+def test_the_specification_with_which_a_machine_joins(
+    tmp_path, monkeypatch, files, before, name, has_own_node, waits
+):
+    for owner, each in ((ports, "check_outside"), (shared, "check_ports"), (pki, "ensure")):
+        monkeypatch.setattr(owner, each, Mock())
+    monkeypatch.setattr(ports, "await_vxlan_port", awaited := Mock())
+    monkeypatch.setattr(probe, "source_towards", lambda _: "192.0.2.2")
+    monkeypatch.setattr(shared_settings, "adopted", lambda _, spec, __: spec)
+    home, handover = having(tmp_path, files), Mock(roster=THREE)
+    spec = servers._prepare(home, before and replace(before, counts={"schedulers": 3}), WANTED, handover)
+    assert (spec.machine.name, joined.NODE in spec.ports, awaited.called) == (name, has_own_node, waits)
+    assert spec.counts["schedulers"] == (3 if before else 1)
+    assert servers._prepare(home, spec, WANTED, handover).ports == spec.ports
+
+
+@pytest.mark.parametrize(
+    ("files", "spec", "last", "has_node"),
+    [
+        ("", SERVER, Act.START, None),
+        ("", SERVER, Act.TAKE_KEYS, False),
+        ("membership", SERVER, Act.TAKE_KEYS, True),
+        ("", FIRST, Act.TAKE_KEYS, True),
+    ],
+    ids=["it only had to start", "a blank machine", "a worker", "the first machine"],
+)
+def test_the_plan_of_a_join_knows_whether_the_machine_has_a_node(
+    tmp_path, monkeypatch, files, spec, last, has_node
+):
+    monkeypatch.setattr(servers._Joining, "_prepare", lambda *_: [Step(last)])
+    monkeypatch.setattr(KubeConfig, "load", lambda _: KubeConfig("", b""))
+    monkeypatch.setattr(servers, "ApiClient", Mock())
+    monkeypatch.setattr(steps.Command, "run", run := Mock())
+    servers._Joining(having(tmp_path, files), spec, WANTED, Mock(), Mock(), QUIET, list).run(False)
+    assert (run.call_args and run.call_args.args[0].keywords["has_node"]) == has_node
+
+
+def test_a_machine_adopts_nothing_of_a_store_without_a_record(tmp_path, monkeypatch):
+    monkeypatch.setattr(store_record, "run", lambda *_: None)
+    with pytest.raises(ClusterError, match="has removed this machine meanwhile"):
+        servers._Joining(Home(tmp_path), SERVER, WANTED, Mock(), Mock(), QUIET, list)._adopt(Step(Act.ADOPT))
+
+
+@pytest.fixture
+def knowing(monkeypatch):
+    """Have commands find these facts. Only their own steps are taken; the list has the acts of the others."""
+
+    def know(found) -> list[Act]:
+        def take(command: steps.Command, step: Step) -> None:
+            command._progress.say(step.act.name)
+            taken.append(step.act)
+
+        taken = []
+        monkeypatch.setattr(steps.facts, "gather", lambda *_: found)
+        monkeypatch.setattr(steps.Command, "_take", take)
+        return taken
+
+    monkeypatch.setattr(pki, "ensure", Mock())
+    monkeypatch.setattr(steps.Command, "_take_turn", Mock())
+    return know
+
+
+@pytest.mark.parametrize(
+    ("found", "is_known"),
+    [(known("Lss"), True), (removed("---"), True), (known("-l-", asks=False), False)],
+    ids=["they agree", "they have removed it", "they do not answer"],
+)
+def test_whether_the_others_know_that_a_machine_has_left(tmp_path, knowing, found, is_known):
+    knowing(found)
+    assert servers.leave(Home(tmp_path), SERVER, is_forced=True) == is_known
+    servers.leave(Home(tmp_path), SERVER, is_forced=True, progress=Progress(output := io.StringIO(), 0))
+    assert "STOP" in output.getvalue()
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+def test_only_force_deletes_a_sole_machine_that_another_has_joined_meanwhile(tmp_path, knowing, is_forced):
+    knowing(known("L"))
+    roster.write(home := Home(tmp_path), THREE)
+    outcome(
+        ClusterError,
+        servers.delete,
+        home,
+        FIRST,
+        QUIET,
+        is_forced=is_forced,
+        stop=list,
+        delete_state=(deleted := Mock()),
+    )
+    assert deleted.called == is_forced
+
+
+@pytest.mark.parametrize("has_api", [False, True])
+def test_a_lost_machines_nodes_go_with_it_only_for_a_command(tmp_path, knowing, has_api):
+    taken = knowing(known("Ls-"))
+    servers.remove_lost(ClusterClient(Home(tmp_path), SERVER), SERVERS[2], Mock() if has_api else None)
+    assert (Act.DELETE_NODES in taken, Act.UNLIST in taken) == (has_api, True)

@@ -209,8 +209,8 @@ def test_a_machine_that_cannot_try_the_settings_adopts_them_afterwards(
     assert machines.settled() == EVERYWHERE
 
 
-def test_the_only_machine_that_runs_does_not_try_the_settings_twice(machines: Machines) -> None:
-    machines.all[0].reaction = "hang"
+def test_the_only_machine_that_runs_does_not_try_the_settings_twice(machines: Machines, monkeypatch) -> None:
+    monkeypatch.setattr(machines.all[0].trials, "answer", lambda _: pytest.fail("it is asked"))
     for each in machines.all[1:]:
         each.is_off = True
     machines.up()

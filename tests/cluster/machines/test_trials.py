@@ -136,6 +136,12 @@ async def test_settings_pass_when_what_they_have_restarted_is_ready(
     assert (await answer(Trials(home)), supervisor.follows) == (verdict, follows)
 
 
+async def test_a_machine_that_loses_its_specification_during_a_trial_fails_it(home):
+    on_trial(home, restarted=["a"])
+    home.spec.unlink()
+    assert (await answer(Trials(home))).startswith(f"failed {home.spec} is missing")
+
+
 async def test_a_process_that_was_crashing_before_is_no_witness(home, supervisor):
     supervisor.pending, supervisor.failing = ["a", "b"], ["a"]
     await answer(Trials(home))

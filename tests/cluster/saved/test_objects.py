@@ -184,6 +184,7 @@ def test_a_custom_resource_is_saved_as_it_is_whatever_it_looks_like():
         )
     }
     assert own.items() <= objects.portable(WITH_A_MACHINE | own).items()
+    own[b"/registry/shop.example/shops/without-a-spec"] = stored()
     assert objects.moved(own, OLD, NEW) == own
     assert (objects.joined_machines(own), objects.volumes_on({"m2"}, own), objects.disks(own)) == (
         set(),

@@ -227,10 +227,9 @@ async def test_the_present_state_is_kept_and_marked_only_if_a_restore_changes_it
     store.put(config_maps("a", "new" if differs else ""))
     monkeypatch.setattr(unfinished_restore, "mark", lambda _, name: marks.append(name))
     await states.restore(state, "file", kept.append)
-    assert [each.values for each in kept] == [
-        {b"/registry/configmaps/ns/a": b'{"metadata": {}, "data": "new"}'}
-    ] * differs
-    assert (marks, states._informers.reach.called) == (["file"] * differs, differs)
+    present = {b"/registry/configmaps/ns/a": b'{"metadata": {}, "data": "new"}'}
+    assert [each.values for each in kept] == ([present] if differs else [])
+    assert (marks, states._informers.reach.called) == (["file"] if differs else [], differs)
     assert store.values() == config_maps("a") | nodes
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -30,6 +31,14 @@ def test_a_machine_keeps_what_the_others_do_not_share_or_do_not_know(tmp_path):
     assert shared_settings.adopted(Home(tmp_path), spec, shared) == spec
 
 
+def test_a_machine_gets_a_copy_of_the_file_that_a_setting_names(tmp_path):
+    (file := tmp_path / "etcd-ca").write_text("authority")
+    (home := Home(tmp_path)).pki.mkdir()
+    shared = shared_settings.of(replace(spec_file.create(), etcd_cafile=str(file)))
+    copy = Path(shared_settings.adopted(home, spec_file.create(), shared).etcd_cafile)
+    assert (copy.parent, copy.read_text()) == (home.pki, "authority")
+
+
 @pytest.mark.parametrize(
     ("number", "taken"), [(0, ""), (1, "10.0.0.0/24")], ids=["the first", "a joined one"]
 )
@@ -53,3 +62,13 @@ async def test_a_record_that_stays_the_same_is_not_written(monkeypatch):
             record,
             revision,
         )
+
+
+async def test_a_change_is_made_once(monkeypatch):
+    MemoryStore(monkeypatch)
+    async with StoreAccess("http://127.0.0.1:1").client() as store:
+        for expected in (b"x", b"xx"):
+            await store_record.change(
+                store, lambda it: Record(Roster(servers=()), (it.sealed if it else b"") + b"x")
+            )
+            assert (await store_record.read(store)).sealed == expected

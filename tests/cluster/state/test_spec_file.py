@@ -104,7 +104,7 @@ def test_a_change_of_both_files_is_made_whole_or_not_at_all(home, write, files):
 def test_a_change_after_a_killed_one_takes_its_place_at_once(home, write):
     write(before := spec_file.create())
     write(replace(before, token="t", mtu=1), 1)
-    write(wanted := replace(before, mtu=2), 1)
+    assert write(wanted := replace(before, mtu=2), 1) == [intents.Settings.FILE]
     assert spec_file.load(home) == wanted
     home.spec.unlink()
     assert spec_file.load(home) is None, "an intent alone is no cluster"

@@ -18,13 +18,15 @@ def remove_without_capabilities(path: Path) -> None:
         thread.submit(remove, path).result()
 
 
-@pytest.mark.parametrize("mode", [0, 0o644], ids=oct)
-def test_directories_that_nobody_may_enter_go_too(tmp_path: Path, mode: int) -> None:
+@pytest.mark.parametrize(
+    "modes", [(0, 0, 0), (0o644, 0o644, 0o644), (0o755, 0o755, 0o644)], ids=["000", "644", "the top"]
+)
+def test_directories_that_nobody_may_enter_go_too(tmp_path: Path, modes: tuple[int, ...]) -> None:
     """An overlay leaves such, one in another, and so does `chmod -R 644`."""
     root = tmp_path / "layer"
     inner = root / "work" / "work" / "incompat"
     inner.mkdir(parents=True)
-    for each in (inner, inner.parent, inner.parent.parent):
+    for each, mode in zip((inner, inner.parent, inner.parent.parent), modes, strict=True):
         each.chmod(mode)
     remove_without_capabilities(root)
     assert not root.exists()

@@ -30,7 +30,7 @@ SECRET = {"namespace": "shop", "name": "pull", "uid": "1"}
     ],
 )
 def test_a_key_covers_its_host_and_whole_parts_of_a_path(key: str, fits: bool) -> None:
-    assert credentials.lookup([{"auths": {key: ENTRY}}], "r.test/team/shop") == [KNOWN] * fits
+    assert credentials.lookup([{"auths": {key: ENTRY}}], "r.test/team/shop") == ([KNOWN] if fits else [])
 
 
 @pytest.mark.parametrize("entry", ["text", None, {}, {"auth": "a"}])

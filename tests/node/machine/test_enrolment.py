@@ -120,11 +120,11 @@ def test_a_worker_with_the_first_machines_name_and_address_gets_none_of_its_rang
     assert nodes.peers([namesake], CIDR, [], [first]) == nodes.peers([], CIDR, [], [first])
 
 
-@pytest.mark.parametrize("said", ["true", "false"])
-def test_a_peer_is_relayed_if_its_node_says_so(said):
+@pytest.mark.parametrize("annotation", ["true", "false"])
+def test_a_peer_is_relayed_if_its_node_says_so(annotation):
     there = node("b", "10.244.99.0/24", "192.0.2.2")
-    there["metadata"]["annotations"][machines.RELAYED] = said
-    assert [each.is_relayed for each in nodes.peers([there], CIDR, [])] == [said == "true"]
+    there["metadata"]["annotations"][machines.RELAYED] = annotation
+    assert [each.is_relayed for each in nodes.peers([there], CIDR, [])] == [annotation == "true"]
 
 
 def enrolment_of(api, servers=()):
@@ -183,6 +183,7 @@ async def test_an_administrators_decision_stands(decision) -> None:
         is_admitted,
         is_admitted,
     )
+    assert api.requests("PUT", "approval") == []
 
 
 async def test_a_cluster_without_a_free_range_admits_nobody() -> None:

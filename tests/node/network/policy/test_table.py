@@ -261,6 +261,13 @@ def test_a_named_port_is_open_only_at_the_rules_peers() -> None:
     assert servers(world(policy(pods=named("a"), egress=[rule]))) == {"x/a", "x/b"}
 
 
+@pytest.mark.parametrize(("port", "count"), [("no-such-name", 0), (80, 1)])
+def test_the_kernel_gets_no_rule_without_ports_and_none_twice(port: str | int, count: int) -> None:
+    rules = [{"ports": [{"port": port}]}]
+    found = world(policy(ingress=rules, egress=rules)).walls(pod("x/a").address)
+    assert (len(found.ingress), len(found.egress)) == (count, count)
+
+
 def test_rules_of_a_direction_that_is_not_among_the_types_isolate_nobody() -> None:
     table = world(policy(egress=[{"ports": [{"port": 81}]}], policyTypes=["Egress"]))
     assert clients(table) == {"x/a", *of("y", "z")}

@@ -1,0 +1,67 @@
+"""The parts of `up --cluster-reset`, each by itself. test_membership.py has whole resets."""
+
+from __future__ import annotations
+
+import io
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from cluster.errors import ClusterError
+from cluster.lifecycle.progress import Progress
+from cluster.machines import recovery, steps
+from cluster.machines.plan import Act, Step
+from cluster.state import roster, spec_file
+from store.raft.errors import StorageError
+from tests.cluster.lifecycle.test_shared import SERVERS, home
+
+__all__ = ["home"]  # the fixture
+
+AFTER = SERVERS.after_reset(SERVERS.servers[0])
+
+
+@pytest.fixture
+def reset(home, monkeypatch):
+    """Reset by a plan of these acts, and return what is printed."""
+
+    def by(*acts: Act) -> str:
+        monkeypatch.setattr(
+            steps.Command, "run", lambda _, __, own: [own[each](Step(each, roster=AFTER)) for each in acts]
+        )
+        recovery.reset(home, Progress(output := io.StringIO(), 0))
+        return output.getvalue()
+
+    return by
+
+
+@pytest.mark.parametrize("has_cluster", [False, True])
+def test_only_one_of_several_machines_is_reset(home, reset, has_cluster):
+    spec_file.write(home, replace(spec_file.load(home), machine=None))
+    if not has_cluster:
+        home.spec.unlink()
+    with pytest.raises(ClusterError, match="on several machines; nothing was changed"):
+        reset()
+
+
+def test_the_machines_that_are_left_out_are_named(home, reset):
+    assert "goes on without m2;" in reset()
+    roster.write(home, AFTER)
+    assert "goes on without" not in reset()
+
+
+def test_a_store_that_a_killed_reset_has_moved_aside_is_read_there(reset, monkeypatch):
+    monkeypatch.setattr(recovery.recovery, "load", lambda path: Mock(side_effect=StorageError(path.name))())
+    with pytest.raises(ClusterError, match=r"store-1\.before-reset;"):
+        reset(Act.BUILD_STORE)
+
+
+def test_a_killed_installation_is_finished_and_keeps_what_it_has_moved_aside(home, reset):
+    roster.write(home, AFTER)
+    for each in (roster.reset_store(home, AFTER.epoch) / "new", home.stores / "store-1.before-reset/old"):
+        each.mkdir(parents=True)
+    reset(Act.INSTALL_STORE)
+    assert sorted(str(each.relative_to(home.stores)) for each in home.stores.glob("*/*")) == [
+        "store-1.before-reset/old",
+        "store-1/new",
+    ]
