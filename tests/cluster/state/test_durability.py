@@ -1,0 +1,56 @@
+"""What is on the disk before a command goes on, so that a power failure cannot undo it."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from cluster.home import Home
+from cluster.saved import file
+from cluster.state import intents, layout, set_aside
+from cluster.supervisor import store_members
+from tests.cluster.state.test_recognition import SPEC, having
+
+
+@pytest.fixture
+def synced(monkeypatch) -> dict[Path, object]:
+    """By path, the names in each directory and the content of each file when it was last synced."""
+
+    def fsync(descriptor: int) -> None:
+        opened = Path(f"/proc/self/fd/{descriptor}")
+        found[opened.readlink()] = (
+            {it.name for it in opened.iterdir()} if opened.is_dir() else opened.read_bytes()
+        )
+
+    found = {}
+    monkeypatch.setattr(os, "fsync", fsync)
+    return found
+
+
+def test_an_intent(tmp_path, synced):
+    intents.Resize(stores=5).write(Home(tmp_path))
+    assert synced[tmp_path] == {intents.Resize.FILE}
+
+
+def test_that_a_deletion_has_begun(tmp_path, synced):
+    layout.remove(home := having(tmp_path / "c", SPEC))
+    assert synced[home.root] >= {intents.DELETE, "cluster.json"}
+
+
+def test_what_is_set_aside(tmp_path, synced):
+    folder = set_aside.keep(having(tmp_path / "c", f"{SPEC} pki/ca.crt store/store-1/data"), "m1")
+    assert (synced[folder], synced[folder / "store"]) == ({"cluster.json", "pki", "store"}, {"store-1"})
+
+
+def test_that_a_members_data_is_no_longer_spare(tmp_path, synced):
+    store_members.mark_as_spare(tmp_path)
+    store_members.unmark(tmp_path)
+    assert synced[tmp_path] == set()
+
+
+def test_a_saved_cluster_with_its_checksum(tmp_path, synced):
+    with (path := tmp_path / "saved").open("a+b") as out:
+        file.finish(out, file.Index("", 0, {}, {}, [], file.Part(0, 0), {}, {}, []))
+    assert synced[path] == path.read_bytes()
