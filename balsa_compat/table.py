@@ -162,7 +162,6 @@ NAMES = {
         "ClusterSpec.apiserver_names": "balsa_compat.cluster",
         "ClusterSpec.scheduler_names": "balsa_compat.cluster",
         "ClusterSpec.controller_manager_names": "balsa_compat.cluster",
-        "ClusterSpec.node_names": "balsa_compat.cluster",
         "ClusterSpec.hollow_names": "balsa_compat.cluster",
         "ClusterSpec.write": "balsa_compat.cluster",
         "ClusterSpec.is_joined": "balsa_compat.cluster",

@@ -31,6 +31,18 @@ PROGRAMS = {
         assert find_spec("cluster.ports").origin.endswith("state/ports.py")
         assert find_spec("control_plane.apiserver.cel.never") is None
     """,
+    "no old name replaces one of today": """
+        from functools import reduce
+        from importlib import import_module
+        from balsa_compat import hook, table
+        hook.leave_out()
+        def has(module, name):
+            try:
+                return reduce(getattr, name.split("."), import_module(module)) is not None
+            except (AttributeError, ImportError):
+                return False
+        assert [name for module, rows in table.NAMES.items() for name in rows if has(module, name)] == []
+    """,
     "an old pickle loads": r"""
         import pickle
         from cluster.cluster_spec import ClusterSpec
