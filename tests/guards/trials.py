@@ -112,7 +112,7 @@ class Trials:
             tests = tests[tests.index(failed) + 1 :]
         if mutant.number in self._at_import:
             with self._switched_on(mutant):
-                return _AT_IMPORT if _fails_in_a_new_process(session) else ""
+                return _AT_IMPORT if _fails_in_a_new_process(session, Path(mutant.file).stem) else ""
         return ""
 
     def _is_reliable(self, test: pytest.Item) -> bool:
@@ -203,9 +203,12 @@ def _forget_cached_results(files: set[str]) -> None:
                 value.cache_clear()
 
 
-def _fails_in_a_new_process(session: pytest.Session) -> bool:
-    """Try a mutant that acts while its module is imported."""
-    command = [sys.executable, "-m", "pytest", "--exitfirst", *session.config.invocation_params.args]
+def _fails_in_a_new_process(session: pytest.Session, stem: str) -> bool:
+    """Try a mutant that acts while its module is imported, first with the tests that are named after it."""
+    words = sorted(
+        session.config.invocation_params.args, key=lambda each: each.startswith("tests") and stem not in each
+    )
+    command = [sys.executable, "-m", "pytest", "--exitfirst", *words]
     return subprocess.run(command, capture_output=True, check=False).returncode != 0
 
 
