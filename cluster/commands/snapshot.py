@@ -22,6 +22,7 @@ from typing import cast
 
 import orjson
 
+from certs import durability
 from certs.files import write_atomic
 from cluster import health
 from cluster.commands.hints import as_typed
@@ -87,7 +88,10 @@ def run_snapshot(args: Namespace) -> int:
     path = home.snapshots / _checked(args.name)
     if replaces := path.exists() and unfinished_restore.snapshot(home) != f"{args.name}~":
         write_atomic(path.with_name(f"{path.name}~"), path.read_bytes())
+        durability.sync_directory(home.snapshots)  # or a power loss could keep only the second rename
     write_atomic(path, snapshot_file.encode(state))
+    for directory in (home.snapshots, home.root):  # snapshots/ may be new too
+        durability.sync_directory(directory)
     words = "balsa restore" if args.name == DEFAULT_NAME else f"balsa restore {args.name}"
     print(f"recorded the state of {counted(len(state.values), 'object')}; `{words}` brings it back")
     if replaces:

@@ -13,6 +13,7 @@ from http import HTTPStatus
 import msgspec
 import orjson
 
+from certs import durability
 from certs.files import PRIVATE_MODE, PUBLIC_MODE, write_atomic
 from certs.kubeconfig import KubeConfig
 from cluster import client
@@ -40,12 +41,14 @@ class Handover(msgspec.Struct, frozen=True):
 
     def write_keys(self, home: Home) -> None:
         """Write the CA certificates and keys that were received from the cluster into this machine's state
-        directory. Raises OSError."""
+        directory, so that they survive a power loss. Raises OSError."""
         for name in pki.SHARED_FILES:
             write_atomic(
                 home.pki / name, self.files[name], PUBLIC_MODE if name.endswith(".crt") else PRIVATE_MODE
             )
         (home.pki / "sa.pub").unlink(missing_ok=True)  # the public key is derived from the private one
+        for directory in (home.pki, home.root):  # pki/ may be new too
+            durability.sync_directory(directory)
 
 
 def offer(cluster: ClusterClient, token: str) -> str:

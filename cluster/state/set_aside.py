@@ -8,6 +8,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+from certs import durability
 from certs.files import write_atomic
 from cluster.home import Home
 from cluster.state import git, intents
@@ -33,15 +34,17 @@ def keep(home: Home, name: str) -> Path:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Copy a file or a folder so that the copy appears whole or not at all."""
-    if not source.is_dir():
+    """Copy a file or a folder so that the copy appears whole or not at all, and survives a power loss."""
+    if source.is_dir():
+        draft = target.with_suffix(".new")
+        draft.mkdir(mode=0o700, exist_ok=True)
+        for each in filter(Path.is_file, source.iterdir()):
+            write_atomic(draft / each.name, each.read_bytes())
+        durability.sync_directory(draft)
+        draft.rename(target)
+    else:
         write_atomic(target, source.read_bytes())
-        return
-    draft = target.with_suffix(".new")
-    draft.mkdir(mode=0o700, exist_ok=True)
-    for each in filter(Path.is_file, source.iterdir()):
-        write_atomic(draft / each.name, each.read_bytes())
-    draft.rename(target)
+    durability.sync_directory(target.parent)
 
 
 def _free(path: Path) -> Path:

@@ -3,10 +3,12 @@
 import asyncio
 import io
 import json
+import os
 import sys
 
 import pytest
 
+from certs import durability
 from cluster.snapshots.informers import Informers
 from cluster.state import unfinished_restore
 from store.client.errors import StoreError
@@ -70,6 +72,25 @@ def test_a_restore_and_a_snapshot_that_were_not_meant_can_be_undone(sim, store):
     unfinished_restore.mark(sim.home, "default~")
     sim.session("snapshot", "restore default~", "restore @before")
     assert store.values() == config_map("a") | config_map("b")
+
+
+def test_a_snapshot_has_its_name_on_the_disk_and_so_has_the_previous_one_before_it_is_replaced(
+    sim, store, monkeypatch
+):
+    folder, durable, parents = sim.home.snapshots, [], []
+
+    def sync(descriptor):
+        if os.path.samestat(os.fstat(descriptor), folder.stat()):
+            durable.append({each.name: each.read_bytes() for each in folder.iterdir()})
+        parents.append(os.path.samestat(os.fstat(descriptor), folder.parent.stat()))
+
+    monkeypatch.setattr(durability, "sync", sync)
+    sim.balsa("snapshot a")
+    assert any(parents)  # the folder is new too
+    store.put(config_map("b"))
+    sim.balsa("snapshot a")
+    old, new = (folder / "a~").read_bytes(), (folder / "a").read_bytes()
+    assert durable == [{"a": old}, {"a": old, "a~": old}, {"a": new, "a~": old}]
 
 
 def test_a_mixture_is_not_recorded_over_its_source(sim, store):

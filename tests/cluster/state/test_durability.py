@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 import pytest
 
 from cluster.home import Home
+from cluster.machines import keys
 from cluster.saved import file
-from cluster.state import intents, layout, set_aside
+from cluster.state import intents, layout, pki, set_aside
 from cluster.supervisor import store_members
 from tests.cluster.state.test_recognition import SPEC, having
 
@@ -42,6 +44,28 @@ def test_that_a_deletion_has_begun(tmp_path, synced):
 def test_what_is_set_aside(tmp_path, synced):
     folder = set_aside.keep(having(tmp_path / "c", f"{SPEC} pki/ca.crt store/store-1/data"), "m1")
     assert (synced[folder], synced[folder / "store"]) == ({"cluster.json", "pki", "store"}, {"store-1"})
+
+
+def test_the_files_of_a_copied_folder_before_it_gets_its_name(tmp_path, synced):
+    folder = set_aside.keep(having(tmp_path / "c", f"{SPEC} pki/ca.crt pki/ca.key"), "m1")
+    assert synced[folder / "pki.new"] == {"ca.crt", "ca.key"}
+
+
+@pytest.mark.parametrize(
+    ("entry", "name"), [(SPEC, "cluster.json"), ("pki/ca.key", "pki")], ids=["file", "folder"]
+)
+def test_a_copy_before_the_stores_data_is_moved(tmp_path, synced, monkeypatch, entry, name):
+    home, durable = having(tmp_path / "c", f"{entry} store/store-1/data"), set()
+    monkeypatch.setattr(shutil, "move", lambda *_: durable.update(synced.get(home.set_aside / "m1", ())))
+    set_aside.keep(home, "m1")
+    assert name in durable
+
+
+@pytest.mark.parametrize("entries", [SPEC, f"{SPEC} pki/sa.pub"], ids=["the first", "in place of others"])
+def test_the_keys_that_a_joining_machine_is_given(tmp_path, synced, entries):
+    home = having(tmp_path / "c", entries)
+    keys.Handover(keys.FORMAT, dict.fromkeys(pki.SHARED_FILES, b""), None, None).write_keys(home)
+    assert (synced[home.pki], synced[home.root]) == (set(pki.SHARED_FILES), {"cluster.json", "pki"})
 
 
 def test_that_a_members_data_is_no_longer_spare(tmp_path, synced):
