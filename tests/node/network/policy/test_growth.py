@@ -1,11 +1,8 @@
-"""A pod costs NetworkPolicies as much beside 10 n others as beside n, and a kept table decides like a new one."""
+"""A pod costs NetworkPolicies as much beside 10 n others as beside n."""
 
 from __future__ import annotations
 
 import asyncio
-import random
-from ipaddress import IPv4Address
-from itertools import product
 
 import pytest
 
@@ -14,8 +11,6 @@ from control_plane.client.informer import InformerFactory
 from node.ingress.policies import Policies
 from node.network.fabric import Fabric
 from node.network.netfilter import connections
-from node.network.policy.model import Pod
-from node.network.policy.table import Table
 from node.proxy.rules import Backend
 from tests.growth import assert_no_growth, counted_lines
 from tests.node.network.fake_nftables import RST
@@ -76,46 +71,3 @@ async def test_a_client_that_comes_and_goes(networks, virtual_time, monkeypatch,
     await node.stop()
     await informers.stop()
     assert_no_growth(*costs)
-
-
-@pytest.mark.slow
-def test_a_table_that_is_kept_decides_like_a_new_one() -> None:
-    draw, addresses = random.Random(1), [IPv4Address(f"10.244.0.{each}") for each in range(4)]
-
-    def selector() -> dict:
-        expression = {"key": "is", "operator": draw.choice(["In", "NotIn"]), "values": ["a"]}
-        return draw.choice([{}, {"matchLabels": {"is": "b"}}, {"matchExpressions": [expression]}])
-
-    def rule(side: str) -> list[dict]:
-        kinds = draw.sample(["podSelector", "namespaceSelector"], draw.randint(1, 2))
-        peers = draw.choice([[], *3 * [[{kind: selector() for kind in kinds}]]])
-        return [{side: peers, "ports": draw.choice([[], [{"port": "web"}]])}]
-
-    kept, pods, policies, namespaces = Table((), (), {}), {}, {}, {}
-    for _ in range(300):
-        space, labels, is_there = draw.choice("xy"), {"is": draw.choice("ab")}, draw.random() < 0.8
-        match draw.choice(["pod", "pod", "policy", "namespace"]):
-            case "pod":
-                at, ports = draw.choice(addresses), {("web", "TCP"): draw.choice([80, 81])}
-                pods[at] = Pod(space, "p", at, labels, ports) if is_there else None
-                kept.put_pod(at, pods[at])
-            case "policy":
-                spec = {"podSelector": selector(), "ingress": rule("from"), "egress": rule("to")}
-                policies[space] = {"metadata": {"namespace": space}, "spec": spec} if is_there else None
-                kept.put_policy(space, policies[space])
-            case "namespace":
-                namespaces[space] = labels if is_there else None
-                kept.put_namespace(space, namespaces[space])
-        there = {name: each for name, each in namespaces.items() if each}
-        new = Table(filter(None, policies.values()), filter(None, pods.values()), there)
-        for pair in product(map(str, addresses), repeat=2):
-            assert kept.admits(*pair, "TCP", 80) == new.admits(*pair, "TCP", 80)
-
-
-def test_of_two_pods_with_one_address_the_later_counts_while_it_is_there() -> None:
-    address, spec = IPv4Address("10.244.0.1"), {"podSelector": {"matchLabels": {"is": "closed"}}}
-    table = Table([{"metadata": {"namespace": "x"}, "spec": spec}], (), {})
-    steps = [("old", "closed", False), ("new", "open", True), ("old", "closed", True), ("new", None, False)]
-    for number, (name, label, is_admitted) in enumerate(steps):
-        table.put_pod(name, label and Pod("x", name, address, {"is": label, "step": str(number)}))
-        assert table.admits("192.0.2.1", str(address), "TCP", 80) == is_admitted

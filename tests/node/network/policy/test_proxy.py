@@ -11,6 +11,7 @@ from cluster.why.world import World
 from control_plane.api import ingress_classes
 from node.network.policy.model import Pod
 from node.network.policy.table import Table
+from tests import builders
 
 MACHINE, SERVER, CLIENT = "127.0.0.1", "10.244.0.2", "10.244.0.3"
 CONTROLLER = {
@@ -26,8 +27,8 @@ NGINX = named("ingress-nginx")
 
 
 def policy(*rules, namespace="shop", **spec):
-    metadata = {"namespace": namespace, "name": "web"}
-    return {"metadata": metadata, "spec": {"podSelector": {}, "ingress": list(rules), **spec}}
+    spec = {"podSelector": {}, "ingress": list(rules), **spec}
+    return builders.build("networking.k8s.io/v1", "NetworkPolicy", "web", namespace=namespace, **spec)
 
 
 def table(*policies, server=SERVER, namespaces=None):
@@ -46,6 +47,7 @@ def table(*policies, server=SERVER, namespaces=None):
         ({"from": [named("ingress-nginx", "name")]}, True),
         ({"from": [NGINX | {"podSelector": CONTROLLER}]}, True),
         ({"from": [NGINX], "ports": [{"port": "http"}]}, True),
+        ({"from": [NGINX], "ports": [{"port": 79}]}, False),
         ({"from": [NGINX], "ports": [{"port": 81}]}, False),
         ({"from": [NGINX], "ports": [{"port": 80, "protocol": "UDP"}]}, False),
         ({"from": [NGINX | {"podSelector": {"matchLabels": {"app": "other"}}}]}, False),
@@ -71,6 +73,22 @@ def test_a_client_keeps_its_egress_rules():
     assert found.admits_proxied(CLIENT, SERVER, 80)
     found.put_policy("closed", policy(namespace="other", policyTypes=["Egress"]))
     assert not found.admits_proxied(CLIENT, SERVER, 80)
+
+
+@pytest.mark.parametrize(("port", "expected"), [(80, True), (81, False)])
+def test_an_isolated_client_needs_an_egress_rule_for_the_port(port, expected):
+    sends = policy(namespace="other", policyTypes=["Egress"], egress=[{"ports": [{"port": port}]}])
+    assert table(policy({"from": [NGINX]}), sends).admits_proxied(CLIENT, SERVER, 80) is expected
+
+
+def test_a_client_that_may_come_directly_may_come_through_the_controller():
+    found = table(policy({"from": [{"ipBlock": {"cidr": f"{CLIENT}/32"}}]}))
+    assert found.admits_proxied(CLIENT, SERVER, 80)
+
+
+def test_a_client_keeps_its_egress_rules_towards_a_server_that_is_no_pod():
+    sends = policy(namespace="other", policyTypes=["Egress"])
+    assert not table(policy({"from": [NGINX]}), sends).admits_proxied(CLIENT, "192.0.2.1", 80)
 
 
 def test_the_rules_of_a_policy_for_egress_admit_nobody():
