@@ -338,8 +338,10 @@ def _hooks(
 def _debug(config: Config, flow: FlowControl | None) -> Mapping[str, Page]:
     """Return the debug pages by path."""
     version = str(VERSION["gitVersion"]).lstrip("v")
+    # The uptime is monotonic, as in Go: a suspend or a step of the wall clock must not change it.
+    started_s, began_s = time.time(), time.monotonic()
     pages: dict[str, Page] = {
-        "/statusz": zpages.statusz(version, time.time(), time.time),
+        "/statusz": zpages.statusz(version, started_s, lambda: started_s + (time.monotonic() - began_s)),
         "/flagz": zpages.flagz(config.flags),
     }
     if flow is not None:
