@@ -5,16 +5,17 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
-_listeners: dict[str, Callable[..., None]] = {}
+_listeners: dict[str, list[Callable[..., None]]] = {}
 
 
 def listen(event: str, listener: Callable[..., None]) -> None:
-    """Call `listener` with the arguments of each such event, until the process ends. An event has one listener."""
+    """Call `listener` with the arguments of each such event, until the process ends."""
     if not _listeners:
         sys.addaudithook(_dispatch)
-    _listeners[event] = listener
+    _listeners.setdefault(event, []).append(listener)
 
 
 def _dispatch(event: str, arguments: tuple) -> None:
     if event in _listeners:
-        _listeners[event](*arguments)
+        for listener in _listeners[event]:
+            listener(*arguments)

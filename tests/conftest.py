@@ -33,4 +33,20 @@ settings.register_profile(
 )
 settings.load_profile("untimed")
 
-pytest_plugins = ["tests.tiers", "tests.skips", "tests.tls_shutdown", "tests.secret_files", "tests.workers"]
+# .ci/run installs kubectl and Helm there. So the command that repeats a failed test finds them too.
+os.environ["PATH"] += f":/usr/sbin:{sys.prefix}/tools/bin"
+
+pytest_plugins = [
+    f"tests.{each}"
+    for each in [
+        "tiers",
+        "skips",
+        "tls_shutdown",
+        "secret_files",
+        "workers",
+        "isolation",
+        "leaks",
+        "timeouts",
+        "failures",
+    ]
+]

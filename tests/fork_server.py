@@ -1,7 +1,7 @@
 """Start a component by forking a process that has imported it already, as the supervisor does.
 
 The imports are most of the CPU time of a store member or an API server that lives for one test. There is one fork
-server for each module and each pytest process, and it ends with that process.
+server for each module, network namespace and pytest process, and it ends with that process.
 """
 
 from __future__ import annotations
@@ -35,10 +35,12 @@ class Process:
     """`main(arguments)` of a module, with as much of `subprocess.Popen` as the tests use."""
 
     def __init__(self, module: str, arguments: Sequence[str], log: Path) -> None:
-        sys.audit("subprocess.Popen", sys.executable, [__name__, module], None, None)  # for tests/tiers.py
+        sys.audit(
+            "subprocess.Popen", sys.executable, [__name__, module], None, None
+        )  # for the suite's plugins
         request = json.dumps([list(arguments), str(log), dict(os.environ)]).encode()
         self._reports, writer = os.pipe()
-        socket.send_fds(_server(module), [request], [writer])
+        socket.send_fds(_server(module, Path("/proc/thread-self/ns/net").readlink()), [request], [writer])
         os.close(writer)
         self.pid = self._read()
         self._status: int | None = None
@@ -89,10 +91,13 @@ class AsyncProcess(Process):
 
 
 @cache
-def _server(module: str) -> socket.socket:
+def _server(module: str, _network: Path) -> socket.socket:
+    from tests import leaks  # the servers need no pytest
+
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
         server = subprocess.Popen([sys.executable, "-m", __name__, module], stdin=theirs, cwd=ROOT)
+    leaks.keep_for_the_session(server.pid)
     atexit.register(server.wait)
     atexit.register(ours.close)  # the first of the two
     return ours

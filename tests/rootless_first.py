@@ -1,7 +1,8 @@
 """`python -m tests.rootless_first ARGUMENTS`: pytest for the end-to-end tier, as people run Balsa.
 
 Started by root, it runs the files of ROOTLESS as an ordinary user with subordinate IDs, and then the others as
-root. Each test runs once. Started by anybody else, it is plain pytest.
+root. Each test runs once. With `--as=root` or `--as=rootless` all run so. Started by anybody else, it is plain
+pytest.
 """
 
 from __future__ import annotations
@@ -11,10 +12,12 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from functools import cache
 from pathlib import Path
 
-from tests import ordinary_user
+from tests import failures, isolation, ordinary_user
 from tests.ordinary_user import ROOT
 
 # The files of tests/e2e that share one cluster stay with root: some need cgroups, and a second cluster takes time.
@@ -29,27 +32,61 @@ NEED_CGROUPS = ("tests/conformance/node/test_pod_resize.py",)
 PROGRAMS = ("kubectl", "helm", "curl", "etcd", "etcdctl")
 SOURCES = ("balsa_cluster", "balsa_compat", "certs", "cluster", "control_plane", "node", "store")
 PYTEST = (sys.executable, "-m", "pytest", "--tier=e2e")
+USERS = ROOTLESS_USER, ROOT_USER = "rootless", "root"
 NO_TESTS = 5  # pytest's status
 
 
 def main(arguments: Sequence[str]) -> int:
-    rootless, others = divide(arguments)
-    if os.geteuid() != 0 or rootless is None:
+    user = next((each.removeprefix("--as=") for each in arguments if each.startswith("--as=")), None)
+    arguments = [each for each in arguments if not each.startswith("--as=")]
+    if user not in (None, *USERS):
+        sys.exit(f"--as takes {' or '.join(USERS)}")
+    if os.geteuid() != 0 or user == ROOT_USER:
         return subprocess.call([*PYTEST, *arguments])
-    with tempfile.TemporaryDirectory(prefix="rootless-") as name:
-        (directory := Path(name)).chmod(0o755)
-        if why := ordinary_user.obstacle(directory, PROGRAMS):
-            print(f"Nothing runs rootless: {why}", flush=True)
-            return subprocess.call([*PYTEST, *arguments]) or int("--fail-on-skip" in arguments)
-        for each in SOURCES:  # that user cannot keep what it compiles
-            compileall.compile_dir(ROOT / each, quiet=2)
-        print(f"As the user {ordinary_user.USER}:", flush=True)
-        user = [*ordinary_user.becoming(directory), f"HYPOTHESIS_STORAGE_DIRECTORY={directory}/user"]
-        statuses = [subprocess.call([*user, *PYTEST, "-p", "no:cacheprovider", *rootless])]
+    if user == ROOTLESS_USER:
+        return _run_rootless(arguments)
+    rootless, others = divide(arguments)
+    files = batches(each for each in rootless or () if not each.startswith("-"))
+    options = [each for each in rootless or () if not any(each in batch for batch in files.values())]
+    statuses = [_run_rootless([*options, *batch]) for batch in files.values()]
     if others is not None:
         print("As root:", flush=True)
         statuses.append(subprocess.call([*PYTEST, *others]))
     return max((each for each in statuses if each != NO_TESTS), key=abs, default=NO_TESTS)
+
+
+def _run_rootless(arguments: Sequence[str]) -> int:
+    with tempfile.TemporaryDirectory(prefix="rootless-") as name:
+        (directory := Path(name)).chmod(0o755)
+        if why := _obstacle():
+            print(f"Nothing runs rootless: {why}", flush=True)
+            return subprocess.call([*PYTEST, *arguments]) or int("--fail-on-skip" in arguments)
+        isolation.enter_own_network()
+        print(f"As the user {ordinary_user.USER}:", flush=True)
+        variables = (
+            f"HYPOTHESIS_STORAGE_DIRECTORY={directory}/user",
+            f"{failures.REPEAT_WITH}=.venv/bin/python -m tests.rootless_first --as={ROOTLESS_USER}",
+        )
+        user = [*ordinary_user.becoming(directory), *variables]
+        return subprocess.call([*user, *PYTEST, "-p", "no:cacheprovider", *arguments])
+
+
+@cache
+def _obstacle() -> str:
+    """Prepare the checkout for that user, and say what keeps it from running a cluster, if anything."""
+    for each in SOURCES:  # that user cannot keep what it compiles
+        compileall.compile_dir(ROOT / each, quiet=2)
+    with tempfile.TemporaryDirectory(prefix="rootless-") as name:
+        (directory := Path(name)).chmod(0o755)
+        return ordinary_user.obstacle(directory, PROGRAMS)
+
+
+def batches(files: Iterable[str]) -> dict[str, list[str]]:
+    """Sort the files that run rootless by their entry in ROOTLESS. Each batch gets a network namespace."""
+    found = defaultdict(list)
+    for file in filter(_is_rootless, files):
+        found[next(each for each in ROOTLESS if _is_inside(file, [each]))].append(file)
+    return found
 
 
 def divide(arguments: Sequence[str]) -> tuple[list[str] | None, list[str] | None]:

@@ -13,7 +13,6 @@ A quick test that starts a server or a foreign program all the same fails.
 
 from __future__ import annotations
 
-import gc
 import os
 import re
 from collections.abc import Iterable, Iterator
@@ -50,7 +49,6 @@ _NOT_FOR_QUICK = re.compile(
     r"^\S*\b(kubectl[.\d]*|etcd|etcdctl|containerd|runc|chromium|node|nginx|docker-registry|nft|helm) "
     r"|-m store\.api |apiserver\.main import|tests\.fork_server |-m cluster\.cli up"
 )
-_COLLECT_AFTER = (10_000, 20, 50)  # as in Balsa's own processes
 
 _started: list[str] = []  # command lines, since the running test began
 
@@ -82,30 +80,6 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if collection_path.name.startswith("test_") or _by_folder(collection_path):
         return wanted not in tiers_in(collection_path) or None
     return (wanted in (UPGRADE, PEERS) and collection_path != HERE) or None
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_collection() -> Iterator[None]:
-    """Ten thousand tests are millions of objects that stay: the garbage collector need not go through them."""
-    gc.disable()
-    try:
-        return (yield)
-    finally:
-        gc.freeze()
-        gc.set_threshold(*_COLLECT_AFTER)
-        gc.enable()
-
-
-@pytest.fixture(autouse=True, scope="module")
-def _garbage_of_each_file(pytestconfig: pytest.Config) -> Iterator[None]:
-    """Collect the garbage after each file of quick tests, and freeze what survives.
-
-    A socket that was left open then fails the file that opened it, and no later collection takes a second.
-    """
-    yield
-    if pytestconfig.getoption("tier") == QUICK:
-        gc.collect()
-        gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -1,7 +1,8 @@
 """How tests wait: ask until the answer is the wanted one, and fail with the last answer at a deadline.
 
 `until` blocks, and `eventually` is the same for a test that runs in an event loop. The deadline only ends a test
-that has failed, so it is generous; it never states how quick something must be.
+that has failed, so it is generous; it never states how quick something must be. It stretches with the machine's
+load, as the product's timeouts do. Any other timeout of a test goes through `stretched`.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ import inspect
 import time
 from collections.abc import Callable
 from typing import Any
+
+from store.component.overload import stretched
 
 TIMEOUT_S = 30.0
 SHORTEST_PAUSE_S = 0.005
@@ -59,6 +62,8 @@ def _pause_s(began: float, timeout_s: float, what: str, answer: Any) -> float:
     """Grow with the time waited, so that a long wait leaves the CPU to what it waits for."""
     __tracebackhide__ = True
     waited_s = time.monotonic() - began
-    if waited_s > timeout_s:
-        raise AssertionError(f"not within {timeout_s:g} s: {what or 'the condition'}; last answer {answer!r}")
+    if waited_s > timeout_s and waited_s > stretched(timeout_s):
+        raise AssertionError(
+            f"not within {waited_s:.0f} s: {what or 'the condition'}; last answer {answer!r}"
+        )
     return min(max(waited_s / 20, SHORTEST_PAUSE_S), LONGEST_PAUSE_S)

@@ -55,6 +55,8 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
         return None
     reports = runtestprotocol(item, log=False, nextitem=nextitem)
     has_passed = all(each.passed for each in reports)
+    if has_passed:
+        reports[len(reports) // 2].duration = sum(each.duration for each in reports)
     for report in reports:
         if report.when == "call" or not has_passed:
             item.ihook.pytest_runtest_logreport(report=report)
@@ -63,7 +65,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 def _shows_each_step(config: pytest.Config) -> bool:
     option = config.option
-    return option.verbose > 0 or option.durations is not None or bool(option.xmlpath)
+    return option.verbose > 0 or option.durations is not None
 
 
 def _worker(config: pytest.Config) -> str | None:

@@ -39,7 +39,8 @@ class Shared(Spawner):
 
 @pytest.fixture(scope="module")
 def spawner() -> Iterator[Spawner]:
-    yield (made := Shared())
+    (made := Shared()).start()
+    yield made
     asyncio.run(Spawner.close(made))
 
 
