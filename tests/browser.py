@@ -17,6 +17,9 @@ from typing import Any
 
 import websocket
 
+from store.component.overload import Deadline
+from tests.waiting import stretched
+
 START_TIMEOUT_S = 60.0
 WAIT_TIMEOUT_S = 30.0
 POLL_S = 0.05
@@ -45,7 +48,7 @@ def found() -> str | None:
 
 class Page:
     def __init__(self, address: str) -> None:
-        self._socket = websocket.create_connection(address, timeout=WAIT_TIMEOUT_S)
+        self._socket = websocket.create_connection(address, timeout=stretched(WAIT_TIMEOUT_S))
         self._numbers = itertools.count(1)
         self.console: list[str] = []  # errors and warnings of the page
         for domain in ("Page", "Runtime", "Log"):
@@ -85,12 +88,12 @@ class Page:
 
     def until(self, script: str) -> Any:
         """The first true value of an expression."""
-        deadline = time.monotonic() + WAIT_TIMEOUT_S
+        deadline = Deadline(WAIT_TIMEOUT_S)
         while True:
             value = self.run(script)
             if value:
                 return value
-            assert time.monotonic() < deadline, f"never true: {script}\n{self.console}\n{self.text()[:3000]}"
+            assert not deadline.has_passed(), f"never true: {script}\n{self.console}\n{self.text()[:3000]}"
             time.sleep(POLL_S)
 
     def text(self) -> str:
@@ -147,12 +150,12 @@ def _address(profile: Path, process: subprocess.Popen[bytes]) -> str:
     """Return the address of the first page's DevTools."""
     import http.client
 
-    deadline = time.monotonic() + START_TIMEOUT_S
+    deadline = Deadline(START_TIMEOUT_S)
     port_file = profile / "DevToolsActivePort"
-    while time.monotonic() < deadline:
+    while not deadline.has_passed():
         assert process.poll() is None, "the browser has ended"
         if port_file.exists() and (port := port_file.read_text().partition("\n")[0]):
-            connection = http.client.HTTPConnection("127.0.0.1", int(port), timeout=WAIT_TIMEOUT_S)
+            connection = http.client.HTTPConnection("127.0.0.1", int(port), timeout=stretched(WAIT_TIMEOUT_S))
             connection.request("GET", "/json/list")
             pages = [each for each in json.loads(connection.getresponse().read()) if each["type"] == "page"]
             connection.close()

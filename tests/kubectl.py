@@ -13,6 +13,8 @@ from typing import Any
 
 import pytest
 
+from tests.waiting import stretched
+
 TIMEOUT_S = 60
 EVERY_VERSION = "BALSA_TEST_EVERY_KUBECTL"  # `make test-all` sets it
 # Go's garbage collector takes a fifth of the CPU time of a kubectl that runs for a moment.
@@ -52,6 +54,11 @@ def for_commands() -> list[Path]:
     return oldest_and_newest() if os.environ.get(EVERY_VERSION) else found()[-1:]
 
 
+def with_stretched_timeout(text: str) -> str:
+    """Stretch each `--timeout=30s` in an argument or a script by the machine's load."""
+    return re.sub(r"(?<=--timeout=)\d\d+(?=s\b)", lambda seconds: f"{stretched(int(seconds[0])):.0f}", text)
+
+
 @dataclass(frozen=True, slots=True)
 class Kubectl:
     """One binary against one cluster, in one namespace."""
@@ -65,14 +72,15 @@ class Kubectl:
         self, *words: str, input: str | None = None, timeout_s: float = TIMEOUT_S
     ) -> subprocess.CompletedProcess[str]:
         environment = {**os.environ, **LITTLE_GC, "KUBECONFIG": str(self.kubeconfig)}
-        command = [str(self.binary), f"--cache-dir={self.cache}", f"--namespace={self.namespace}", *words]
+        own = (f"--cache-dir={self.cache}", f"--namespace={self.namespace}")
+        command = [str(self.binary), *own, *map(with_stretched_timeout, words)]
         return subprocess.run(
             command,
             env=environment,
             input=input,
             capture_output=True,
             text=True,
-            timeout=timeout_s,
+            timeout=stretched(timeout_s),
             check=False,
         )
 

@@ -16,6 +16,8 @@ import pytest
 
 from balsa_cluster.balsa import COMMAND
 from tests import leftovers
+from tests.kubectl import with_stretched_timeout
+from tests.waiting import stretched
 
 NETWORK = "192.0.2"
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
@@ -91,7 +93,7 @@ class Host(Namespace):
         """Return all that a command prints."""
         process = self.start(*words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         try:
-            output, _ = process.communicate(stdin, timeout=240)
+            output, _ = process.communicate(stdin, timeout=stretched(240))
         finally:
             process.kill()
         assert process.returncode == 0 or not check, f"{self.name}: {shlex.join(words)}: {output}"
@@ -101,7 +103,7 @@ class Host(Namespace):
         return self.run(sys.executable, "-P", str(COMMAND), *words, check=check)
 
     def kubectl(self, *words: str, check: bool = True, stdin: str = "") -> str:
-        return self.run("kubectl", *words, check=check, stdin=stdin)
+        return self.run("kubectl", *map(with_stretched_timeout, words), check=check, stdin=stdin)
 
     def get(self, *words: str) -> dict:
         return json.loads(self.kubectl("get", *words, "-o", "json"))

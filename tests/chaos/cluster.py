@@ -16,6 +16,7 @@ from store.component import faults
 from store.component.exits import EXIT_REMOVED
 from tests.ports import free_port
 from tests.store.conftest import BalsaCluster, BalsaMember, TlsFiles, wait_ready
+from tests.waiting import stretched
 
 NAMES = ("m1", "m2", "m3")
 NEWCOMERS = 40
@@ -126,10 +127,10 @@ class ChaosCluster(BalsaCluster):
         if not member.running:
             await member.start()  # it was down, and learns of it now
         assert member.process is not None
-        status = await asyncio.wait_for(member.process.wait(), WHOLE_TIMEOUT_S)
+        status = await asyncio.wait_for(member.process.wait(), stretched(WHOLE_TIMEOUT_S))
         while status != EXIT_REMOVED:  # something else befell it before it knew
             await member.start()
-            status = await asyncio.wait_for(member.process.wait(), WHOLE_TIMEOUT_S)
+            status = await asyncio.wait_for(member.process.wait(), stretched(WHOLE_TIMEOUT_S))
         await self._start_without_data(member)
         await self._until_back(member, before)
 

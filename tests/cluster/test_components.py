@@ -18,7 +18,7 @@ from cluster.home import Home
 from cluster.state import pki, spec_file
 from tests.cluster import clock
 from tests.e2e.conftest import Cluster
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SMALL = (
     "--stores=1",
@@ -128,7 +128,7 @@ class WithClock(Cluster):
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=stretched(120),
             check=False,
         )
         assert done.returncode == 0, f"{words}: {done.stdout}{done.stderr}{self.logs()}"

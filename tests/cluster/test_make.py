@@ -14,7 +14,7 @@ import pytest
 
 from cluster import stop
 from cluster.home import Home
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
 # make may run these tests itself
@@ -55,7 +55,7 @@ class Checkout:
             env={key: value for key, value in os.environ.items() if key not in UNSET},
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=stretched(TIMEOUT_S),
             check=False,
         )
 
@@ -127,11 +127,11 @@ def test_down_without_an_installation_ends_what_runs(tmp_path: Path) -> None:
             env=environment,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=stretched(TIMEOUT_S),
             check=False,
         )
         assert done.stdout == f"stopped the cluster in {home.root}\n", done.stderr
-        assert supervisor.wait(timeout=TIMEOUT_S) == 0
+        assert supervisor.wait(timeout=stretched(TIMEOUT_S)) == 0
     finally:
         supervisor.kill()
         supervisor.wait()
@@ -173,7 +173,7 @@ def test_a_supervisor_that_does_not_listen_yet_is_ended_too(tmp_path: Path) -> N
     assert process.stdout is not None
     process.stdout.readline()
     assert stop.stop(home)
-    assert process.wait(timeout=TIMEOUT_S) == -signal.SIGTERM
+    assert process.wait(timeout=stretched(TIMEOUT_S)) == -signal.SIGTERM
     process.stdout.close()
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import json
 import ssl
-import time
 from collections.abc import Callable, Iterator, Mapping
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from pathlib import Path
@@ -21,7 +20,9 @@ from urllib.parse import quote, urlencode, urlsplit
 import websocket
 
 from certs.kubeconfig import KubeConfig
+from store.component.overload import Deadline
 from tests.conformance import wire
+from tests.waiting import stretched
 
 Object = dict[str, Any]
 
@@ -64,7 +65,10 @@ class Client:
     def open(self) -> HTTPConnection:
         assert self._address.hostname is not None
         return HTTPSConnection(
-            self._address.hostname, self._address.port, timeout=self._timeout_s, context=self._context
+            self._address.hostname,
+            self._address.port,
+            timeout=stretched(self._timeout_s),
+            context=self._context,
         )
 
     def websocket(self, path: str, *protocols: str) -> Iterator[bytes]:
@@ -73,7 +77,7 @@ class Client:
             f"wss://{self._address.netloc}{path}",
             subprotocols=list(protocols),
             sslopt={"context": self._context},
-            timeout=self._timeout_s,
+            timeout=stretched(self._timeout_s),
         )
         try:
             while True:
@@ -249,13 +253,13 @@ class Events:
         self, kind: str, wanted: Callable[[Object], Any] = lambda _: True, timeout_s: float = TIMEOUT_S
     ) -> Object:
         """The first event of this kind whose object is as wanted."""
-        deadline = time.monotonic() + timeout_s
+        deadline = Deadline(timeout_s)
         for found, obj in self._events:
             self.seen.append((found, obj.get("metadata", {}).get("name", "")))
             if found == kind and wanted(obj):
                 return obj
             assert found != "ERROR", obj
-            assert time.monotonic() < deadline, f"no such {kind} within {timeout_s} s; seen: {self.seen}"
+            assert not deadline.has_passed(), f"no such {kind} within {timeout_s} s; seen: {self.seen}"
         raise AssertionError(f"the watch ended; seen: {self.seen}")
 
 

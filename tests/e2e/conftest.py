@@ -18,7 +18,7 @@ from tests import kubectl as kubectls
 from tests import leftovers
 from tests.conformance.client import Client
 from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 UP_TIMEOUT_S = 120
 
@@ -37,7 +37,7 @@ class Cluster:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=timeout_s,
+            timeout=stretched(timeout_s),
             check=False,
         )
         if check:

@@ -12,6 +12,7 @@ import pytest
 
 from cluster.home import Home
 from tests import kubectl as kubectls
+from tests.waiting import stretched
 
 ROOT = Path(__file__).parents[2]
 TIMEOUT_S = 150
@@ -38,14 +39,14 @@ class Project:
             "PYTHONPATH": str(ROOT),
         }
         return subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", script],
+            ["bash", "-euo", "pipefail", "-c", kubectls.with_stretched_timeout(script)],
             cwd=self.directory / within,
             env=environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=stretched(TIMEOUT_S),
             check=False,
         )
 

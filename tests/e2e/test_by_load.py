@@ -18,7 +18,7 @@ from cluster.client import FAILURES, ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
 from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 # In a hurry, and content with the little that a busy machine leaves to the tests.
 UP = """
@@ -56,7 +56,9 @@ class Client:
                 self._get(connection, "/api/v1/namespaces?watch=true&timeoutSeconds=3")
 
     def _connect(self) -> http.client.HTTPSConnection:
-        return http.client.HTTPSConnection("127.0.0.1", self._port, context=self._context, timeout=30)
+        return http.client.HTTPSConnection(
+            "127.0.0.1", self._port, context=self._context, timeout=stretched(30)
+        )
 
     def _get(self, connection: http.client.HTTPSConnection, path: str) -> bool:
         """Whether the connection goes on."""
@@ -79,7 +81,7 @@ def test_nobody_notices_when_apiservers_come_and_go(tmp_path: Path) -> None:
             [sys.executable, "-c", UP, "--apiservers=1..2", *small],
             env={**os.environ, "BALSA_HOME": str(cluster.home)},
             check=True,
-            timeout=UP_TIMEOUT_S,
+            timeout=stretched(UP_TIMEOUT_S),
             capture_output=True,
         )
         client = Client(cluster.home)

@@ -19,7 +19,7 @@ from tests import kubectl as kubectls
 from tests import leftovers
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
 WORKLOADS = """
@@ -189,5 +189,5 @@ def test_another_port_while_it_runs(small: Cluster) -> None:
     small.balsa("up", "--reset", "port")
     assert small.process("apiserver-1")["port"] != port
     with pytest.raises(FAILURES):
-        http.client.HTTPSConnection("127.0.0.1", port, timeout=5).connect()
+        http.client.HTTPSConnection("127.0.0.1", port, timeout=stretched(5)).connect()
     assert "1 node Ready" in small.balsa("up")

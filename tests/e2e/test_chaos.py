@@ -28,7 +28,7 @@ from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.state import spec_file
 from tests import leftovers
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SERVER = """
 import http.server, socket, socketserver
@@ -197,7 +197,9 @@ def test_an_apiserver_that_is_cut_off_reads_nothing(site: Site) -> None:
 def test_an_apiserver_that_is_cut_off_lets_its_watchers_go(site: Site) -> None:
     """The watch ends instead of staying silent. This server is the only one, so it keeps its connections."""
     with (
-        socket.create_connection(("127.0.0.1", site.api.spec.ports["apiserver"]), timeout=90) as plain,
+        socket.create_connection(
+            ("127.0.0.1", site.api.spec.ports["apiserver"]), timeout=stretched(90)
+        ) as plain,
         site.api.api_context.wrap_socket(plain, server_hostname="localhost") as watch,
         watch.makefile("rb") as answer,
     ):

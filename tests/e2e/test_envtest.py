@@ -22,7 +22,7 @@ from cluster.supervisor import process_table
 from store.api import flags as store_flags
 from tests import without_linux
 from tests.ports import free_port
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 # As `Configure().Append` writes them: each value is a flag of its own.
 TUNED_APISERVER = """
@@ -98,7 +98,9 @@ def pair(tmp_path: Path, assets: Path, enter: Sequence[str] = ()) -> Iterator[Pa
         until(answers, "the API server", 90)
         yield Pair(client, store, started[1])
     finally:
-        statuses = [(each.terminate(), each.wait(60))[1] for each in started[::-1] if not each.returncode]
+        statuses = [
+            (each.terminate(), each.wait(stretched(60)))[1] for each in started[::-1] if not each.returncode
+        ]
     assert set(statuses) == {0}
 
 

@@ -27,6 +27,7 @@ def project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     assert not made.home.is_running()
 
 
+@pytest.mark.core
 def test_the_session(project: Project) -> None:
     output = project.type(SESSION)
     assert "Directory listing for /" in output

@@ -13,7 +13,7 @@ import pytest
 from tests.e2e.conftest import Kubectl
 from tests.node.images.build import Entry, Image, layer
 from tests.node.images.registry import Registry
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SHELL = "/bin/sh"
 
@@ -30,7 +30,7 @@ def registry() -> Iterator[Registry]:
     finally:
         asyncio.run_coroutine_threadsafe(made.stop(), loop).result(10)
         loop.call_soon_threadsafe(loop.stop)
-        thread.join(10)
+        thread.join(stretched(10))
         loop.close()
 
 

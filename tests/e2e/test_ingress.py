@@ -11,14 +11,14 @@ from pathlib import Path
 from tests import browser
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SERVER = "python3 -m http.server 8080 --bind ${POD_IP:-0.0.0.0}"
 
 
 def fetch(*words: str) -> str:
     done = subprocess.run(
-        ["curl", "-sS", "-m", "5", *words], capture_output=True, text=True, timeout=20, check=False
+        ["curl", "-sS", "-m", "5", *words], capture_output=True, text=True, timeout=stretched(20), check=False
     )
     return done.stdout + done.stderr
 

@@ -25,7 +25,7 @@ from tests.e2e.conftest import UP_TIMEOUT_S, Cluster
 from tests.etcd import Etcd
 from tests.interruption import EVERY_STEP, Step, sweep
 from tests.lan import SMALL, Lan
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 VOLUME = "nodes/node-1/local-volumes/data"
@@ -37,7 +37,11 @@ class Victim(Cluster):
     def dies(self, step: Step, *words: str) -> None:
         environment = {**os.environ, "BALSA_HOME": str(self.home)}
         done = subprocess.run(
-            step.command(*words), env=environment, capture_output=True, timeout=UP_TIMEOUT_S, check=False
+            step.command(*words),
+            env=environment,
+            capture_output=True,
+            timeout=stretched(UP_TIMEOUT_S),
+            check=False,
         )
         assert step.reached or done.returncode == 0, done.stderr
 

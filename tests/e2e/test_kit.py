@@ -15,7 +15,7 @@ from cluster.commands import run
 from cluster.past import server
 from control_plane.journal import Journal
 from tests import leftovers
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 ROOT = Path(__file__).parents[2]
 SMALL = ("--stores=1", "--apiservers=1", "--schedulers=1", "--controller-managers=1", "--nodes=1")
@@ -100,7 +100,7 @@ def run_pytest(directory: Path, *words: str) -> subprocess.CompletedProcess[str]
         env={**os.environ, "PYTHONPATH": str(ROOT), "KUBECONFIG": os.devnull, "BALSA_NAME": "own"},
         capture_output=True,
         text=True,
-        timeout=150,
+        timeout=stretched(150),
         check=False,
     )
 

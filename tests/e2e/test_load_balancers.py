@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SERVER = "python3 -m http.server 8080 --bind ${POD_IP:-0.0.0.0}"
 PORT = 8085  # a low one is refused to ordinary users
@@ -16,7 +16,7 @@ PORT = 8085  # a low one is refused to ordinary users
 
 def fetch(url: str) -> str:
     done = subprocess.run(
-        ["curl", "-sS", "-m", "5", url], capture_output=True, text=True, timeout=20, check=False
+        ["curl", "-sS", "-m", "5", url], capture_output=True, text=True, timeout=stretched(20), check=False
     )
     return done.stdout
 

@@ -6,11 +6,11 @@ import urllib.request
 
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 
 def fetch(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=5) as answer:
+    with urllib.request.urlopen(url, timeout=stretched(5)) as answer:
         text: str = answer.read().decode()
         return text
 

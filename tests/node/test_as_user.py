@@ -15,6 +15,7 @@ import pytest
 
 from node import subordinate_ids
 from node.runtime.process.shim.probe import INITIAL_USER_NAMESPACE
+from tests.waiting import stretched
 
 pytestmark = pytest.mark.integration
 
@@ -48,7 +49,12 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
     if os.geteuid() == 0:
         prefix = [*prefix, "runuser", "-u", USER, "--"]
     return subprocess.run(
-        [*prefix, *command], capture_output=True, text=True, cwd=ROOT, timeout=TIMEOUT_S, check=False
+        [*prefix, *command],
+        capture_output=True,
+        text=True,
+        cwd=ROOT,
+        timeout=stretched(TIMEOUT_S),
+        check=False,
     )
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from cluster.supervisor import process_table
 from tests import ordinary_user
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 MOST_PROCESSES = 400
 DISK = "size=200m,nr_inodes=4000,mode=1777"
@@ -61,9 +61,7 @@ class Host:
         self.most_processes = 0
         self.disk.mkdir()
         shutil.copytree(code, self.code, copy_function=os.link)
-        self.pids, self.memory, self._cpu = (
-            Cgroup(each, directory.name) for each in ("pids", "memory", "cpuacct")
-        )
+        self.pids, self.memory = (Cgroup(each, directory.name) for each in ("pids", "memory"))
         self.pids["pids.max"] = MOST_PROCESSES
         ranges = ordinary_user.with_ranges(directory)
         self.as_user = ordinary_user.becoming(directory)[len(ranges) :] if is_rootless else []
@@ -81,7 +79,7 @@ class Host:
     def close(self) -> None:
         self._holder.kill()
         self._holder.communicate()
-        for each in (self.pids, self.memory, self._cpu):
+        for each in (self.pids, self.memory):
             until(each.remove, f"the removal of {each.path}")
 
     def path(self, inside: Path) -> Path:
@@ -95,7 +93,7 @@ class Host:
     def command(self, *words: str) -> list[str]:
         """Return the command line of a `balsa`. Only `up`, and so the cluster, has the limit on memory."""
         is_up = words[0] == "up"
-        groups = (self.pids, self.memory, self._cpu) if is_up else (self.pids,)
+        groups = (self.pids, self.memory) if is_up else (self.pids,)
         join = "".join(f"echo 0 > {shlex.quote(str(each.path))}/cgroup.procs; " for each in groups)
         variables = (f"{name}={value}" for name, value in self._variables.items())
         environment = ["env", "--unset=PYTHONUNBUFFERED", f"--chdir={self.code}", *variables]
@@ -124,10 +122,14 @@ class Host:
         """List the processes of the cluster and its pods, by their PIDs on the real machine."""
         return process_table.descendants(self._init)
 
-    def cpu_s(self) -> float:
-        if self._cpu.is_unified:
-            return int(self._cpu["cpu.stat"].split()[1]) / 1e6
-        return int(self._cpu["cpuacct.usage"]) / 1e9
+    def runnable(self) -> list[str]:
+        """List the command lines of the processes that have a thread which runs, or waits for a CPU."""
+        found = []
+        for process in (Path(f"/proc/{pid}") for pid in self.processes()):
+            with contextlib.suppress(OSError):
+                if any(") R " in each.read_text() for each in process.glob("task/*/stat")):
+                    found.append((process / "cmdline").read_text().replace("\0", " ").strip()[:80])
+        return found
 
     @contextlib.contextmanager
     def counting(self) -> Iterator[None]:
@@ -156,7 +158,7 @@ def finish(command: subprocess.Popen) -> tuple[int, str]:
     """Wait for a command, and return its exit status and its output, which must not have a traceback."""
     with command:
         try:
-            output = command.communicate(timeout=COMMAND_TIMEOUT_S)[0]
+            output = command.communicate(timeout=stretched(COMMAND_TIMEOUT_S))[0]
         finally:
             command.kill()
     assert "Traceback" not in output, output

@@ -1,11 +1,12 @@
 """A real cluster runs out of a resource at its start, under load, or during an upgrade; as root and rootless.
 
-In every cell the processes and their CPU time stay bounded, no acknowledged write is lost, `balsa` names the cause,
+In every cell the processes stay bounded and none spins, no acknowledged write is lost, `balsa` names the cause,
 `balsa down` works, and the cluster recovers by itself.
 """
 
 from __future__ import annotations
 
+import collections
 import compileall
 import contextlib
 import json
@@ -30,9 +31,10 @@ pytestmark = [
     pytest.mark.timeout(900),
 ]
 EVERY_CELL = "BALSA_TEST_EVERY_SHORTAGE"
-IN_CI = {"disk-load-rootless"}
+IN_THE_FULL_RUN = {"disk-load-rootless"}
 MOST_PROCESSES = 50  # an idle cluster has about 20, and each pod two more
-CPU_WINDOW_S, MOST_CPU_S = 10.0, 5.0  # a process that spins takes all of the window
+SHORTAGE_S = 10.0
+LOOKS_AT_REST = 5
 SUPERVISOR_REPLACED = "supervisor started"
 
 
@@ -43,7 +45,7 @@ def cells(*kinds: str) -> pytest.MarkDecorator:
         for moment in ("start", "load", "upgrade")
         for user in ("root", "rootless")
     ]
-    chosen = [each for each in table if os.environ.get(EVERY_CELL) or each.id in IN_CI]
+    chosen = [each for each in table if os.environ.get(EVERY_CELL) or each.id in IN_THE_FULL_RUN]
     return pytest.mark.parametrize(("kind", "moment", "user"), chosen)
 
 
@@ -130,12 +132,21 @@ def _during_an_upgrade(host, load, resource):
 def _endure(host, load, resource):
     with load.writing():
         _await_cause(host, resource)
-        time.sleep(CPU_WINDOW_S)  # the shortage lasts; nothing is waited for
-    before_s = host.cpu_s()
-    time.sleep(CPU_WINDOW_S)
-    print(f"{(used_s := host.cpu_s() - before_s):.1f} s of CPU time in {CPU_WINDOW_S:.0f} s")
-    assert used_s < MOST_CPU_S
+        time.sleep(SHORTAGE_S)  # the shortage lasts; nothing is waited for
+    _await_rest(host)
     print(_await_cause(host, resource))
+
+
+def _await_rest(host):
+    """Wait until all processes sleep at once, several times in a row. One that spins is runnable whenever one
+    looks, however little CPU time it gets."""
+    looks = collections.deque([None], LOOKS_AT_REST)
+
+    def runnable():
+        looks.append(host.runnable())
+        return list(looks)
+
+    until(runnable, "no process spins", 60, wanted=lambda last: last == [[]] * LOOKS_AT_REST)
 
 
 def _await_cause(host, resource):

@@ -11,7 +11,7 @@ import pytest
 
 from balsa_cluster import Cluster
 from tests import leftovers
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 TIMEOUT_S = 90
 SERVER = """
@@ -83,7 +83,7 @@ def wait_for_answers(cluster, port, pods):
 
     def ask():
         try:
-            with direct.open(f"http://127.0.0.1:{port}/", timeout=10) as answer:
+            with direct.open(f"http://127.0.0.1:{port}/", timeout=stretched(10)) as answer:
                 heard.add(answer.read().decode())
         except OSError as error:
             return error

@@ -34,12 +34,13 @@ def test_a_single_skip_names_only_the_nodes_that_were_made_silent(site):
     site.balsa("chaos inject slow-network node-1")
     site.balsa("chaos inject node-loss node-2")
     jump_at(site, 20.05, 360)
+    began_s = time.time()
     assert site.balsa("chaos inject time-skip 6m wait=5s").splitlines()[:2] == [
         "6 min were skipped in 20.1 s",
         "CronJobs now run 6 min ahead of the clock; this returns them to it:",
     ]
     assert stored(site).request == Request(360, 5.0, {"node-2": RENEWED})
-    assert time.time() < stored(site).expires_s <= time.time() + 15
+    assert began_s < stored(site).expires_s <= time.time() + 15
 
 
 def test_a_skip_that_nobody_carries_out_is_withdrawn(site):

@@ -21,6 +21,7 @@ from cluster.home import Home
 from cluster.lifecycle.progress import Progress, error_line
 from node import linux
 from tests import leftovers
+from tests.waiting import stretched
 
 SMALL = ("--stores", "1", "--apiservers", "1", "--schedulers", "0", "--nodes", "0", "--network", "loopback")
 TIMEOUT_S = 90.0
@@ -52,7 +53,7 @@ class Balsa:
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         process = self.start(*words)
-        out, error = process.communicate(timeout=TIMEOUT_S)
+        out, error = process.communicate(timeout=stretched(TIMEOUT_S))
         return subprocess.CompletedProcess(words, process.returncode, out, error)
 
     def refused(self, *words: str) -> str:
@@ -81,7 +82,7 @@ def test_interrupted(balsa: Balsa) -> None:
     process = balsa.start("up", *SMALL)
     until_supervised(balsa, process)
     process.send_signal(signal.SIGINT)
-    _, error = process.communicate(timeout=TIMEOUT_S)
+    _, error = process.communicate(timeout=stretched(TIMEOUT_S))
     assert balsa.processes() == []
     assert error == "balsa: interrupted; the cluster was stopped again\n"
     assert process.returncode == 130
@@ -101,7 +102,7 @@ def test_stopped_by_another_command(balsa: Balsa) -> None:
         assert balsa.run("down").stdout == f"stopped the cluster in {balsa.home}\n"
     finally:
         process.send_signal(signal.SIGCONT)
-    _, error = process.communicate(timeout=TIMEOUT_S)
+    _, error = process.communicate(timeout=stretched(TIMEOUT_S))
     assert balsa.processes() == []
     assert len(error.splitlines()) == 1
     assert not (balsa.home / "cluster.json").exists()
@@ -116,12 +117,12 @@ def test_the_terminal_is_closed(balsa: Balsa) -> None:
     until_supervised(balsa, process)
     os.close(master)
     process.send_signal(signal.SIGHUP)
-    process.wait(timeout=TIMEOUT_S)
+    process.wait(timeout=stretched(TIMEOUT_S))
     assert balsa.processes() == []
 
 
 def until_supervised(balsa: Balsa, process: subprocess.Popen[str]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline = time.monotonic() + stretched(TIMEOUT_S)
     while not (balsa.home / "control.sock").exists():
         assert time.monotonic() < deadline
         assert process.poll() is None

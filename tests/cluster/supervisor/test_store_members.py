@@ -154,7 +154,7 @@ def test_one_that_may_come_back_is(tmp_path: Path) -> None:
 def test_while_most_data_is_gone_nothing_is_started(tmp_path: Path) -> None:
     child = ended(tmp_path, 1, objection="the data is gone")
     assert (child.state, child.restarts) == (State.RESTARTING, 0)
-    assert child.due > time.monotonic() + 1
+    assert child.due > child.started_at + 1
 
 
 SMALL = ("--apiservers=1", "--schedulers=0", "--controller-managers=0", "--nodes=0", "--network=loopback")

@@ -12,7 +12,7 @@ from cluster.home import Home
 from cluster.supervisor import process_table
 from cluster.supervisor.loop import Supervisor
 from cluster.supervisor.watchdog import POLL_INTERVAL_S, Silence
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 LOOKS = 10  # more than a stopped process gets
 
@@ -56,7 +56,7 @@ def test_it_is_killed(stopped):
     supervisor, _, process = stopped
     for _ in range(LOOKS):
         supervisor._check(0.0)
-    assert process.wait(timeout=30) == -signal.SIGKILL
+    assert process.wait(timeout=stretched(30)) == -signal.SIGKILL
 
 
 def test_a_heartbeat_saves_it(stopped):

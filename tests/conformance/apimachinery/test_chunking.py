@@ -14,6 +14,7 @@ import pytest
 from certs import tls
 from tests.conformance.client import ApiError, Client, Resource
 from tests.e2e.conftest import Cluster
+from tests.waiting import stretched
 
 Object = dict[str, Any]
 TOTAL = 400
@@ -100,7 +101,7 @@ def compact(cluster: Cluster, revision: int) -> None:
     address = exports["ETCDCTL_ENDPOINTS"].split(",")[0]
     pki = cluster.home / "pki"
     context = tls.client_context(pki / "store-ca.crt", pki / "store-client.crt", pki / "store-client.key")
-    connection = HTTPSConnection(address.removeprefix("https://"), timeout=10, context=context)
+    connection = HTTPSConnection(address.removeprefix("https://"), timeout=stretched(10), context=context)
     connection.request("POST", "/v3/kv/compaction", f'{{"revision": "{revision}"}}')
     assert connection.getresponse().status == 200
     connection.close()

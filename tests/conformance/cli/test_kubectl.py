@@ -18,7 +18,7 @@ from tests.conformance.client import Client
 from tests.conformance.workload import SERVE, pod_spec, template
 from tests.e2e.conftest import Cluster
 from tests.kubectl import Kubectl, for_commands, found
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 Object = dict[str, Any]
 LABELS = {"app": "agnhost", "role": "primary"}
@@ -317,7 +317,7 @@ def test_proxy_on_a_unix_socket(kubectl: Kubectl, cluster: Cluster, tmp_path: Pa
     """[sig-cli] Kubectl client Proxy server should support --unix-socket=/path"""
     path = tmp_path / "test.sock"
     with proxied(kubectl, cluster, f"--unix-socket={path}"), socket.socket(socket.AF_UNIX) as client:
-        client.settimeout(20)
+        client.settimeout(stretched(20))
         client.connect(str(path))
         client.sendall(b"GET /api/ HTTP/1.0\r\nHost: localhost\r\n\r\n")
         answer = b""

@@ -33,7 +33,7 @@ from tests import fork_server
 from tests.control_plane.apiserver.preparation import Answer, make_certificates, server_flags, store_flags
 from tests.kubectl import LITTLE_GC, newest
 from tests.ports import free_port
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 15.0
@@ -155,7 +155,7 @@ class Harness:
         pki = self.directory / "pki"
         context = tls.client_context(pki / "store-ca.crt", pki / "store-client.crt", pki / "store-client.key")
         host = self.endpoints.removeprefix("https://")
-        with closing(HTTPSConnection(host, timeout=10, context=context)) as connection:
+        with closing(HTTPSConnection(host, timeout=stretched(10), context=context)) as connection:
             connection.request("POST", f"/v3/kv/{call}", json.dumps(request))
             answer = read(connection.getresponse())
         assert answer.status == 200
@@ -169,7 +169,9 @@ class Harness:
         return _client_context(files, tuple(each.read_bytes() for each in files))
 
     def connection(self, user: str = "admin", timeout_s: float = 30.0) -> HTTPSConnection:
-        return HTTPSConnection("127.0.0.1", self.port, timeout=timeout_s, context=self.context(user))
+        return HTTPSConnection(
+            "127.0.0.1", self.port, timeout=stretched(timeout_s), context=self.context(user)
+        )
 
     def request(
         self,
@@ -217,7 +219,7 @@ class Harness:
             input=stdin,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=stretched(60),
             env={
                 **os.environ,
                 **LITTLE_GC,
@@ -290,7 +292,7 @@ def stop(process: subprocess.Popen[bytes]) -> int:
     if process.poll() is None:
         process.send_signal(signal.SIGTERM)
         try:
-            process.wait(STOP_TIMEOUT_S)
+            process.wait(stretched(STOP_TIMEOUT_S))
         except subprocess.TimeoutExpired:
             process.kill()
     return process.wait()

@@ -17,7 +17,7 @@ import pytest
 
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
 from tests.kubectl import oldest_and_newest
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 pytestmark = pytest.mark.integration
 
@@ -72,7 +72,7 @@ def test_readiness_goes_first_and_watches_go_on_for_the_delay(tmp_path: Path) ->
         assert names[-2]["object"]["metadata"]["name"] == "late"
         last = int(names[-1]["object"]["metadata"]["resourceVersion"])
         assert last >= int(names[-2]["object"]["metadata"]["resourceVersion"])
-        assert api.api_process.wait(STOP_TIMEOUT_S) == 0
+        assert api.api_process.wait(stretched(STOP_TIMEOUT_S)) == 0
 
 
 def test_a_request_under_way_is_finished(tmp_path: Path) -> None:
@@ -92,7 +92,7 @@ def test_a_request_under_way_is_finished(tmp_path: Path) -> None:
             api.resume_store()
         writer.join(DEADLINE_S)
         assert answers == [201]
-        assert api.api_process.wait(STOP_TIMEOUT_S) == 0
+        assert api.api_process.wait(stretched(STOP_TIMEOUT_S)) == 0
 
 
 def under_way(api: Harness) -> bool:
@@ -140,7 +140,7 @@ def test_the_python_client_watches_across_a_restart(shared: Shared) -> None:
     assert first is not None
     follower = threading.Thread(target=follow, daemon=True)
     follower.start()
-    assert started.wait(DEADLINE_S)
+    assert started.wait(stretched(DEADLINE_S))
     create(shared, "one")
     until(lambda: "ADDED one" in seen)
     shared.start_api()  # the second replica
@@ -173,7 +173,7 @@ def test_kubectl_hears_of_no_error(shared: Shared, binary: Path) -> None:
         until(lambda: "seen" in watching.stdout.readline())
         shared.start_api()
         assert stop(first) == 0
-        _, output = watching.communicate(timeout=DEADLINE_S)
+        _, output = watching.communicate(timeout=stretched(DEADLINE_S))
     finally:
         watching.kill()
         watching.wait()

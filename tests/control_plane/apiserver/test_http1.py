@@ -18,6 +18,7 @@ from control_plane.apiserver.http1.connection import HttpConnection, Serving
 from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES, RequestReader
 from control_plane.apiserver.messages import BodyTooLarge, Response
 from control_plane.apiserver.server import HTTPServer
+from tests.waiting import stretched
 
 LAST = b"GET /last HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 LARGE = b"x" * 700_000
@@ -182,7 +183,7 @@ def test_a_lost_connection_is_freed_without_the_collector(tmp_path, ends):
             await reader.readline()
             weakref.finalize(*serving.connections, freed.set)
             writer.transport.abort()
-            await asyncio.wait_for(freed.wait(), 10)
+            await asyncio.wait_for(freed.wait(), stretched(10))
 
     gc.disable()
     try:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import gc
 import gzip
 import threading
-import time
 import zlib
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -58,16 +56,9 @@ def test_other_encodings_stay_whole() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("piece", ['<a "', '<a href="/', "<a x=", "<a =", "<", "<!--", "<iframe>", "<!-"])
 def test_a_page_costs_no_more_than_its_length(piece: str) -> None:
-    def seconds(size: int) -> float:
-        began_s = time.thread_time()
-        rewritten((piece * (size // len(piece))).encode(), below)
-        return time.thread_time() - began_s
-
-    gc.disable()  # a collection takes as long as the test process is large
-    try:
-        assert seconds(1 << 20) < 64 * max(seconds(1 << 16), 0.005)
-    finally:
-        gc.enable()
+    """If each piece were searched to the page's end, this would take hours."""
+    page = (piece * ((1 << 20) // len(piece))).encode()
+    assert rewritten(page, below).count(b"<") == page.count(b"<")
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import signal
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -13,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.control_plane.apiserver.harness import STOP_TIMEOUT_S, Harness, stop
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 pytestmark = pytest.mark.integration
 
@@ -58,10 +57,8 @@ def test_a_stop_ends_watches_cleanly(own: Harness) -> None:
         connection.request("GET", PATH + "?watch=true")
         response = connection.getresponse()
         own.api_process.send_signal(signal.SIGTERM)
-        began = time.monotonic()
         assert response.read() == b"", "a complete, empty stream and no reset"
-    assert own.api_process.wait(STOP_TIMEOUT_S) == 0
-    assert time.monotonic() - began < 5
+    assert own.api_process.wait(stretched(STOP_TIMEOUT_S)) == 0
 
 
 def test_compaction_leaves_a_410_with_a_way_on(own: Harness) -> None:

@@ -15,6 +15,7 @@ from control_plane.apiserver.proxy import Backend, Target, rewritten
 from control_plane.apiserver.subresources.proxy import split_name
 from control_plane.apiserver.tunnels import Tunnels, passed_on
 from tests.control_plane.client.streams.pipes import MemoryDuplex, joined
+from tests.waiting import stretched
 
 DEADLINE_S = 5
 SWITCHING = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: SPDY/3.1\r\n\r\n"
@@ -49,7 +50,7 @@ class Opened:
         if self._answer:
             await self.backend.write(self._answer)
         opened = self._tunnels.open(self._request, self.ours, "node:1", "/exec?a=b", self.stopping)
-        return await asyncio.wait_for(opened, DEADLINE_S)
+        return await asyncio.wait_for(opened, stretched(DEADLINE_S))
 
 
 async def serve(response: Response, client: MemoryDuplex) -> None:
@@ -72,7 +73,7 @@ async def test_two_connections_are_joined() -> None:
     await tunnel.backend.write(b"\x01out")
     assert await client.read() == b"\x01out"
     tunnel.backend.close()
-    await asyncio.wait_for(task, DEADLINE_S)
+    await asyncio.wait_for(task, stretched(DEADLINE_S))
     assert tunnel.ours.closed
 
 
@@ -141,7 +142,7 @@ async def test_a_stop_ends_tunnels_after_a_while(monkeypatch: pytest.MonkeyPatch
     _, near = joined()
     task = asyncio.create_task(serve(response, near))
     tunnel.stopping.set()
-    await asyncio.wait_for(task, DEADLINE_S)
+    await asyncio.wait_for(task, stretched(DEADLINE_S))
 
 
 def test_credentials_and_identities_stay_here() -> None:

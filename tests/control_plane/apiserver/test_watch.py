@@ -17,6 +17,7 @@ from cluster.bench.etcd import read_bytes
 from control_plane.api import protobuf
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import stretched
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 PARTIAL = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io,application/json"
@@ -265,7 +266,7 @@ def test_many_watchers_see_every_change_once_and_in_order(api: Harness, path: st
             connection.request("POST", path, body)
             assert connection.getresponse().read()
     for thread in threads:
-        thread.join(20)
+        thread.join(stretched(20))
     expected = [("ADDED", f"c{index}") for index in range(changes)]
     assert all(mine == expected for mine in seen)
 

@@ -19,7 +19,7 @@ from control_plane.client.client import Client
 from control_plane.client.errors import ConnectionFailed, NotSent
 from control_plane.client.gvr import CONFIGMAPS
 from control_plane.client.transport import HttpTransport, TokenSource
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -339,7 +339,7 @@ async def test_connections_that_a_burst_leaves_behind_are_closed(server, monkeyp
         return {each.transport for each in server.seen} - {None}
 
     server.handler = answer
-    async with Client(server.config(), "test") as client, asyncio.timeout(20):
+    async with Client(server.config(), "test") as client, asyncio.timeout(stretched(20)):
         await asyncio.gather(*(client.get(CONFIGMAPS, "default", "a") for _ in range(8)))
         await eventually(lambda: len(still_open()) <= pool.KEPT_IDLE)
         kept = still_open()

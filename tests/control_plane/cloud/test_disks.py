@@ -32,6 +32,7 @@ from control_plane.cloud.volumes.attacher import VolumeAttachmentController
 from control_plane.cloud.volumes.driver import DriverClient
 from control_plane.cloud.volumes.provisioner import VolumeController
 from control_plane.controllers.volumes import claims
+from tests.waiting import stretched
 
 GIB = 1 << 30
 
@@ -47,7 +48,7 @@ class Machine:
 
     async def until(self, what: Callable[[], Any]) -> Any:
         """gRPC and the driver's threads take real time, so the wait is bounded in real time."""
-        end_s = time.monotonic() + 60
+        end_s = time.monotonic() + stretched(60)
         while time.monotonic() < end_s:
             await self.sky.passed(0.5)
             if found := what():

@@ -16,7 +16,7 @@ from control_plane.controllers.context import Options
 from control_plane.controllers.ingress_class import GATEWAYS, IngressClassController
 from control_plane.controllers.manager import Manager
 from tests.control_plane.fakeapi import FakeApi
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 TIMEOUT_S = 10.0
 
@@ -35,7 +35,7 @@ class World:
         writer.close()
 
     async def next(self) -> Any:
-        return await asyncio.wait_for(self.asked.get(), TIMEOUT_S)
+        return await asyncio.wait_for(self.asked.get(), stretched(TIMEOUT_S))
 
     def ingress(self, name: str, of_class: str) -> None:
         metadata = {"namespace": "default", "name": name}

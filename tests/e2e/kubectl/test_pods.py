@@ -13,7 +13,7 @@ import pytest
 
 from tests.e2e.kubectl.transcript import check
 from tests.kubectl import COPY, Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SERVER = (
     "import http.server, threading, time\n"
@@ -148,7 +148,7 @@ def test_proxy(kubectl: Kubectl, pod: str) -> None:
 
 
 def fetch(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=10) as answer:
+    with urllib.request.urlopen(url, timeout=stretched(10)) as answer:
         text: str = answer.read().decode()
         return text
 

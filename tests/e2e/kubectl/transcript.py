@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
+from store.component.overload import Deadline
 from tests.kubectl import Kubectl
 
 DEADLINE_S = 30.0
@@ -72,11 +73,11 @@ def check(kubectl: Kubectl, transcript: str, documents: Mapping[str, str] | None
 
 
 def _type(kubectl: Kubectl, step: Step, document: str | None) -> list[str]:
-    deadline = time.monotonic() + (DEADLINE_S if step.is_eventual else 0)
+    deadline = Deadline(DEADLINE_S)
     while True:
         done = kubectl.run(*step.words, input=document)
         shown = _lines(done.stdout + done.stderr)
-        if matches(step.expected, shown) or time.monotonic() >= deadline:
+        if matches(step.expected, shown) or not step.is_eventual or deadline.has_passed():
             return shown
         time.sleep(POLL_S)
 

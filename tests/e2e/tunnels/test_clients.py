@@ -10,6 +10,7 @@ import pytest
 
 from tests.e2e.tunnels.box import DEADLINE_S
 from tests.kubectl import Kubectl
+from tests.waiting import stretched
 
 
 def test_a_reader_of_pods_may_not_exec(box: Kubectl) -> None:
@@ -60,7 +61,7 @@ def test_the_python_client(box: Kubectl, script: str, expected: str) -> None:
         env={**os.environ, "KUBECONFIG": str(box.kubeconfig)},
         capture_output=True,
         text=True,
-        timeout=DEADLINE_S,
+        timeout=stretched(DEADLINE_S),
         check=False,
     )
     assert done.stdout == expected, done.stderr

@@ -14,7 +14,7 @@ import pytest
 
 from tests.e2e.tunnels.box import DEADLINE_S, PAYLOAD
 from tests.kubectl import COPY, Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 
 def run_bytes(kubectl: Kubectl, *words: str, input: bytes = b"") -> subprocess.CompletedProcess[bytes]:
@@ -23,7 +23,7 @@ def run_bytes(kubectl: Kubectl, *words: str, input: bytes = b"") -> subprocess.C
         env={**os.environ, "KUBECONFIG": str(kubectl.kubeconfig)},
         input=input,
         capture_output=True,
-        timeout=DEADLINE_S,
+        timeout=stretched(DEADLINE_S),
         check=False,
     )
 
@@ -79,7 +79,7 @@ def on_terminal(
         os.environ["KUBECONFIG"] = str(kubectl.kubeconfig)
         os.execv(kubectl.binary, ["kubectl", f"--namespace={kubectl.namespace}", *words])
     resize(master, size)
-    output, deadline = b"", time.monotonic() + DEADLINE_S
+    output, deadline = b"", time.monotonic() + stretched(DEADLINE_S)
     try:
         while time.monotonic() < deadline:
             if typed and typed[0][0] in output:

@@ -16,7 +16,7 @@ import pytest
 
 from tests.e2e.tunnels.box import BOX, DEADLINE_S, PAYLOAD
 from tests.kubectl import Kubectl
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 
 @contextlib.contextmanager
@@ -41,7 +41,7 @@ def forwarded(kubectl: Kubectl, target: str, port: int) -> Iterator[int]:
 
 
 def fetch(url: str, data: bytes | None = None) -> str:
-    with urllib.request.urlopen(url, data, timeout=DEADLINE_S) as answer:
+    with urllib.request.urlopen(url, data, timeout=stretched(DEADLINE_S)) as answer:
         text: str = answer.read().decode()
         return text
 
@@ -71,7 +71,7 @@ def answers(url: str) -> bool:
 
 
 def digest_through(port: int, payload: bytes) -> str:
-    with socket.create_connection(("127.0.0.1", port), timeout=DEADLINE_S) as connection:
+    with socket.create_connection(("127.0.0.1", port), timeout=stretched(DEADLINE_S)) as connection:
         connection.sendall(payload)
         connection.shutdown(socket.SHUT_WR)
         answer = b""

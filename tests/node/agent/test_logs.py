@@ -11,7 +11,7 @@ from control_plane.api.meta import Object
 from node.agent import cri_log, log_reader, log_request
 from node.agent.errors import LogError
 from node.agent.log_request import LogOptions
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 
 def line(second: int, text: str, stream: str = "stdout", tag: str = "F") -> str:
@@ -125,7 +125,7 @@ async def test_following_goes_over_a_rotation_and_ends_with_the_container(tmp_pa
         async for piece in log_reader.read(path, LogOptions(follow=True), is_running):
             got.append(piece)
 
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(stretched(10)):
         task = asyncio.create_task(follow())
         await eventually(lambda: got == [b"one\n"])
         with path.open("a") as file:

@@ -18,7 +18,7 @@ import pytest
 from certs.ca import CertificateAuthority
 from certs.kubeconfig import KubeConfig
 from node.agent import main as node
-from store.component.process import GRACE_PERIOD_S, FatalError, Lifecycle
+from store.component.process import FatalError, Lifecycle
 
 
 @pytest.fixture
@@ -53,14 +53,18 @@ def flags(tmp_path: Path, silent: int) -> list[str]:
 @pytest.mark.parametrize("after_s", [0.0, 0.05, 0.2, 0.6])
 def test_a_signal_while_it_starts_ends_it(flags: list[str], after_s: float) -> None:
     """In an interpreter of its own: a fork of this one crashes if an earlier test has left gRPC's threads."""
-    script = "import sys; from node.agent.main import main; print(flush=True); sys.exit(main(sys.argv[1:]))"
+    # One that waited its grace period out would hang.
+    script = (
+        "import sys; from store.component import process; process.GRACE_PERIOD_S = 3600; "
+        "from node.agent.main import main; print(flush=True); sys.exit(main(sys.argv[1:]))"
+    )
     command = [sys.executable, "-c", script, *flags]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
             process.stdout.readline()
             time.sleep(after_s)
             process.terminate()
-            output, _ = process.communicate(timeout=GRACE_PERIOD_S / 2)  # it does not wait that out
+            output, _ = process.communicate()
         finally:
             process.kill()
     assert process.returncode in (0, -signal.SIGTERM), output  # the latter before it has handlers

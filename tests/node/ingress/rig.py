@@ -15,6 +15,7 @@ from node.ingress.router import Router
 from node.ingress.routes import Destination, Route, Table
 from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
+from tests.waiting import stretched
 
 Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 PORT = 80
@@ -87,7 +88,7 @@ class Rig:
         await self.proxy.drain(0.1)
         for writer in self._clients:
             writer.close()
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             await asyncio.gather(*self._talking)
 
 
@@ -101,15 +102,15 @@ class Talker:
         self.writer.write(data)
 
     async def until(self, end: bytes) -> bytes:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             return await self.reader.readuntil(end)
 
     async def exactly(self, count: int) -> bytes:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             return await self.reader.readexactly(count)
 
     async def rest(self) -> bytes:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             return await self.reader.read()
 
     async def head(self) -> tuple[int, dict[str, str]]:

@@ -19,6 +19,7 @@ from node.ingress.routes import Destination, Route, Table
 from node.proxy.rules import Backend
 from store.component import http2_frames as frames
 from tests.node.ingress.rig import Rig, Talker, echo
+from tests.waiting import stretched
 
 GRPC = Route("grpcroute default/shop", destinations=(Destination("default", "web", 80, http2=True),))
 LARGE = 3 * 1024 * 1024
@@ -58,11 +59,13 @@ async def channel(rig: Rig) -> AsyncIterator[grpc.aio.Channel]:
 async def test_calls(channel: grpc.aio.Channel) -> None:
     """Many at once; messages larger than every window; errors with their words, which come in trailers."""
     call = channel.unary_unary("/Shop/Buy")
-    answers = await asyncio.gather(*(call(b"item %d" % number, timeout=20) for number in range(50)))
+    answers = await asyncio.gather(
+        *(call(b"item %d" % number, timeout=stretched(20)) for number in range(50))
+    )
     assert answers == [b"ITEM %d" % number for number in range(50)]
-    assert await call(b"a" * LARGE, timeout=20) == b"A" * LARGE
+    assert await call(b"a" * LARGE, timeout=stretched(20)) == b"A" * LARGE
     with pytest.raises(grpc.aio.AioRpcError) as found:
-        await call(b"nothing", timeout=20)
+        await call(b"nothing", timeout=stretched(20))
     assert (found.value.code(), found.value.details()) == (grpc.StatusCode.NOT_FOUND, "there is none")
 
 
@@ -100,7 +103,7 @@ class Client:
             self._http2.send_data(number, body, end_stream=True)
         headers: dict[bytes, bytes] = {}
         answer = b""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(stretched(10)):
             while True:
                 self._talker.send(self._http2.data_to_send())
                 for event in self._http2.receive_data(await self._talker.reader.read(65536)):

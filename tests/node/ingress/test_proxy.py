@@ -10,6 +10,7 @@ from node.ingress.proxy import client_side, server_side
 from node.ingress.routes import Changes, Destination, HeaderChanges, NewPath, Route
 from node.proxy.rules import Backend
 from tests.node.ingress.rig import Rig, echo
+from tests.waiting import stretched
 
 GET = b"GET / HTTP/1.1\r\nHost: shop.localhost\r\n\r\n"
 LARGE = 8 * 1024 * 1024
@@ -49,7 +50,7 @@ async def test_bodies_are_not_collected(rig: Rig) -> None:
     await rig.start(server)
     client = await rig.connect()
     client.send(head_of("POST / HTTP/1.1", "Content-Length: 6") + b"one")
-    await asyncio.wait_for(arrived.wait(), 10)
+    await asyncio.wait_for(arrived.wait(), stretched(10))
     assert (await client.head())[0] == 200
     assert await client.until(b"uno\r\n")
     client.send(b"two")
@@ -356,7 +357,7 @@ async def test_a_copy_for_a_second_server(rig: Rig) -> None:
     client.send(head_of("POST /a HTTP/1.1", "Content-Length: 6") + b"abc")
     client.send(b"def")
     assert (await client.answer())[0] == 200
-    copy = await asyncio.wait_for(copies.get(), 10)
+    copy = await asyncio.wait_for(copies.get(), stretched(10))
     assert copy.startswith(b"POST /a HTTP/1.1\r\n")
 
 

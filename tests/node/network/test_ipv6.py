@@ -16,6 +16,7 @@ from node.network.fabric import Fabric
 from node.network.ipv6 import SecondFamily
 from node.network.namespaces import run_in, socket_in
 from node.network.netns import NetnsNetwork
+from tests.waiting import stretched
 
 RANGES = ("10.244.0.0/16,fd00:10:244::/56", "10.96.0.0/16,fd00:10:96::/112")
 
@@ -49,7 +50,7 @@ async def say(namespace: str, address: str, words: bytes) -> asyncio.Server:
 
 def hear(address: str) -> tuple[bytes, str]:
     """What is said there, and our own address."""
-    with socket.create_connection((address, 80), timeout=5) as connection:
+    with socket.create_connection((address, 80), timeout=stretched(5)) as connection:
         return connection.recv(100), connection.getsockname()[0]
 
 

@@ -24,7 +24,7 @@ from node.network.netns import NetnsNetwork
 from node.network.rtnetlink import SCOPE_HOST, TABLE_LOCAL
 from tests.node.network.iproute import netlink
 from tests.node.runtime.pods import is_alive
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -44,7 +44,7 @@ def ask(namespace: str, address: str, port: int) -> tuple[str, str]:
     """(answer, our address) of a connection from inside a namespace."""
 
     def work() -> tuple[str, str]:
-        with socket.create_connection((address, port), timeout=5) as connection:
+        with socket.create_connection((address, port), timeout=stretched(5)) as connection:
             return connection.recv(100).decode(), connection.getsockname()[0]
 
     return run_in(namespace, work)
@@ -151,7 +151,7 @@ async def test_a_listener_on_the_fabric(fabric: Fabric, nodes: list[NetnsNetwork
         loop = asyncio.get_running_loop()
 
         def knock() -> str:
-            with socket.create_connection((fabric.address, 6443), timeout=5) as connection:
+            with socket.create_connection((fabric.address, 6443), timeout=stretched(5)) as connection:
                 return str(connection.getsockname()[0])
 
         source = loop.run_in_executor(None, run_in, pod.netns_path or "", knock)

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.waiting import stretched
+
 ROOT = Path(__file__).resolve().parents[3]
 RELAY = """
 import asyncio, socket, sys
@@ -33,11 +35,13 @@ asyncio.run(main())
 
 def test_when_the_relay_dies_half_a_stream_does_not_end_as_if_it_were_whole() -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
-        server.settimeout(20)
+        server.settimeout(stretched(20))
         command = [sys.executable, "-c", RELAY, str(server.getsockname()[1])]
         with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as relay:
             assert relay.stdout is not None
-            client = socket.create_connection(("127.0.0.1", int(relay.stdout.readline())), timeout=20)
+            client = socket.create_connection(
+                ("127.0.0.1", int(relay.stdout.readline())), timeout=stretched(20)
+            )
             connection, _ = server.accept()
             connection.sendall(b"half")
             assert client.recv(10) == b"half"

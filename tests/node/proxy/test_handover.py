@@ -12,7 +12,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 from node.proxy.shared_listener import SharedListener
 from node.proxy.userspace_tcp import TcpListener
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 
 @pytest.fixture
@@ -84,7 +84,7 @@ async def test_another_agent_accepts_when_the_owner_does_not(agents, listening):
     await other.start(listening.dup())
     reader, writer = await asyncio.open_connection(*listening.getsockname())
     writer.write(b"hello")
-    assert await asyncio.wait_for(reader.readexactly(5), 30) == b"hello"
+    assert await asyncio.wait_for(reader.readexactly(5), stretched(30)) == b"hello"
     writer.close()
     await other.close()
 

@@ -17,7 +17,7 @@ from node.network.namespaces import run_in, socket_in
 from node.network.netns import NetnsNetwork
 from node.proxy.service_proxy import ServiceProxy
 from tests.control_plane.fakeapi import FakeApi
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 
@@ -99,7 +99,7 @@ def publish_host_port(api: FakeApi, address: str) -> None:
 
 def ask_tcp(address: str, port: int) -> bytes:
     try:
-        with socket.create_connection((address, port), timeout=5) as connection:
+        with socket.create_connection((address, port), timeout=stretched(5)) as connection:
             return connection.recv(100)
     except OSError:
         return b""

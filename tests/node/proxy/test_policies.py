@@ -14,7 +14,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 from node.proxy.userspace_tcp import TcpListener
 from node.proxy.userspace_udp import UdpListener
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 HERE = "127.0.0.1"
 TIMEOUT_S = 10.0
@@ -62,7 +62,7 @@ async def test_connections(policies: Policies) -> None:
         listener = TcpListener(balancing, connect)
         closing.callback(listener.abort)
         await listener.start(listening)
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             client = closing.enter_context(await connect(Backend(*address), socket.SOCK_STREAM))
             reached, _ = await loop.sock_accept(server)
             closing.enter_context(reached)
@@ -93,8 +93,8 @@ async def test_datagrams(policies: Policies) -> None:
         closing.callback(listener.abort)
         await listener.start(listening)
         client = closing.enter_context(await connect(Backend(*address), socket.SOCK_DGRAM))
-        server.settimeout(TIMEOUT_S)
-        async with asyncio.timeout(TIMEOUT_S):
+        server.settimeout(stretched(TIMEOUT_S))
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             client.send(b"1")
             data, proxy = await asyncio.to_thread(server.recvfrom, 9)
             assert data == b"1"

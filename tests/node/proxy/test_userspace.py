@@ -16,7 +16,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 from node.proxy.userspace_tcp import TcpListener
 from node.proxy.userspace_udp import UdpListener
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 HERE = "127.0.0.1"
 REFUSING = Backend("127.0.0.1", 1)
@@ -122,7 +122,7 @@ async def test_a_silent_backend_comes_last(cleanup: Callable[[object], None], ot
     proxy.listener = TcpListener(proxy.balancer, reach)
     for each in (await proxy.start(), silent, other):
         cleanup(each)
-    assert await asyncio.wait_for(proxy.ask(), 10) == (b"silent" if other_refuses else b"other")
+    assert await asyncio.wait_for(proxy.ask(), stretched(10)) == (b"silent" if other_refuses else b"other")
 
 
 async def test_the_client_is_reset_when_all_refuse(cleanup: Callable[[object], None]) -> None:
@@ -197,7 +197,7 @@ async def test_a_slow_reader_holds_its_writer_back(cleanup: Callable[[object], N
     cleanup(proxy)
     cleanup(server)
     client = socket.create_connection((HERE, proxy.port))
-    await asyncio.wait_for(stop.wait(), 20)
+    await asyncio.wait_for(stop.wait(), stretched(20))
     assert sent < 64 * 1024 * 1024  # what buffers of sockets and of the proxy hold
     client.close()
 
@@ -263,7 +263,7 @@ async def test_udp_flows(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def ask(made: socket.socket) -> bytes:
         made.send(b"?")
-        return await asyncio.wait_for(loop.sock_recv(made, 100), 5)
+        return await asyncio.wait_for(loop.sock_recv(made, 100), stretched(5))
 
     clients = [client() for _ in range(4)]
     answers = [await ask(each) for each in clients]

@@ -17,6 +17,7 @@ from node.proxy.local_addresses import LocalAddresses
 from node.proxy.nftables import Nftables
 from node.proxy.rules import Listener, Rule, Where, for_service
 from node.proxy.userspace import Userspace
+from tests.waiting import stretched
 
 T = TypeVar("T")
 PORT = 8080
@@ -171,7 +172,7 @@ class Town:
 
 def ask_tcp(address: str, port: int) -> str:
     try:
-        with socket.create_connection((address, port), timeout=TIMEOUT_S) as connection:
+        with socket.create_connection((address, port), timeout=stretched(TIMEOUT_S)) as connection:
             return connection.recv(100).decode() or REFUSED
     except (ConnectionRefusedError, ConnectionResetError):
         return REFUSED

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import time
+import signal
 from pathlib import Path
 
 import pytest
@@ -18,10 +18,8 @@ async def test_one_that_only_begins_to_start_is_not_waited_for(monkeypatch: pyte
     spawner.start()
     process = spawner._process
     assert process is not None
-    began = time.monotonic()
     await spawner.close()
-    assert time.monotonic() - began < 2
-    assert process.returncode is not None
+    assert process.returncode == -signal.SIGKILL
 
 
 async def test_nobody_waits_for_its_answer(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:

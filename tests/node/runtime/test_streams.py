@@ -11,7 +11,7 @@ import pytest
 from node.runtime.interface import NotRunning, StartError, Streams, TerminalSize
 from node.runtime.process.runtime import ProcessRuntime
 from tests.node.runtime.pods import Pods, log_text
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 
@@ -52,7 +52,7 @@ class Taken:
 
 async def run(runtime: ProcessRuntime, container: str, script: str, **streams: object) -> int:
     command = ["sh", "-c", script]
-    async with asyncio.timeout(DEADLINE_S):
+    async with asyncio.timeout(stretched(DEADLINE_S)):
         return await runtime.exec(container, command, Streams(**streams))  # type: ignore[arg-type]
 
 
@@ -152,7 +152,7 @@ async def test_attach_joins_input_and_output(runtime: ProcessRuntime, pods: Pods
     container = await pods.start("echo first; cat; echo bye >&2", stdin=True, stdin_once=True)
     await pods.logged(container, "first")
     out, err = Taken(), Taken()
-    async with asyncio.timeout(DEADLINE_S):
+    async with asyncio.timeout(stretched(DEADLINE_S)):
         await runtime.attach(container, Streams(Given(b"a line\n"), out, err))
     assert bytes(out.data) == b"first\na line\n"
     assert bytes(err.data) == b"bye\n"
@@ -171,11 +171,13 @@ async def hang_up_after(runtime: ProcessRuntime, container: str, line: bytes) ->
 
 async def test_input_outlives_an_attach_unless_it_is_for_one(runtime: ProcessRuntime, pods: Pods) -> None:
     container = await pods.start("read a; echo $a; read b; echo $a$b", stdin=True)
-    async with asyncio.timeout(DEADLINE_S):  # the end of its input ends the attachment, not the container
+    async with asyncio.timeout(
+        stretched(DEADLINE_S)
+    ):  # the end of its input ends the attachment, not the container
         await runtime.attach(container, Streams(Given(b"one\n"), Taken()))
     await pods.logged(container, "one")
     out = Taken()
-    async with asyncio.timeout(DEADLINE_S):
+    async with asyncio.timeout(stretched(DEADLINE_S)):
         await runtime.attach(container, Streams(Given(b"two\n", ends=False), out))
     assert bytes(out.data) == b"onetwo\n"
 
@@ -195,7 +197,7 @@ async def test_two_are_attached_and_one_is_slow(runtime: ProcessRuntime, pods: P
     await eventually(lambda: _true(slow.data == b"ready\n"))
     slow.data.clear()
     tasks.append(asyncio.create_task(runtime.attach(container, Streams(Given(b"\n", ends=False), quick))))
-    async with asyncio.timeout(DEADLINE_S):
+    async with asyncio.timeout(stretched(DEADLINE_S)):
         await asyncio.gather(*tasks)
     assert (len(quick.data), len(slow.data)) == (3_000_000, 3_000_000)
     assert (await pods.ended(container)).exit_code == 0
@@ -206,7 +208,7 @@ async def test_attach_to_a_terminal(runtime: ProcessRuntime, pods: Pods) -> None
     await pods.logged(container, "/dev/pts")
     out = Taken()
     streams = Streams(Given(b"line\n", ends=False), out, tty=True, sizes=_sizes(TerminalSize(80, 24)))
-    async with asyncio.timeout(DEADLINE_S):
+    async with asyncio.timeout(stretched(DEADLINE_S)):
         await runtime.attach(container, streams)
     assert b"got line\r\n" in out.data
     assert (await pods.ended(container)).exit_code == 0

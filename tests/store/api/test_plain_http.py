@@ -14,7 +14,7 @@ import pytest
 from store.api import flags
 from store.component.process import FatalError
 from tests.ports import free_port
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 from ..conftest import stop_process
 
@@ -41,7 +41,7 @@ async def ask(port: int, request: bytes) -> bytes:
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
     try:
         writer.write(request)
-        return await asyncio.wait_for(reader.read(), 10)
+        return await asyncio.wait_for(reader.read(), stretched(10))
     finally:
         writer.close()
 

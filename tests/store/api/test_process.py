@@ -14,7 +14,7 @@ import pytest
 from store.client import StoreClient, StoreError
 from tests.chaos.cluster import ChaosMember
 from tests.ports import free_port
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 from ..conftest import START_TIMEOUT_S, BalsaCluster, TlsFiles, balsa_cluster, wait_ready
 from .grpc.etcdctl import Etcdctl
@@ -81,7 +81,7 @@ async def test_a_watch_leaves_a_paused_member(tmp_path: Path, tls: TlsFiles) -> 
                     return True
 
                 await eventually(written)
-            async with asyncio.timeout(DEADLINE_S):
+            async with asyncio.timeout(stretched(DEADLINE_S)):
                 assert (await anext(watch)).events[0].kv.value == b"v"
         finally:
             watched.process.send_signal(signal.SIGCONT)
@@ -107,7 +107,7 @@ async def test_an_inherited_socket(tmp_path: Path, tls: TlsFiles) -> None:
 
 async def keep_writing(client: StoreClient) -> None:
     """Until it is refused: the fault may be on its way still."""
-    async with asyncio.timeout(START_TIMEOUT_S):
+    async with asyncio.timeout(stretched(START_TIMEOUT_S)):
         while True:
             await client.put(b"too much", b"")
 
@@ -126,7 +126,7 @@ async def test_a_disk_that_fails_ends_the_process_and_loses_nothing(
             with pytest.raises(StoreError):
                 await keep_writing(client)
             assert member.process is not None
-            assert await asyncio.wait_for(member.process.wait(), START_TIMEOUT_S) == 1
+            assert await asyncio.wait_for(member.process.wait(), stretched(START_TIMEOUT_S)) == 1
             output = member.log.read_text()
             assert "cannot go on" in output
             assert "cannot write the log" in output

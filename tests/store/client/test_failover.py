@@ -19,7 +19,7 @@ from store.client import (
 )
 from store.client.errors import from_status
 from store.component import overload
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]]
 
@@ -151,7 +151,7 @@ async def test_a_read_leaves_a_paused_member_and_later_ones_pass_it_over(
     paused, good = Member(None), Member(answer(200, RANGE))
     async with serving(paused, good) as urls, StoreClient(urls, request_timeout_s=600) as client:
         _prefer(client, 0)
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(stretched(30)):
             await client.range(b"k")
             await client.range(b"k")
     assert (len(paused.requests), len(good.requests)) == (1, 2)

@@ -15,6 +15,7 @@ from store.client.errors import StoreError, TooManyRequests, Unavailable, from_r
 from store.client.login import Login
 from tests.store.client.test_failover import Member, answer, serving
 from tests.store.conftest import TlsFiles, needs_etcd, real_etcd
+from tests.waiting import stretched
 
 DEADLINE_S = 10.0
 RENEWED = b'{"result":{"ID":"7","TTL":"9"}}\n'
@@ -88,7 +89,7 @@ async def test_a_watch_tells_that_it_may_not(reason: bytes, error: type[StoreErr
     member = Member(answer(200, b"{}"), answer(200, line % reason))
     async with serving(member) as urls, StoreClient(urls) as client:
         with pytest.raises(error, match=reason.decode().partition(" = ")[2]):
-            await asyncio.wait_for(anext(client.watch(b"a")), DEADLINE_S)
+            await asyncio.wait_for(anext(client.watch(b"a")), stretched(DEADLINE_S))
 
 
 @pytest.mark.parametrize(
@@ -116,7 +117,7 @@ async def test_what_is_no_store(status: int, kind: type[StoreError]) -> None:
             await client.range(b"a")
         if kind is not TooManyRequests:
             with pytest.raises(kind, match=f"HTTP {status}: <html>"):
-                await asyncio.wait_for(anext(client.watch(b"a")), DEADLINE_S)
+                await asyncio.wait_for(anext(client.watch(b"a")), stretched(DEADLINE_S))
 
 
 @asynccontextmanager
@@ -144,7 +145,7 @@ async def test_an_etcd_with_authentication(tmp_path: Path, tls: TlsFiles) -> Non
         with pytest.raises(PermissionDenied, match="this etcd has authentication enabled"):
             await client.put(b"a", b"b")
         with pytest.raises(PermissionDenied, match="this etcd has authentication enabled"):
-            await asyncio.wait_for(anext(client.watch(b"a")), DEADLINE_S)
+            await asyncio.wait_for(anext(client.watch(b"a")), stretched(DEADLINE_S))
 
 
 async def test_the_hash_of_keys_is_asked_for_by_its_own_name() -> None:

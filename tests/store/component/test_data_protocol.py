@@ -13,6 +13,7 @@ import pytest
 import uvloop
 
 from store.component.data_protocol import BUFFER_BYTES, DataProtocol
+from tests.waiting import stretched
 
 CONNECTIONS = 8
 SIZE_BYTES = 3 * BUFFER_BYTES
@@ -46,7 +47,7 @@ async def exchange(seed: int) -> None:
         await asyncio.sleep(0)
     for (transport, data), protocol in zip(sent, heard, strict=True):
         transport.close()
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(stretched(20)):
             await protocol.ended.wait()
         assert b"".join(protocol.received) == data
 

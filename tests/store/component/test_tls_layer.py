@@ -16,6 +16,7 @@ import uvloop
 from certs.ca import CertificateAuthority
 from certs.tls import client_context, server_context
 from store.component import tls_layer
+from tests.waiting import stretched
 
 HOST = "127.0.0.1"
 MUCH = random.Random(1).randbytes(12_000_000)  # more than the kernel's buffers hold
@@ -44,7 +45,7 @@ def on_both_loops(test):
     @functools.wraps(test)
     def run(**arguments):
         for runner in (asyncio.run, uvloop.run):
-            runner(asyncio.wait_for(test(**arguments), 60))
+            runner(asyncio.wait_for(test(**arguments), stretched(60)))
 
     return run
 

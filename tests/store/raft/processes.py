@@ -15,6 +15,7 @@ from typing import Any
 from certs.ca import CertificateAuthority
 from tests.ports import free_port
 from tests.store.raft.cluster import write_identity
+from tests.waiting import stretched
 
 START_DEADLINE_S = 30.0
 ATTEMPT_TIMEOUT_S = 5.0
@@ -76,7 +77,7 @@ class Processes:
         return answer["ok"]
 
     async def leader(self) -> str:
-        end = time.monotonic() + START_DEADLINE_S
+        end = time.monotonic() + stretched(START_DEADLINE_S)
         while time.monotonic() < end:
             leaders = {}
             for name in self.running:

@@ -16,7 +16,7 @@ import pytest
 from certs.ca import CertificateAuthority
 from tests.store.raft.cluster import DEADLINE_S
 from tests.store.raft.processes import Failed, Processes, Writer
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 
@@ -37,7 +37,7 @@ async def processes(tmp_path: Path, authority: CertificateAuthority) -> AsyncIte
 
 async def until_follower(processes: Processes, name: str) -> None:
     """The one that believed it led has heard of the new term."""
-    end = time.monotonic() + DEADLINE_S
+    end = time.monotonic() + stretched(DEADLINE_S)
     role = ""
     while role != "follower":
         assert time.monotonic() < end, f"{name} is still {role}"
@@ -48,7 +48,7 @@ async def until_follower(processes: Processes, name: str) -> None:
 
 async def dump(processes: Processes, name: str) -> list[str]:
     """What the member holds, once it knows how much there is: right after an election it may not yet."""
-    end = time.monotonic() + DEADLINE_S
+    end = time.monotonic() + stretched(DEADLINE_S)
     while True:
         try:
             held: list[str] = await processes.ask(name, "dump", timeout_s=20)

@@ -17,7 +17,7 @@ from store.raft.codec import encode
 from store.raft.interface import Role
 from store.raft.transport import PROTOCOL_VERSION
 from tests.store.raft.cluster import Cluster, write_identity
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 pytestmark = pytest.mark.integration
 
@@ -45,7 +45,7 @@ async def greet(cluster: Cluster, context: ssl.SSLContext | None, hello: bytes) 
         raise Refused from error
     try:
         writer.write(hello)
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(stretched(ANSWER_S)):
             received = await reader.read(-1)
     except OSError as error:
         raise Refused from error

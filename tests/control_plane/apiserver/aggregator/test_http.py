@@ -12,7 +12,7 @@ import pytest
 from control_plane.api.meta import Object
 from tests.control_plane.apiserver.harness import Harness
 from tests.control_plane.apiserver.sample_server import DEFINITION, GROUP, ROOT, VERSION, SampleServer
-from tests.waiting import until
+from tests.waiting import stretched, until
 
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 NAME = f"{VERSION}.{GROUP}"
@@ -164,7 +164,7 @@ def test_a_watch_streams(api: Harness, registered: SampleServer) -> None:
 
 def upgrade(api: Harness, path: str, protocol: str, user: str = "admin") -> tuple[ssl.SSLSocket, bytes]:
     """The connection after the head of the answer, and the head."""
-    plain = socket.create_connection(("127.0.0.1", api.port), timeout=DEADLINE_S)
+    plain = socket.create_connection(("127.0.0.1", api.port), timeout=stretched(DEADLINE_S))
     connection = api.context(user).wrap_socket(plain, server_hostname="127.0.0.1")
     lines = [
         f"GET {path} HTTP/1.1",

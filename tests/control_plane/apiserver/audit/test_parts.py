@@ -17,6 +17,7 @@ from control_plane.apiserver.audit.log_file import MIB, FileOptions, LogFile
 from control_plane.apiserver.audit.policy import Level, parse
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.authz.interface import Attributes
+from tests.waiting import stretched
 
 JANE = UserInfo("jane", "", ("developers", "system:authenticated"))
 
@@ -160,7 +161,7 @@ async def test_batches_are_full_or_in_time() -> None:
         buffer.add(event)
     while sum(map(len, sent)) < 3:
         arrived.clear()
-        await asyncio.wait_for(arrived.wait(), 5)
+        await asyncio.wait_for(arrived.wait(), stretched(5))
     assert sent == [[b"a", b"b"], [b"c"]]
     running.cancel()
 

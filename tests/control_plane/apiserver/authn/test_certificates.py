@@ -18,6 +18,7 @@ from control_plane.apiserver.authn.x509 import X509Authenticator, load_authoriti
 from tests.certs.hierarchy import SERVER, Issued, issue
 from tests.control_plane.apiserver.authn.fakes import FakeReader, request
 from tests.control_plane.apiserver.harness import Harness
+from tests.waiting import stretched
 
 CLUSTER = CertificateAuthority.create("cluster")
 FRONT_PROXY = CertificateAuthority.create("front-proxy")
@@ -216,7 +217,7 @@ def test_in_a_server(tmp_path: Path) -> None:
         def who(certificate: Issued, *others: Issued, headers: dict[str, str] | None = None) -> str:
             """The user's name, or the status of the answer."""
             context = certificate.context(tmp_path / "client.pem", trusted, *others)
-            connection = HTTPSConnection("127.0.0.1", api.port, timeout=10, context=context)
+            connection = HTTPSConnection("127.0.0.1", api.port, timeout=stretched(10), context=context)
             path = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
             sent = {"Content-Type": "application/json", **(headers or {})}
             connection.request("POST", path, b"{}", sent)

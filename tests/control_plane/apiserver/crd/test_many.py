@@ -18,6 +18,7 @@ from control_plane.apiserver.crd.served import Served
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry
 from tests.control_plane.apiserver.crd.samples import definition
+from tests.waiting import stretched
 
 
 class Counted(Entry):
@@ -91,7 +92,7 @@ async def test_a_definition_is_taken_in_without_a_look_at_the_others(monkeypatch
             made = named(number)
             store.parsed.clear()
             store.put(made)
-            assert await asyncio.wait_for(served.get(), 5) == made["metadata"]["name"]
+            assert await asyncio.wait_for(served.get(), stretched(5)) == made["metadata"]["name"]
             assert set(store.parsed) == {made["metadata"]["name"]}
     finally:
         for task in tasks:

@@ -14,6 +14,7 @@ from control_plane.client.streams.channels import CODECS, Close, Message
 from control_plane.client.streams.duplex import splice
 from control_plane.client.streams.errors import NotAnUpgrade, ProtocolError
 from tests.control_plane.client.streams.pipes import joined
+from tests.waiting import stretched
 
 
 @pytest.mark.slow
@@ -90,10 +91,10 @@ async def test_a_splice_copies_both_ways_and_ends_with_either() -> None:
     await backend.write(b"answer")
     assert await client.read() == b"answer"
     backend.close()
-    await asyncio.wait_for(task, 5)
+    await asyncio.wait_for(task, stretched(5))
 
 
 async def test_an_idle_splice_ends() -> None:
     _, near = joined()
     far, _ = joined()
-    await asyncio.wait_for(splice(near, far, idle_timeout_s=0.05), 5)
+    await asyncio.wait_for(splice(near, far, idle_timeout_s=0.05), stretched(5))

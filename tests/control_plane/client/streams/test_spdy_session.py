@@ -11,6 +11,7 @@ from control_plane.client.streams.errors import StreamReset
 from control_plane.client.streams.spdy import session as module
 from control_plane.client.streams.spdy.session import Session, Stream
 from tests.control_plane.client.streams.pipes import MemoryDuplex, joined
+from tests.waiting import stretched
 
 DEADLINE_S = 5
 
@@ -38,7 +39,7 @@ class Pair:
 @pytest.fixture
 async def pair() -> AsyncIterator[Pair]:
     made = Pair()
-    async with asyncio.timeout(DEADLINE_S):
+    async with asyncio.timeout(stretched(DEADLINE_S)):
         yield made
         await made.close()
 
@@ -139,7 +140,7 @@ async def test_a_server_without_use_for_streams_refuses_them() -> None:
     tasks = [asyncio.create_task(each.run()) for each in (client, server)]
     stream = await client.open({})
     with pytest.raises(StreamReset):
-        await asyncio.wait_for(stream.read(), DEADLINE_S)
+        await asyncio.wait_for(stream.read(), stretched(DEADLINE_S))
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
@@ -150,4 +151,4 @@ async def test_pings_find_out_that_the_peer_is_gone(monkeypatch: pytest.MonkeyPa
     left = MemoryDuplex()
     left.peer = MemoryDuplex()
     left.peer.closed = True
-    await asyncio.wait_for(Session(left, is_server=True).run(), DEADLINE_S)
+    await asyncio.wait_for(Session(left, is_server=True).run(), stretched(DEADLINE_S))

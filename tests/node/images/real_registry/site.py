@@ -22,7 +22,7 @@ import jwt
 from certs.ca import CertificateAuthority
 from node.images.credentials import Credentials
 from tests.node.images.build import Image
-from tests.waiting import TIMEOUT_S, until
+from tests.waiting import TIMEOUT_S, stretched, until
 
 TEMPLATE = Path(__file__).with_name("nginx.conf")
 FIRST, SECOND = Credentials("me", "of-the-first"), Credentials("me", "of-the-second")
@@ -71,7 +71,9 @@ class Site:
     def _send(
         self, server: str, method: str, path: str, body: bytes = b"", kind: str = "application/octet-stream"
     ) -> http.client.HTTPResponse:
-        with closing(http.client.HTTPConnection(self.hosts[server], timeout=TIMEOUT_S)) as connection:
+        with closing(
+            http.client.HTTPConnection(self.hosts[server], timeout=stretched(TIMEOUT_S))
+        ) as connection:
             connection.request(method, path, body, {"Content-Type": kind})
             answer = connection.getresponse()
             answer.read()

@@ -28,6 +28,7 @@ from node.network.netfilter.expressions import (
     verdict,
 )
 from node.network.netfilter.held_packets import HeldPackets
+from tests.waiting import stretched
 
 pytestmark = pytest.mark.integration
 
@@ -147,7 +148,7 @@ def test_refusing_a_connection(fabric: Fabric, answer: bytes, seen: int) -> None
 
     def connect() -> int:
         with socket.socket() as client:
-            client.settimeout(10)
+            client.settimeout(stretched(10))
             return client.connect_ex(("127.0.0.1", 9))
 
     assert run_in(fabric.path, connect) == seen
@@ -162,7 +163,7 @@ def test_held_packets_wait_for_a_decision(fabric: Fabric) -> None:
     held = run_in(fabric.path, partial(HeldPackets, 7, 10))
     server = run_in(fabric.path, partial(socket.socket, socket.AF_INET, socket.SOCK_DGRAM))
     server.bind(("127.0.0.1", 0))
-    server.settimeout(10)
+    server.settimeout(stretched(10))
     client = run_in(fabric.path, partial(socket.socket, socket.AF_INET, socket.SOCK_DGRAM))
     with server, client:
         for word, decide in ((b"no", held.drop), (b"yes", held.release)):

@@ -15,6 +15,7 @@ from node.network.namespaces import run_in
 from node.network.netfilter import flows
 from node.network.netfilter.batch import CHAINS, NUMBER, Batch, Hook, tables
 from node.network.netfilter.expressions import WORDS, destination, destination_port, follow, lead_to
+from tests.waiting import stretched
 
 pytestmark = pytest.mark.integration
 
@@ -32,7 +33,7 @@ def servers(fabric: Fabric) -> Iterator[list[socket.socket]]:
     made = [run_in(fabric.path, partial(socket.socket, socket.AF_INET, socket.SOCK_DGRAM)) for _ in range(2)]
     for each in made:
         each.bind(("127.0.0.1", 0))
-        each.settimeout(5)
+        each.settimeout(stretched(5))
     yield made
     for each in made:
         each.close()

@@ -18,6 +18,7 @@ from node.network.policy import rules
 from node.network.policy.model import OPEN, Opening, Ports, Walls
 from tests.node.network.egress.conftest import connect, datagram_client
 from tests.node.network.test_ipv6 import needs_ipv6, node_of, second_of
+from tests.waiting import stretched
 
 PORT = 80
 TIMEOUT_S = 10.0
@@ -139,7 +140,7 @@ async def test_existing_connections(pair: Pair, first: int) -> None:
     speaker, listener = ends[first], ends[1 - first]
     loop = asyncio.get_running_loop()
     pair.isolate(Walls(ingress=(opening(pair.client),), egress=()))
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(stretched(TIMEOUT_S)):
         for sender, receiver in ((speaker, listener), (listener, speaker)):
             await loop.sock_sendall(sender, b"x")
             assert await loop.sock_recv(receiver, 1) == b"x"

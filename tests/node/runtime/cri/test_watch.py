@@ -13,6 +13,7 @@ from node.runtime.cri import messages
 from node.runtime.cri.inventory import Inventory
 from node.runtime.cri.service import Refused, Service
 from node.runtime.cri.watch import Watcher
+from tests.waiting import stretched
 
 grpc = pytest.importorskip("grpc")
 
@@ -76,7 +77,7 @@ async def test_events_are_passed_on(runtime: Runtime, service: Service, tmp_path
     task = asyncio.create_task(watcher.run())
     for name in ("one", "two"):
         runtime.events.put_nowait(name)
-        assert await asyncio.wait_for(heard.get(), 10) == name
+        assert await asyncio.wait_for(heard.get(), stretched(10)) == name
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)
     assert watcher.problem == ""

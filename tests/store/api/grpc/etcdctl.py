@@ -8,6 +8,8 @@ import os
 import re
 from dataclasses import dataclass
 
+from tests.waiting import stretched
+
 from ...conftest import TlsFiles
 
 COMMAND_TIMEOUT_S = 10.0
@@ -45,7 +47,7 @@ class Etcdctl:
         """The output, masked; the exit code too when it is not 0."""
         process = await self.start(*(command.split() if isinstance(command, str) else command))
         try:
-            async with asyncio.timeout(COMMAND_TIMEOUT_S):
+            async with asyncio.timeout(stretched(COMMAND_TIMEOUT_S)):
                 output, _ = await process.communicate(stdin.encode())
         except TimeoutError:
             kill(process)

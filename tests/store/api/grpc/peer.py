@@ -11,6 +11,8 @@ import h2.connection
 import h2.events
 from aetcd.rpc import rpc_pb2 as pb
 
+from tests.waiting import stretched
+
 METHODS = {
     method.name: method for service in pb.DESCRIPTOR.services_by_name.values() for method in service.methods
 }
@@ -104,7 +106,7 @@ class Peer(asyncio.Protocol):
                 return None
             assert not self.is_closed
             self._changed.clear()
-            await asyncio.wait_for(self._changed.wait(), 30)
+            await asyncio.wait_for(self._changed.wait(), stretched(30))
         assert data[0] == 0
         message = bytes(data[5:end])
         del data[:end]

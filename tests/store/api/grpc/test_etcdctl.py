@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 from ...conftest import BalsaCluster, TlsFiles, balsa_cluster, needs_etcd, real_etcd
 from .etcdctl import COMMAND_TIMEOUT_S, Etcdctl, kill, masked, transcript
@@ -144,7 +144,7 @@ async def test_lock_and_elect(both: tuple[Etcdctl, Etcdctl]) -> None:
         await contender.wait()
         return [masked(first.decode()), masked(second.decode())]
 
-    async with asyncio.timeout(COMMAND_TIMEOUT_S):
+    async with asyncio.timeout(stretched(COMMAND_TIMEOUT_S)):
         mine, theirs = await asyncio.gather(*(session(each) for each in both))
     assert mine == theirs == ["e/<id>\nfirst\n", "e/<id>\nsecond\n"]
 
@@ -186,7 +186,7 @@ async def test_snapshot_save(balsa: BalsaCluster, tmp_path: Path) -> None:
 async def test_check_perf(balsa: BalsaCluster, tls: TlsFiles) -> None:
     """A minute of 150 puts a second; none fails, and the store calls it good."""
     check = await Etcdctl(balsa.urls[0], tls).start("check", "perf", "--load=s")
-    output = (await asyncio.wait_for(check.communicate(), 120))[0].decode()
+    output = (await asyncio.wait_for(check.communicate(), stretched(120)))[0].decode()
     assert "FAIL" not in output
     assert output.count("PASS") == 4, output
 

@@ -17,6 +17,7 @@ from aetcd.rpc import rpc_pb2 as pb
 
 from store.api.grpc.header_block import literal
 from store.component import http2_frames as f
+from tests.waiting import stretched
 
 from ...conftest import TlsFiles, balsa_cluster, needs_etcd, real_etcd
 
@@ -270,7 +271,7 @@ async def test_a_large_history_to_many_watches_of_one_stream(store: Store) -> No
         create = pb.WatchCreateRequest(key=prefix, range_end=_end(prefix), start_revision=first)
         await stream.write(pb.WatchRequest(create_request=create))
     seen: dict[int, list[int]] = {number: [] for number in range(watches)}
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(stretched(TIMEOUT_S)):
         while min(map(len, seen.values())) < count:
             answer = await stream.read()
             seen[answer.watch_id] += [event.kv.mod_revision for event in answer.events]
@@ -355,7 +356,7 @@ async def test_pings_that_come_too_often(store: Store, pings: int, allowed: bool
 async def _frames(reader: asyncio.StreamReader) -> AsyncIterator[tuple[int, int, bytes]]:
     """(kind, flags, payload); a server's own pings are passed over."""
     while True:
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(stretched(TIMEOUT_S)):
             head = await reader.readexactly(f.HEAD_BYTES)
             payload = await reader.readexactly(int.from_bytes(head[:3], "big"))
         if head[3] != f.PING or head[4] & f.ACK:

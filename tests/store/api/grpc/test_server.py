@@ -16,7 +16,7 @@ from aetcd.rpc import rpc_pb2_grpc
 from store.api.grpc.call import framed
 from store.api.grpc.header_block import literal
 from store.component import http2_frames as f
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 from ...conftest import BalsaCluster, TlsFiles, balsa_cluster
 
@@ -176,7 +176,7 @@ def _head(path: bytes, content_type: bytes = b"application/grpc", method: bytes 
 async def _frames(reader: asyncio.StreamReader, until: int) -> list[tuple[int, bytes]]:
     """What the server sends, up to the first frame of a kind."""
     frames: list[tuple[int, bytes]] = []
-    async with asyncio.timeout(TIMEOUT_S):
+    async with asyncio.timeout(stretched(TIMEOUT_S)):
         while not frames or frames[-1][0] != until:
             head = await reader.readexactly(f.HEAD_BYTES)
             payload = await reader.readexactly(int.from_bytes(head[:3], "big"))
