@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from certs.kubeconfig import KubeConfig
+from tests.waiting import stretched
 
 Objects = dict[str, dict[str, Any]]
 
@@ -24,7 +25,7 @@ class Api:
         config = KubeConfig.load(home / "kubeconfig")
         address = urlsplit(config.server)
         self._connection = http.client.HTTPSConnection(
-            address.hostname or "", address.port, context=config.ssl_context(), timeout=20
+            address.hostname or "", address.port, context=config.ssl_context(), timeout=stretched(20)
         )
 
     def get(self, path: str) -> Any:

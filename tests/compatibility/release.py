@@ -9,10 +9,18 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.waiting import stretched
+
 ROOT = Path(__file__).resolve().parents[2]
-RELEASES = {"c7c3ed48a9": "0.1.0", "87baeba7a7": "0.1.0", "295a40f3": "0.1.0", "02a28cc3": "0.2.0"}
+RELEASES = {
+    "c7c3ed48a9": "0.1.0",
+    "87baeba7a7": "0.1.0",
+    "295a40f3": "0.1.0",
+    "02a28cc3": "0.2.0",
+    "9714a298": "0.3.0",
+}
 """Every released commit, with its version. What they offered keeps working, and what they stored opens."""
-FIRST, SECOND, THIRD, FOURTH = RELEASES
+FIRST, SECOND, THIRD, FOURTH, LAST = RELEASES
 COMMITS = {1: FIRST, 2: "38d42fcd8f", 3: SECOND}
 """The stored format → the release that this repository promises to open. Who changes the
 format adds a commit that writes the new one."""
@@ -41,7 +49,7 @@ class Release:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=TIMEOUT_S,
+            timeout=stretched(TIMEOUT_S),
             check=False,
         )
         if done.returncode:

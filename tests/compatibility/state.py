@@ -45,7 +45,7 @@ def make(release: Release, directory: Path) -> State:
     try:
         release.balsa(home, "up", *SIZE, f"--flag=apiserver=--encryption-provider-config={encryption}")
         release.balsa(home, "image", "set", "shop:1", "--", "sleep", "3600")
-        _fill(Kubectl(kubectls.found()[-1], home / "kubeconfig", directory / "cache", "shop"))
+        fill(Kubectl(kubectls.found()[-1], home / "kubeconfig", directory / "cache", "shop"))
         _save(release, home, snapshot)
         return State(home, snapshot, contents.read(home))
     finally:
@@ -61,7 +61,7 @@ def _encryption(path: Path) -> Path:
     return path
 
 
-def _fill(kubectl: Kubectl) -> None:
+def fill(kubectl: Kubectl) -> None:
     kubectl("apply", "-f", str(MANIFEST))
     items = [
         {

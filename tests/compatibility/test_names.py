@@ -24,7 +24,7 @@ import pytest
 
 from tests import leftovers
 from tests.compatibility import release
-from tests.compatibility.release import FIRST, FOURTH, RELEASES
+from tests.compatibility.release import FIRST, FOURTH, LAST, RELEASES
 
 HERE = Path(__file__).parent
 
@@ -67,11 +67,11 @@ def run(program: str, source: Path, *words: str, given: object = None) -> dict:
     return json.loads(done.stdout)
 
 
-@pytest.mark.parametrize("commit", RELEASES)
+@pytest.mark.parametrize("commit", [*list(RELEASES)[:-1], pytest.param(LAST, marks=pytest.mark.core)])
 def test_every_name_imports_and_takes_its_arguments(sources: dict[str, Path], commit: str) -> None:
     offered = run("offers.py", sources[commit], "list")
     assert len(offered) > 700
-    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit == FOURTH  # constants count too
+    assert "DEFAULT_PORT" in offered["node.agent.main"] or commit in (FOURTH, LAST)  # constants count too
     given = {"offered": offered, "by_name_from": BY_NAME_FROM if commit == FIRST else {}}
     assert run("offers.py", release.ROOT, "check", given=given) == {}
 

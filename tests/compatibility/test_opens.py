@@ -62,13 +62,13 @@ def test_a_stopped_cluster_and_its_snapshot_open_whole(state: State) -> None:
     cluster = Cluster(state.home)
     kubectl = Kubectl(kubectls.found()[-1], cluster.kubeconfig, state.home.parent / "cache", "shop")
     cluster.balsa("up")
-    assert _lost(state.before, state.home) == {}
-    _check_workloads(kubectl, starts=2)
+    assert lost(state.before, state.home) == {}
+    check_workloads(kubectl, starts=2)
 
     _put_back(cluster, state.snapshot)
     cluster.balsa("up")
-    assert _lost(state.before, state.home) == {}
-    _check_workloads(kubectl, starts=3)
+    assert lost(state.before, state.home) == {}
+    check_workloads(kubectl, starts=3)
 
 
 def test_a_killed_cluster_opens_whole(release: Release, state: State) -> None:
@@ -78,9 +78,9 @@ def test_a_killed_cluster_opens_whole(release: Release, state: State) -> None:
     until(lambda: leftovers.of_cluster(state.home) == [], "its processes are gone")
     cluster = Cluster(state.home)
     cluster.balsa("up")
-    assert _lost(state.before, state.home) == {}
+    assert lost(state.before, state.home) == {}
     kubectl = Kubectl(kubectls.found()[-1], cluster.kubeconfig, state.home.parent / "cache", "shop")
-    _check_workloads(kubectl, starts=2)
+    check_workloads(kubectl, starts=2)
     _check_refusal(release, cluster)
 
 
@@ -93,7 +93,7 @@ def _check_refusal(release: Release, cluster: Cluster) -> None:
             release.balsa(cluster.home, "up")
 
 
-def _lost(before: Objects, home: Path) -> dict[str, object]:
+def lost(before: Objects, home: Path) -> dict[str, object]:
     """What is missing or different now. Objects that a release brings itself may differ in the next one."""
     now = contents.read(home)
     return {
@@ -105,7 +105,7 @@ def _lost(before: Objects, home: Path) -> dict[str, object]:
     }
 
 
-def _check_workloads(kubectl: Kubectl, starts: int) -> None:
+def check_workloads(kubectl: Kubectl, starts: int) -> None:
     for workload in ("deployment/web", "statefulset/db", "daemonset/watcher"):
         kubectl("rollout", "status", workload, "--timeout=60s")
     assert kubectl("exec", "deploy/web", "--", "sh", "-c", "echo $PASSWORD") == "correct horse\n"

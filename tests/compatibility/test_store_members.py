@@ -10,7 +10,7 @@ from store.client import Compare, Op
 from tests.compatibility.release import FOURTH, THIRD, is_known, unpack
 from tests.ports import free_port
 from tests.store.conftest import BalsaCluster, BalsaMember, tls, wait_ready  # noqa: F401 - a fixture
-from tests.waiting import eventually
+from tests.waiting import eventually, stretched
 
 VERSION_2 = THIRD
 FENCE = b"fence"
@@ -74,7 +74,7 @@ async def test_a_rolling_upgrade_fails_no_write_and_then_keeps_old_members_out(t
             await third.terminate()
             third.source = old
             await third.start()
-            assert await asyncio.wait_for(third.process.wait(), 60) != 0
+            assert await asyncio.wait_for(third.process.wait(), stretched(60)) != 0
             await client.put(b"k", b"the others go on")
     finally:
         for member in cluster.members:
