@@ -9,7 +9,7 @@ ARGS ?=
 # Where this is set, as in many containers, each command would compile a thousand files again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help up down status check test coverage guards test-integration test-e2e test-upgrade test-all test-peers test-machines
+.PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
 .PHONY: sim sim-membership chaos interruptions shortages gallery gallery-chaos fuzz mutants pictures kubernetes-api format bench clean
 
 help: ## list the targets
@@ -21,7 +21,7 @@ SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
 	{ said[NR] = $$0 } \
 	moves && /^ *(Collecting|Downloading|Building|Installing|Preparing)/ { printf "\r\033[K  %.70s", $$0; fflush() } \
 	END { if (moves) printf "\r\033[K"; if (status) for (i = NR - 20; i < NR; i++) print said[i]; exit status }'
-INSTALL = { $(BIN)/python -m pip install --disable-pip-version-check --progress-bar off --editable $(1) 2>&1; \
+INSTALL = { $(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(2) --editable $(1) 2>&1; \
 	echo "exit $$?"; } | $(SHOW)
 
 # .venv/.unfinished is there while something is installed. What was interrupted is begun again, and so is what belongs to
@@ -39,10 +39,11 @@ $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -
 	@$(call INSTALL,.)
 	@rm .venv/.unfinished && touch $@
 
+# Tests import few of the tools' files, and compiling all of them takes longer than the rest of their installation.
 .venv/.dev: .venv/.run
 	@echo "installing the test tools into .venv"
 	@touch .venv/.unfinished
-	@$(call INSTALL,'.[dev]')
+	@$(call INSTALL,'.[dev]',--no-compile)
 	@rm .venv/.unfinished && touch $@
 
 up: .venv/.run ## install Balsa and start a three-node cluster
@@ -82,6 +83,9 @@ test-integration: .venv/.dev ## run the tests with real stores, API servers, con
 
 test-e2e: .venv/.dev ## run the end-to-end and conformance tests, on one cluster at a time, rootless first
 	@$(BIN)/python -m tests.rootless_first $(ARGS)
+
+test-changed: .venv/.dev ## run the tests of the folders that differ from upstream (ARGS=node/dns, ARGS=--since=HEAD~3)
+	@$(BIN)/python -m tests.gate changed $(ARGS)
 
 test-upgrade: .venv/.dev ## open what earlier releases have stored; needs the git history
 	@$(BIN)/pytest --tier=upgrade $(ARGS)

@@ -1,0 +1,93 @@
+"""Run the gate, the full run, or the groups of tests that belong to a change."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Sequence
+
+from tests import kubectl
+from tests.gate import jobs, lanes, report
+from tests.gate.jobs import REPORTS, Job
+
+_MOST_CORES = 4  # as in the Makefile
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.gate", description=__doc__)
+    parser.add_argument("what", choices=("gate", "full", "changed"))
+    parser.add_argument(
+        "paths", nargs="*", metavar="PATH", help="changed files or folders, in place of git's"
+    )
+    parser.add_argument(
+        "--since", default="@{upstream}", metavar="COMMIT", help="default: the upstream branch"
+    )
+    parser.add_argument("--only", metavar="JOB,…", help="run only the jobs whose names begin so")
+    parser.add_argument("--list", action="store_true", help="print the names of the jobs, and run none")
+    args = parser.parse_intermixed_args()
+    cores = min(len(os.sched_getaffinity(0)), _MOST_CORES)
+    if args.what == "changed":
+        if not (paths := _files_in(args.paths) if args.paths else _changed_since(args.since)):
+            parser.error(
+                f"no file is in {' '.join(args.paths)}"
+                if args.paths
+                else f"nothing has changed since {args.since}"
+            )
+        chosen = jobs.changed(cores, paths)
+    else:
+        chosen = jobs.gate(cores) if args.what == "gate" else jobs.full(cores)
+    if args.only and not (
+        chosen := [each for each in chosen if each.name.startswith(tuple(args.only.split(",")))]
+    ):
+        parser.error(f"no job is called {args.only}; --list names them")
+    if args.list:
+        print(*(each.name for each in chosen), sep="\n")
+        return 0
+    if args.what == "full":
+        os.environ[kubectl.EVERY_VERSION] = "1"
+    return _run(chosen, cores)
+
+
+def _run(chosen: Sequence[Job], cores: int) -> int:
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    shutil.rmtree(REPORTS, ignore_errors=True)
+    REPORTS.mkdir(parents=True)
+    began_s, results = time.monotonic(), []
+    for result in lanes.run(chosen, cores):
+        results.append(result)
+        print(report.line(result), flush=True)
+    report.write_durations(results)
+    print(report.ending(results, time.monotonic() - began_s))
+    return int(any(each.status for each in results))
+
+
+def _changed_since(commit: str) -> list[str]:
+    """List what differs from the last common ancestor, committed or not."""
+    return [
+        *_git("diff", "--name-only", "--no-renames", "--merge-base", commit),
+        *_git("ls-files", "--others", "--exclude-standard"),
+    ]
+
+
+def _files_in(paths: Sequence[str]) -> list[str]:
+    return _git("ls-files", "--cached", "--others", "--exclude-standard", "--", *paths)
+
+
+def _git(*words: str) -> list[str]:
+    done = subprocess.run(["git", *words], capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"{done.stderr.strip()}\nName a commit with --since, or the changed folders.")
+    return done.stdout.splitlines()
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit("interrupted")

@@ -1,0 +1,109 @@
+"""The groups of the tiers above the quick one. A file belongs to the first group of its tier that names it, and the
+last group of each tier takes the rest, so no test is in none."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache
+from typing import NamedTuple
+
+from tests import tiers
+from tests.tiers import E2E, INTEGRATION, UPGRADE
+
+
+class Group(NamedTuple):
+    """`tests` has beginnings of paths below tests/, and `folders` beginnings of the paths that they test."""
+
+    name: str
+    tier: str
+    tests: str
+    folders: str
+
+
+def _e2e(names: str) -> str:
+    return " ".join(f"e2e/test_{each}.py" for each in names.split())
+
+
+_API = "control_plane/api/ control_plane/apiserver/ control_plane/cel/"
+_LIFECYCLE = "cluster/lifecycle/ cluster/supervisor/ cluster/state/ cluster/components/ cluster/settings/"
+_NETWORK = "node/network/ node/proxy/ node/dns/ node/ingress/"
+
+# Within a tier the longest come first, so that the short ones even out the lanes' ends.
+GROUPS = (
+    Group("node-rootless", INTEGRATION, "node/test_as_user.py", f"node/runtime/ node/images/ {_NETWORK}"),
+    Group(
+        "apiserver",
+        INTEGRATION,
+        "control_plane/apiserver/",
+        f"{_API} control_plane/journal/ store/client/ certs/",
+    ),
+    Group("node", INTEGRATION, "node/", "node/"),
+    Group("control-plane", INTEGRATION, "control_plane/", "control_plane/"),
+    Group("store", INTEGRATION, "store/ chaos/ balsa_cluster/store/", "store/ certs/ balsa_cluster/store/"),
+    Group("cluster", INTEGRATION, "cluster/", "cluster/"),
+    Group("simulations", INTEGRATION, "sim/", "store/ control_plane/controllers/ cluster/machines/"),
+    Group("others", INTEGRATION, "", ""),
+    Group("conformance", E2E, "conformance/", "control_plane/ node/"),
+    Group("servers", E2E, _e2e("high_availability"), f"cluster/machines/ node/machine/ {_LIFECYCLE}"),
+    Group("killed-commands", E2E, _e2e("killed_commands"), f"cluster/machines/ cluster/saved/ {_LIFECYCLE}"),
+    Group(
+        "machines",
+        E2E,
+        _e2e("machines store_on_machines existing_etcd"),
+        "cluster/machines/ cluster/lifecycle/ node/machine/ node/network/ store/",
+    ),
+    Group(
+        "examples", E2E, "examples/", "cluster/sweep/ cluster/faults/ cluster/chaos/ balsa_cluster/ examples/"
+    ),
+    Group(
+        "chaos", E2E, _e2e("chaos bench store_only"), "cluster/chaos/ cluster/faults/ cluster/bench/ store/"
+    ),
+    Group(
+        "lifecycle",
+        E2E,
+        f"cluster/ shortages/ {_e2e('accidents by_load changes store_size supervisor')}",
+        f"{_LIFECYCLE} cluster/health/ store/component/ certs/",
+    ),
+    Group("kubectl", E2E, "e2e/kubectl/ e2e/tunnels/", f"{_API} node/agent/streaming/"),
+    Group("network", E2E, _e2e("dual_stack proxy_modes"), _NETWORK),
+    Group(
+        "manual",
+        E2E,
+        f"packaging/ {_e2e('first_session tutorial raft_lesson prepared kind kit envtest')}",
+        "README.md docs/ pyproject.toml cluster/ balsa_cluster/",
+    ),
+    Group("core", E2E, _e2e("core"), ""),
+    Group("workloads", E2E, "", "control_plane/ node/ cluster/why/ cluster/past/ balsa_cluster/"),
+    Group("upgrade", UPGRADE, "", f"{_LIFECYCLE} store/ control_plane/apiserver/storage/ balsa_compat/"),
+)
+
+
+def files_of(group: Group) -> list[str]:
+    return [file for file in _files(group.tier) if _group_of(file, group.tier) is group]
+
+
+def touched(paths: Iterable[str]) -> list[Group]:
+    """Select the groups that belong to these files of the repository. One without folders belongs to all."""
+    paths = list(paths)
+    return [each for each in GROUPS if any(_belongs_to(each, path) for path in paths)]
+
+
+def _belongs_to(group: Group, path: str) -> bool:
+    if path.startswith("tests/"):
+        folder = path.rpartition("/")[0] + "/"
+        is_harness = not path.removeprefix(folder).startswith("test_")
+        return any(each == path or (is_harness and each.startswith(folder)) for each in files_of(group))
+    return not group.folders or path.startswith(tuple(group.folders.split()))
+
+
+def _group_of(file: str, tier: str) -> Group:
+    below = file.removeprefix("tests/")
+    return next(
+        each for each in GROUPS if each.tier == tier and below.startswith(tuple(each.tests.split()) or "")
+    )
+
+
+@cache
+def _files(tier: str) -> list[str]:
+    found = (each for each in sorted(tiers.HERE.rglob("test_*.py")) if tier in tiers.tiers_in(each))
+    return [str(each.relative_to(tiers.HERE.parent)) for each in found]

@@ -1,0 +1,135 @@
+"""The commands that make up the gate, the full run, and the run for a change."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from tests import rootless_first, tiers
+from tests.gate import groups
+from tests.gate.groups import Group
+from tests.guards import table
+
+REPORTS = Path("build/reports")
+
+
+class Job(NamedTuple):
+    """A command. `processes` is how many of the machine's lanes it fills."""
+
+    name: str
+    command: Sequence[str]
+    has_cluster: bool = False
+    processes: int = 1
+
+    @property
+    def log(self) -> Path:
+        return REPORTS / f"{self.name}.log"
+
+    @property
+    def junit(self) -> Path:
+        return _junit(self.name)
+
+
+def gate(cores: int) -> list[Job]:
+    """Return the checks, the quick tier, the integration tier, the last release's upgrade, and the core."""
+    core = [each for group in _of(tiers.E2E) for each in groups.files_of(group) if _has_core(each)]
+    upgrade = [each for group in _of(tiers.UPGRADE) for each in groups.files_of(group) if _has_core(each)]
+    return [
+        *_first(cores, "test"),
+        *(_e2e(f"core-{user}", user, core, "--gate") for user in _users()),
+        _pytest("upgrade", tiers.UPGRADE, upgrade, "--gate"),
+        *(job for group in _of(tiers.INTEGRATION) for job in _jobs_of(group, "--gate")),
+    ]
+
+
+def full(cores: int) -> list[Job]:
+    """Return every group with its long tests, the quick tier with its coverage, and the mutants of all guards."""
+    guards = [each for each in table.PACKAGES if any(file.startswith(each) for file in table.GUARDS)]
+    return [
+        *_first(cores, "coverage"),
+        *(job for group in sorted(groups.GROUPS, key=_has_no_cluster) for job in _jobs_of(group)),
+        *(_guards(f"guards-{each}", [each]) for each in guards),
+    ]
+
+
+def changed(cores: int, paths: Sequence[str]) -> list[Job]:
+    """Return the groups that belong to these files, and the mutants of the guards among them."""
+    guards = [each for each in paths if each.endswith(".py") and table.is_guard(each) and Path(each).exists()]
+    return [
+        *_first(cores, "test"),
+        *(job for group in sorted(groups.touched(paths), key=_has_no_cluster) for job in _jobs_of(group)),
+        *([_guards("guards", guards)] if guards else []),
+    ]
+
+
+def _first(cores: int, target: str) -> list[Job]:
+    quick = ["make", target, f"ARGS={' '.join(_options('quick'))}"]
+    return [Job("quick", quick, has_cluster=True, processes=cores), Job("check", ["make", "check"])]
+
+
+def _jobs_of(group: Group, *options: str) -> Iterator[Job]:
+    files = groups.files_of(group)
+    if group.tier != tiers.E2E:
+        yield _pytest(group.name, group.tier, files, *options)
+    elif group.name == "core":
+        yield from (_e2e(f"core-{user}", user, files) for user in _users())
+    else:
+        batches = rootless_first.batches(files)
+        for place, batch in batches.items():
+            name = (
+                f"{group.name}-{Path(place).stem.removeprefix('test_')}" if len(batches) > 1 else group.name
+            )
+            yield _e2e(f"{name}-rootless", rootless_first.ROOTLESS_USER, batch)
+        if others := [each for each in files if not any(each in batch for batch in batches.values())]:
+            yield _e2e(group.name, _users()[-1], others)
+
+
+def _pytest(name: str, tier: str, files: Sequence[str], *options: str) -> Job:
+    command = [sys.executable, "-m", "pytest", f"--tier={tier}", *_options(name), *options, *files]
+    return Job(name, command, has_cluster=tier != tiers.INTEGRATION)
+
+
+def _e2e(name: str, user: str, files: Sequence[str], *options: str) -> Job:
+    command = [
+        sys.executable,
+        "-m",
+        "tests.rootless_first",
+        f"--as={user}",
+        *_options(name),
+        *options,
+        *files,
+    ]
+    return Job(name, command, has_cluster=True)
+
+
+def _guards(name: str, paths: Sequence[str]) -> Job:
+    return Job(name, [sys.executable, "-m", "tests.guards", *paths])
+
+
+def _options(name: str) -> list[str]:
+    """In CI a missing program is a failure; elsewhere its tests are skipped."""
+    strict = ["--fail-on-skip"] if os.environ.get("CI") else []
+    return ["--quiet", "--all-tiers", f"--junitxml={_junit(name)}", *strict]
+
+
+def _junit(name: str) -> Path:
+    return REPORTS / f"{name}.xml"
+
+
+def _users() -> Sequence[str]:
+    return rootless_first.USERS if os.geteuid() == 0 else [rootless_first.ROOTLESS_USER]
+
+
+def _of(tier: str) -> list[Group]:
+    return [each for each in groups.GROUPS if each.tier == tier]
+
+
+def _has_no_cluster(group: Group) -> bool:
+    return group.tier == tiers.INTEGRATION
+
+
+def _has_core(file: str) -> bool:
+    return "pytest.mark.core" in Path(file).read_text()

@@ -1,0 +1,70 @@
+"""What a run prints and keeps: a line for each job, the durations of all tests, and the cause of each failure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+from xml.etree import ElementTree
+
+from tests import failures
+from tests.gate.jobs import REPORTS
+from tests.gate.lanes import Result
+
+_LAST_LINES = 30  # of a job that is no pytest, or in which pytest itself failed
+
+
+class _Case(NamedTuple):
+    seconds: float
+    name: str
+    outcome: str
+
+
+def line(result: Result) -> str:
+    last = result.job.log.read_text(errors="replace").strip().rpartition("\n")[2].strip("= ")
+    times = f"{result.took_s:4.0f} s, from {result.began_s:4.0f} s"
+    return f"{'FAILED' if result.status else 'ok':<6} {result.job.name:<32} {times}  {last[:100]}"
+
+
+def write_durations(results: Sequence[Result]) -> None:
+    jobs = (f"{each.took_s:8.1f} s  {each.cpu_s:6.1f} s of CPU time  {each.job.name}" for each in results)
+    cases = sorted(((case, each.job.name) for each in results for case in _cases(each)), reverse=True)
+    tests = (f"{case.seconds:8.2f} s  {job}  {case.name}" for case, job in cases)
+    (REPORTS / "durations.txt").write_text("\n".join([*jobs, "", *tests, ""]))
+
+
+def ending(results: Sequence[Result], took_s: float) -> str:
+    """Explain each failed job, and count the tests of all."""
+    failed = [each for each in results if each.status]
+    outcomes = [case.outcome for each in results for case in _cases(each)]
+    counts = {each: outcomes.count(each) for each in ("passed", "failed", "skipped")}
+    counts["failed"] = max(counts["failed"], len(failed))
+    return "\n".join(
+        [
+            *map(_explanation, failed),
+            f"It took {took_s:.0f} s. Logs, JUnit files and durations are in {REPORTS}.",
+            ", ".join(f"{count} {outcome}" for outcome, count in counts.items()),
+        ]
+    )
+
+
+def _explanation(result: Result) -> str:
+    log = result.job.log.read_text(errors="replace")
+    if failures.HEADING in log:
+        lines = log.rpartition(failures.HEADING)[2].splitlines()[1:]
+    else:
+        lines = [*log.splitlines()[-_LAST_LINES:], f"  repeat: {shlex.join(result.job.command)}"]
+    return "\n".join(
+        [f"===== {result.job.name} failed with status {result.status} ({result.job.log})", *lines, ""]
+    )
+
+
+def _cases(result: Result) -> Iterator[_Case]:
+    with suppress(OSError, ElementTree.ParseError):
+        for case in ElementTree.parse(result.job.junit).iter("testcase"):
+            parts = {each.tag for each in case}
+            outcome = (
+                "failed" if parts & {"failure", "error"} else "skipped" if "skipped" in parts else "passed"
+            )
+            yield _Case(float(case.get("time", 0)), f"{case.get('classname')}::{case.get('name')}", outcome)

@@ -1,0 +1,122 @@
+"""No test is dropped, a change finds its groups, the lanes keep their bounds, and a failure is explained."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from cluster.commands import COMMANDS
+from tests import tiers
+from tests.gate import groups, jobs, lanes, report
+from tests.gate.jobs import Job
+
+ROOT = tiers.HERE.parent
+
+
+@pytest.fixture(autouse=True)
+def _in_the_checkout_as_root(monkeypatch):
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+
+
+def tier_of(job):
+    return next(
+        (each.removeprefix("--tier=") for each in job.command if each.startswith("--tier=")), tiers.E2E
+    )
+
+
+@pytest.mark.slow
+def test_the_full_run_has_each_file_of_each_tier_once_and_the_core_twice():
+    run = Counter(
+        (tier_of(job), each) for job in jobs.full(2) for each in job.command if each.startswith("tests/")
+    )
+    files = Path("tests").rglob("test_*.py")
+    there = Counter(
+        (tier, str(each)) for each in files for tier in tiers.tiers_in(ROOT / each) & {*tiers.TIERS[1:]}
+    )
+    assert run == there + Counter([(tiers.E2E, "tests/e2e/test_core.py")])
+
+
+def test_the_groups_name_only_what_exists():
+    tests = {f"tests/{each}" for group in groups.GROUPS for each in group.tests.split()}
+    folders = {each for group in groups.GROUPS for each in group.folders.split()}
+    assert [each for each in tests | folders if not Path(each).exists()] == []
+
+
+def test_the_core_types_every_command():
+    text = Path("tests/e2e/test_core.py").read_text()
+    typed = re.findall(r'(?:\.balsa\((?:tmp_path, )?|\.count\(|"cluster\.cli", )\s*"([\w-]+)"', text)
+    assert {each.name for each in COMMANDS} - set(typed) == set()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("path", "chosen", "left_out"),
+    [
+        (
+            "node/dns/zone.py",
+            {"node", "network-dual_stack-rootless", "core-root"},
+            {"store", "servers", "guards"},
+        ),
+        (
+            "store/raft/wal.py",
+            {"store", "simulations", "upgrade", "guards"},
+            {"node", "kubectl-tunnels-rootless"},
+        ),
+        ("tests/e2e/test_high_availability.py", {"servers"}, {"workloads", "core-root"}),
+        ("tests/conformance/client.py", {"conformance-rootless"}, {"workloads"}),
+    ],
+)
+def test_a_change_runs_its_groups(path, chosen, left_out):
+    names = {each.name for each in jobs.changed(2, [path])}
+    assert names >= {"check", "quick", *chosen}
+    assert names.isdisjoint(left_out)
+
+
+CLUSTER, PLAIN, WIDE = Job("cluster", (), has_cluster=True), Job("plain", ()), Job("wide", (), processes=2)
+
+
+@pytest.mark.parametrize(
+    ("running", "waiting", "expected"),
+    [
+        ([CLUSTER], [CLUSTER, PLAIN], CLUSTER),
+        ([CLUSTER, CLUSTER], [CLUSTER, PLAIN], PLAIN),
+        ([CLUSTER, CLUSTER], [CLUSTER, WIDE], None),
+        ([WIDE, PLAIN], [CLUSTER, PLAIN], None),
+    ],
+)
+def test_two_cores_have_two_clusters_and_three_processes(running, waiting, expected):
+    assert lanes.next_job(waiting, running, cores=2) == expected
+
+
+@pytest.mark.slow
+def test_every_job_runs_and_the_ending_explains_those_that_failed(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    jobs.REPORTS.mkdir(parents=True)
+    junit = '<a><testcase classname="c" name="one" time="7"/><testcase name="two"><skipped/></testcase></a>'
+    chosen = [
+        Job(
+            "tests",
+            [
+                "sh",
+                "-c",
+                "echo a long traceback; echo = what failed, and how to repeat it =; echo test_x; exit 1",
+            ],
+        ),
+        Job("check", ["sh", "-c", "echo line too long; exit 2"]),
+        Job("fine", [sys.executable, "-c", f"open('build/reports/fine.xml', 'w').write({junit!r})"]),
+    ]
+    results = sorted(lanes.run(chosen, cores=1), key=lambda each: chosen.index(each.job))
+    report.write_durations(results)
+    assert report.ending(results, 9).split("\n\n") == [
+        "===== tests failed with status 1 (build/reports/tests.log)\ntest_x",
+        "===== check failed with status 2 (build/reports/check.log)\nline too long\n"
+        "  repeat: sh -c 'echo line too long; exit 2'",
+        "It took 9 s. Logs, JUnit files and durations are in build/reports.\n1 passed, 2 failed, 1 skipped",
+    ]
+    assert "7.00 s  fine  c::one" in (jobs.REPORTS / "durations.txt").read_text()
