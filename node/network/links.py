@@ -31,6 +31,9 @@ POD_SYSCTLS = {  # as containerd 2 sets them: a pod's network is its own, so any
     "net/ipv4/ip_unprivileged_port_start": ("0",),
     "net/ipv4/ping_group_range": ("0 2147483647", "0 0"),  # in a user namespace there is one group
 }
+# A new namespace inherits these from the machine, where VPNs, hardened distributions and kube-proxy set them.
+_RESET_ON_EACH_INTERFACE = ("src_valid_mark", "rp_filter", "arp_filter", "arp_ignore", "arp_announce")
+_RESET_AS_DEFAULTS = ("route_localnet", "proxy_arp", "accept_local")  # some interfaces of ours turn these on
 
 
 def sysctl(name: str, *values: str) -> None:
@@ -45,6 +48,18 @@ def sysctl(name: str, *values: str) -> None:
                 raise
         else:
             return
+
+
+def _reset_inherited(*interfaces: str) -> None:
+    """Give the settings that the data path depends on the kernel's own default, 0.
+
+    With `src_valid_mark`, for one, the kernel drops the marked packets of egress. It uses the larger of the value
+    for `all` and that of the interface, which was copied from `default` when the interface was made.
+    """
+    for interface in ("all", "default", "lo", *interfaces):
+        defaults = _RESET_AS_DEFAULTS if interface in ("all", "default") else ()
+        for setting in (*_RESET_ON_EACH_INTERFACE, *defaults):
+            sysctl(f"net/ipv4/conf/{interface}/{setting}", "0")
 
 
 def _hardware_address(address: ipaddress.IPv4Interface) -> bytes:
@@ -66,6 +81,7 @@ def set_up_fabric(address: ipaddress.IPv4Interface) -> None:
     with Rtnetlink() as ip:
         ip.set_up("lo")
         _bridge(ip, FABRIC_BRIDGE, address)
+    _reset_inherited(FABRIC_BRIDGE)
     sysctl("net/ipv4/ip_forward", "1")
     sysctl("net/ipv4/conf/all/send_redirects", "0")
     sysctl(f"net/ipv4/conf/{FABRIC_BRIDGE}/send_redirects", "0")
@@ -110,6 +126,7 @@ def set_up_node(
         if balancers is not None:
             balancer_routes.set_up_node(ip, POD_BRIDGE, balancers)
             balancer_routes.route_to_ingress(ip, UPLINK, gateway, str(address.ip), balancers)
+    _reset_inherited(UPLINK, POD_BRIDGE)
     sysctl("net/ipv4/ip_forward", "1")
 
 
@@ -143,6 +160,7 @@ def set_up_pod(
         _lead_out(ip, address, gateway)
         if balancers is not None:
             balancer_routes.set_up_pod(ip, UPLINK, gateway, str(address.ip), balancers)
+    _reset_inherited(UPLINK)
     for name, values in POD_SYSCTLS.items():
         sysctl(name, *values)
     with contextlib.suppress(FileNotFoundError):  # turn off the link-local address, which no policy knows

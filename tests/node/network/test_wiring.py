@@ -68,6 +68,8 @@ async def test_a_pod_is_on_its_nodes_bridge_and_the_node_on_the_fabrics(
     assert (pod.addresses, pod.routes) == ({"eth0 10.244.1.2/24"}, {"0.0.0.0/0": "via 10.244.1.1"})
     assert [each.sysctls.get("ipv4/ip_forward") for each in (outer, node, pod)] == ["1", "1", None]
     assert (pod.sysctls["ipv4/ping_group_range"], len(POD)) == ("0 2147483647", 13)
+    for interface in ("all", "default", "lo"):
+        assert {each.sysctls[f"ipv4/conf/{interface}/src_valid_mark"] for each in (outer, node, pod)} == {"0"}
     assert (networks.machine.links, networks.machine.sysctls) == ({"lo": {}}, {})
 
 

@@ -63,6 +63,19 @@ async def test_strict_checks_of_sources(world: World) -> None:
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("setting", ["src_valid_mark=1", "arp_ignore=8"])
+async def test_settings_that_the_node_has_inherited_are_reset(world: World, setting: str) -> None:
+    """Tailscale and wg-quick set the first on the machine. The node's agent starts with it in place."""
+    name, value = setting.split("=")
+    node = await world.node()
+    for_each_interface = Path("/proc/sys/net/ipv4/conf").glob
+    run_in(node.host_netns_path, lambda: [each.write_text(value) for each in for_each_interface(f"*/{name}")])
+    await node.close()
+    pod = await (await world.node()).setup_pod("pod")
+    assert await ask(pod.netns_path, SERVER, 80) == f"? from {HOST}"
+
+
+@pytest.mark.integration
 async def test_the_hosts_loopback_has_one_address(world: World) -> None:
     node = await world.node()
     assert node.host_address == HOST_ADDRESS
