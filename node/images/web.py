@@ -6,13 +6,16 @@ Offline, nothing but this machine's loopback is asked, whatever a registry answe
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import ipaddress
 import os
+import re
 import socket
 import ssl
 import string
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -24,7 +27,9 @@ from yarl import URL
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint, is_loopback
 
-CONNECT_TIMEOUT_S = 3.0  # the time for the server to accept the connection
+# For DNS, TCP, a proxy's tunnel and TLS together. containerd allows 30 s to dial, and 10 s for the handshake.
+_SET_UP_TIMEOUT_S = 40.0
+CONNECT_TIMEOUT_S = 3.0  # after that, the time for the server to show that it accepts connections at all
 CONNECT_TRIES = 2  # a busy machine may itself be slow, and an unreachable registry has consequences
 PROGRESS_TIMEOUT_S = 60.0  # the longest silence of a server that has answered
 MAX_REDIRECTS = 10
@@ -37,6 +42,8 @@ _REFUSALS = {
     errno.EHOSTUNREACH: "connect: no route to host",
     errno.ETIMEDOUT: "connect: connection timed out",
 }
+_NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")  # OpenSSL's, for "HTTP/"
+_PASSWORD = re.compile(r"(//[^/:@\s]*):[^/\s]*@")
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 Secrets = Callable[[str], Mapping[str, str]]  # the headers that only the server of a URL may see
 
@@ -69,7 +76,7 @@ class Web:
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=MAX_CONNECTIONS, resolver=_Resolver()),
             timeout=aiohttp.ClientTimeout(
-                total=None, connect=CONNECT_TIMEOUT_S, sock_read=progress_timeout_s
+                total=None, connect=_SET_UP_TIMEOUT_S, sock_read=progress_timeout_s
             ),
             headers={"User-Agent": AGENT, "Accept-Encoding": "identity"},
             cookie_jar=aiohttp.DummyCookieJar(),
@@ -109,35 +116,38 @@ class Web:
                 sent.pop("Authorization", None)
                 data = None
         raise PullFailed(
-            f'failed to do request: {_verb(method)} "{first}": stopped after {MAX_REDIRECTS} redirects'
+            f'failed to do request: {_verb(method)} "{_redacted(first)}": stopped after {MAX_REDIRECTS} redirects'
         )
 
     async def _ask(
         self, endpoint: Endpoint, method: str, url: str, headers: Mapping[str, str], data: Any
     ) -> aiohttp.ClientResponse:
         parts = urlsplit(url)
-        what = f'failed to do request: {_verb(method)} "{url}"'
+        what = f'failed to do request: {_verb(method)} "{_redacted(url)}"'
         if parts.scheme not in ("http", "https"):
             raise PullFailed(f'{what}: unsupported protocol scheme "{parts.scheme}"')
         if self.is_offline and not is_loopback(url):
             raise Unreachable(f"{what}: BALSA_OFFLINE is set, and this is not an address of this machine")
         proxy = None if self.is_offline else proxy_of(url)
+        if proxy is not None and (why := _unusable(proxy)):
+            raise PullFailed(f"{what}: proxyconnect tcp: {why}")
         tls = self._context(endpoint, url) if parts.scheme == "https" else True
-        for left in reversed(range(CONNECT_TRIES)):
-            try:
-                return await self._session.request(
-                    method,
-                    _as_written(url),
-                    headers=headers,
-                    data=data,
-                    allow_redirects=False,
-                    ssl=tls,
-                    proxy=proxy,
-                )
-            except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
-                if not left or not isinstance(error, aiohttp.ConnectionTimeoutError):
-                    raise _failure(what, url, error) from error
-        raise AssertionError("the last try returns or raises")
+        try:
+            return await self._session.request(
+                method,
+                _as_written(url),
+                headers=headers,
+                data=data,
+                allow_redirects=False,
+                ssl=tls,
+                proxy=proxy,
+            )
+        except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
+            # A server that is slow is not absent: only the absence of a registry lets a pod run without its image.
+            if isinstance(error, aiohttp.ConnectionTimeoutError) and await _accepts(proxy or url):
+                raise PullFailed(f"{what}: net/http: TLS handshake timeout") from None
+            # The error's own text may have the proxy's password, so no traceback may show it.
+            raise _failure(what, url, proxy, error) from None
 
     def _context(self, endpoint: Endpoint, url: str) -> ssl.SSLContext:
         """Return the TLS context for a URL. A registry's own settings apply only to its host; other hosts get the
@@ -151,6 +161,29 @@ class Web:
             except (OSError, ValueError) as error:
                 raise PullFailed(f"cannot use the certificates for {endpoint.host}: {error}") from error
         return self._contexts[key]
+
+
+async def _accepts(url: str) -> bool:
+    """Tell whether the server of a URL accepts a TCP connection."""
+    for _ in range(CONNECT_TRIES):
+        with suppress(OSError):
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                transport, _ = await asyncio.get_running_loop().create_connection(
+                    asyncio.Protocol, *_place(url)
+                )
+            transport.close()
+            return True
+    return False
+
+
+def _place(url: str) -> tuple[str, int]:
+    parts = urlsplit(url)
+    return parts.hostname or "", parts.port or _DEFAULT_PORTS.get(parts.scheme, 80)
+
+
+def _redacted(text: str) -> str:
+    """Replace the password of each URL, as Go does."""
+    return _PASSWORD.sub(r"\1:***@", text)
 
 
 def _redirected(url: str, location: str) -> str:
@@ -216,9 +249,22 @@ def proxy_of(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
     return proxy if "://" in proxy else f"http://{proxy}"
 
 
+def _unusable(proxy: str) -> str:
+    """Return what is wrong with a proxy's URL, or "". The URL is not quoted, since it may have a password."""
+    invalid = (
+        "the URL in HTTPS_PROXY or HTTP_PROXY is not valid; percent-encode special characters of a password"
+    )
+    try:
+        parsed = URL(proxy)
+    except ValueError:
+        return invalid
+    if not parsed.host or "@" in parsed.path_qs + parsed.fragment:
+        return invalid
+    return "" if parsed.scheme in _DEFAULT_PORTS else "only http:// and https:// proxies are supported"
+
+
 def _is_excepted(url: str, rule: str) -> bool:
-    parts = urlsplit(url)
-    host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+    host, port = _place(url)
     if rule == "*":
         return True
     try:
@@ -237,16 +283,21 @@ def _is_excepted(url: str, rule: str) -> bool:
 # ---- errors
 
 
-def _failure(what: str, url: str, error: BaseException) -> PullFailed:
+def _failure(what: str, url: str, proxy: str | None, error: BaseException) -> PullFailed:
     """Convert a connection error to a PullFailed in the words of Go's net/http, which containerd passes on."""
-    parts = urlsplit(url)
-    at = f"dial tcp {parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return PullFailed(f"{what}: {error.message}")
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         return PullFailed(f"{what}: tls: failed to verify certificate: x509: {_verdict(error)}")
     if isinstance(error, aiohttp.ClientConnectorSSLError):
-        return PullFailed(f"{what}: http: server gave HTTP response to HTTPS client")
+        return PullFailed(f"{what}: {_of_handshake(error.os_error)}")
+    if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, ConnectionResetError):
+        return PullFailed(f"{what}: EOF")  # in the handshake, so somebody has answered
+    host, port = _place(proxy or url)
+    dial = "proxyconnect tcp: dial tcp" if proxy else "dial tcp"
+    at = f"{dial} {host}:{port}"
     if isinstance(error, aiohttp.ClientConnectorDNSError):
-        return Unreachable(f"{what}: dial tcp: lookup {parts.hostname}: no such host")
+        return Unreachable(f"{what}: {dial}: lookup {host}: no such host")
     if isinstance(error, aiohttp.ClientConnectorError):
         why = _REFUSALS.get(error.os_error.errno or 0, f"connect: {error.os_error.strerror or error}")
         return Unreachable(f"{what}: {at}: {why}")
@@ -256,7 +307,16 @@ def _failure(what: str, url: str, error: BaseException) -> PullFailed:
         return PullFailed(f"{what}: net/http: timeout awaiting response headers")
     if isinstance(error, (aiohttp.ServerDisconnectedError, ConnectionResetError)):
         return PullFailed(f"{what}: EOF")
-    return PullFailed(f"{what}: {error}")
+    return PullFailed(f"{what}: {_redacted(str(error))}")
+
+
+def _of_handshake(error: OSError) -> str:
+    reason = getattr(error, "reason", None) or ""
+    if reason in _NO_TLS:
+        return "http: server gave HTTP response to HTTPS client"
+    _, is_alert, alert = reason.rpartition("ALERT_")
+    words = alert.replace("_", " ").lower() or str(error)
+    return f"remote error: tls: {words}" if is_alert else f"tls: {words}"
 
 
 def broken_off(error: BaseException) -> str:

@@ -59,7 +59,7 @@ def unverified(text: str, message: str = "") -> aiohttp.ClientConnectorCertifica
             aiohttp.ConnectionTimeoutError(),
             Unreachable,
             "dial tcp localhost:443: i/o timeout",
-            2,
+            1,
         ),
         (
             "http://localhost",

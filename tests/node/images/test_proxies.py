@@ -1,0 +1,119 @@
+"""Proxies that are slow, down or refuse, and servers whose handshake fails. All are on loopback."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import traceback
+from contextlib import asynccontextmanager
+
+import pytest
+
+from node.images import web
+from node.images.errors import PullFailed, Unreachable
+from node.images.hosts import Endpoint
+from tests.ports import free_port
+from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time
+
+__all__ = ["pytest_asyncio_loop_factories", "virtual_time"]
+
+URL, PASSWORD = "https://registry.example/v2/", "made-up-word"
+FAILED = f'failed to do request: Get "{URL}": '
+
+
+@pytest.fixture(autouse=True)
+def _no_other_proxy(monkeypatch):
+    for each in ("NO_PROXY", "no_proxy", "https_proxy"):
+        monkeypatch.delenv(each, raising=False)
+
+
+@asynccontextmanager
+async def server(answer, after_s=0.0):
+    """Yield the port of a server that gives one answer to the first bytes, and what it has heard."""
+    heard, tasks = [], []
+
+    async def serve(reader, writer):
+        tasks.append(asyncio.current_task())
+        try:
+            heard.append(await reader.read(9000))
+            await asyncio.sleep(after_s)
+            writer.write(answer)
+        except asyncio.CancelledError:
+            pass
+        finally:
+            writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as made:
+        yield made.sockets[0].getsockname()[1], heard
+        for each in tasks:
+            each.cancel()
+        await asyncio.gather(*tasks)
+
+
+async def failure(url=URL):
+    client = web.Web(is_offline=False)
+    with pytest.raises(PullFailed) as raised:
+        await client.send(Endpoint(url, ""), "GET", url, {})
+    await client.close()
+    assert PASSWORD not in "".join(traceback.format_exception(raised.value))
+    return raised.type, str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("status", "after_s", "expected"),
+    [
+        ("403 Forbidden", 0, "Forbidden"),
+        ("407 Proxy Authentication Required", 0, "Proxy Authentication Required"),
+        ("403 Forbidden", 35, "Forbidden"),
+        ("403 Forbidden", 3600, "net/http: TLS handshake timeout"),
+    ],
+    ids=["refuses", "wants another password", "is slow", "hangs"],
+)
+async def test_a_proxy_that_accepts_the_connection_is_no_absent_registry(
+    virtual_time, monkeypatch, status, after_s, expected
+):
+    async with server(f"HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n".encode(), after_s) as (port, heard):
+        monkeypatch.setenv("HTTPS_PROXY", f"http://me:{PASSWORD}@127.0.0.1:{port}")
+        assert await failure() == (PullFailed, FAILED + expected)
+    assert base64.b64encode(f"me:{PASSWORD}".encode()) in heard[0]
+
+
+async def test_a_proxy_that_is_down_is_named(monkeypatch):
+    monkeypatch.setenv("HTTPS_PROXY", f"me:{PASSWORD}@127.0.0.1:{(port := free_port())}")
+    why = f"proxyconnect tcp: dial tcp 127.0.0.1:{port}: connect: connection refused"
+    assert await failure() == (Unreachable, FAILED + why)
+
+
+@pytest.mark.parametrize(
+    ("proxy", "expected"),
+    [
+        (f"http://me:{PASSWORD}/#@127.0.0.1:9", "is not valid"),
+        (f"http://localhost:9/{PASSWORD}@127.0.0.1:9", "is not valid"),
+        (f"http://me:{PASSWORD}@", "is not valid"),
+        (f"socks5://me:{PASSWORD}@127.0.0.1:9", "only http:// and https:// proxies"),
+    ],
+)
+async def test_a_proxy_that_cannot_be_used_is_not_quoted(monkeypatch, proxy, expected):
+    monkeypatch.setenv("HTTPS_PROXY", proxy)
+    kind, message = await failure()
+    assert (kind, expected in message) == (PullFailed, True)
+
+
+async def test_the_password_in_a_mirrors_url_is_not_shown():
+    _, message = await failure(f"http://me:{PASSWORD}@127.0.0.1:{free_port()}/v2/")
+    assert '"http://me:***@127.0.0.1:' in message
+
+
+@pytest.mark.parametrize(
+    ("answer", "expected"),
+    [
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "http: server gave HTTP response to HTTPS client"),
+        (b"\x15\x03\x03\x00\x02\x02\x28", "remote error: tls: handshake failure"),
+        (b"\x15\x03\x03\x00\x02\x02\x46", "remote error: tls: protocol version"),
+        (b"", "EOF"),
+    ],
+)
+async def test_a_failed_handshake_says_why(answer, expected):
+    async with server(answer) as (port, _):
+        kind, message = await failure(f"https://127.0.0.1:{port}/v2/")
+    assert (kind, message.partition('/v2/": ')[2]) == (PullFailed, expected)
