@@ -21,6 +21,24 @@ ELSEWHERE = {
     ("load",): "balsa image load",
     ("images",): "balsa image ls",
     ("benchmark",): "balsa bench",
+    ("cluster", "start"): "balsa up",
+    ("cluster", "stop"): "balsa down",
+    ("profile",): "balsa ls",
+    ("unpause",): "balsa resume",
+    ("mount",): "balsa up --mounts PATH:NODE_PATH",
+    ("ssh",): "balsa net bash",
+    ("ip",): "kubectl get nodes -o wide",
+    ("service",): "balsa why service/NAME",
+    ("update-context",): "balsa kubeconfig --merge",
+    ("cache",): "balsa image pull",
+}
+# Their commands for what Balsa does unasked.
+_NEEDLESS = {
+    "addons": "Balsa has no add-ons: Ingresses, metrics and volumes work already; there are also "
+    "`balsa dashboard` and `balsa up --registry`",
+    "tunnel": "no tunnel is needed: this machine reaches load balancers at their EXTERNAL-IP",
+    "docker-env": "that is not needed: the cluster finds the images of this machine's Docker",
+    "podman-env": "that is not needed: the cluster finds the images of this machine's Podman",
 }
 OF_KUBECTL = ("get", "apply", "describe", "exec", "scale", "rollout", "port-forward")
 
@@ -70,6 +88,8 @@ def for_command(words: list[str], known: Iterable[str]) -> str:
     """Return a hint for an unknown subcommand, such as "did you mean `kubectl get`?"."""
     if meant := ELSEWHERE.get(tuple(words[:2])) or ELSEWHERE.get(tuple(words[:1])):
         return f"did you mean `{meant}`?"
+    if words[0] in _NEEDLESS:
+        return _NEEDLESS[words[0]]
     if words[0] in OF_KUBECTL:
         return f"did you mean `kubectl {words[0]}`?"
     if close := _close_matches(words[0], list(known), n=1):

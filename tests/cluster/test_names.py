@@ -165,6 +165,9 @@ def test_a_context_with_a_longer_name_is_another_clusters(user):
         ("create cluster", "did you mean `balsa up`?"),
         ("get clusters", "did you mean `balsa ls`?"),
         ("get pods", "did you mean `kubectl get`?"),
+        ("addons enable ingress", "Ingresses, metrics and volumes work already"),
+        ("tunnel", "no tunnel is needed"),
+        ("cluster stop demo", "did you mean `balsa down`?"),
         ("up --nods 3", "did you mean --nodes?"),
         ("xyzzy", "--help` lists the commands"),
         ("help down", "usage: balsa down"),
@@ -197,3 +200,11 @@ def test_bash_completes(user, line, offered):
     """
     done = subprocess.run(["bash", "-c", script], env=os.environ, capture_output=True, text=True, check=True)
     assert sorted(done.stdout.splitlines()) == offered
+
+
+@pytest.mark.parametrize(
+    ("root", "shown"), [("/src/balsa", "docs/images.md"), ("/v/_lib", "/v/_lib/docs/images.md")]
+)
+def test_an_installed_balsa_says_where_its_manual_is(monkeypatch, root, shown):
+    monkeypatch.setattr(hints.source, "ROOT", Path(root))
+    assert hints.as_typed("see docs/images.md for mirrors") == f"see {shown} for mirrors"
