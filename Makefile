@@ -30,7 +30,8 @@ $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -
 	|| touch .venv/.unfinished; test ! -e .venv/.unfinished || rm -f .venv/.run .venv/.dev)
 
 .venv/.run: pyproject.toml $(wildcard control_plane/api/native/*.[ch])
-	@test -n "$(PYTHON)" || { echo "Balsa needs Python 3.11 or newer; none was found on the PATH" >&2; exit 1; }
+	@test -n "$(PYTHON)" || { echo "Balsa needs Python 3.11 or newer; none was found on the PATH. With uv, type:" \
+		'uv python install 3.13 && make $(MAKECMDGOALS) PYTHON=$$(uv python find 3.13)' >&2; exit 1; }
 	@echo "installing into .venv: this takes about a minute"
 	@if [ -e .venv/.unfinished ] || ! $(BIN)/python -m pip --version >/dev/null 2>&1; then \
 		rm -rf .venv && mkdir .venv && touch .venv/.unfinished && $(PYTHON) -m venv .venv; fi
