@@ -12,6 +12,7 @@ bottom, each layer imports only those below it:
     chaos/, dashboard/  the engines behind the larger commands, with saved/, log_view/, past/, snapshots/ and why/
     report/             the page and the charts of the HTML reports
     lifecycle/          starting a cluster and changing it, seen from the command that waits for it
+    host/               what this machine allows, and how `balsa doctor --fix` changes that
     supervisor/         the background process that starts, restarts and stops all others
     faults/             the kinds of faults, and how the supervisor injects and heals them
     state/              the files of the state directory

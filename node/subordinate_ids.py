@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import pwd
 import shutil
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -40,19 +40,34 @@ class Ranges:
 
 def find() -> Ranges:
     """Return our user's subordinate ID ranges, or what is missing for them and how to fix it."""
-    uid = os.getuid()
-    try:
-        name = pwd.getpwuid(uid).pw_name
-    except KeyError:
-        name = str(uid)
-    given = [_read(Path(path)) for path in FILES]
-    uids, gids = (_distinct(each for user, each in found if user in (name, str(uid))) for found in given)
+    name, given = _user_name(), [_read(Path(path)) for path in FILES]
+    uids, gids = map(_own, given)
     if absent := [path for path, own in zip(FILES, (uids, gids), strict=True) if not own]:
-        missing = f"there is no range of users for {name} in {' and '.join(absent)}"
-        return Ranges(missing=missing, remedy=_usermod(name, [each for found in given for _, each in found]))
+        missing, span = f"there is no range of users for {name} in {' and '.join(absent)}", _free_span(given)
+        return Ranges(
+            missing=missing, remedy=f"sudo usermod --add-subuids {span} --add-subgids {span} {name}"
+        )
     if any(shutil.which(each) is None for each in HELPERS):
         return Ranges(missing="newuidmap is not installed", remedy="sudo apt install uidmap")
     return Ranges(uids, gids)
+
+
+def lacking() -> tuple[str, str] | None:
+    """Return our user's name and a free range as `usermod` takes it, if that user has no subordinate IDs."""
+    given = [_read(Path(path)) for path in FILES]
+    return None if all(map(_own, given)) else (_user_name(), _free_span(given))
+
+
+def _user_name() -> str:
+    try:
+        return pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        return str(os.getuid())
+
+
+def _own(lines: Iterable[tuple[str, Range]]) -> tuple[Range, ...]:
+    names = (_user_name(), str(os.getuid()))
+    return _distinct(each for user, each in lines if user in names)
 
 
 def _distinct(ranges: Iterable[Range]) -> tuple[Range, ...]:
@@ -84,10 +99,9 @@ def _read(path: Path) -> list[tuple[str, Range]]:
     ]
 
 
-def _usermod(name: str, taken: Sequence[Range]) -> str:
-    first = max([FIRST, *(first + count for first, count in taken)])
-    span = f"{first}-{first + COUNT - 1}"
-    return f"sudo usermod --add-subuids {span} --add-subgids {span} {name}"
+def _free_span(files: Iterable[Iterable[tuple[str, Range]]]) -> str:
+    first = max([FIRST, *(first + count for lines in files for _, (first, count) in lines)])
+    return f"{first}-{first + COUNT - 1}"
 
 
 def enter_user_namespace(extra_flags: int = 0) -> str:

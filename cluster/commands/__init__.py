@@ -3,7 +3,8 @@
 A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
 when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
 word meant, and `hints` spells suggested commands for the user's shell. `start` is what `up` and `run`
-share, with `application` for what follows the manifests, and `project_file` for the balsa.yaml that `up` finds.
+share, with `preflight` for the machine, `application` for what follows the manifests,
+and `project_file` for the balsa.yaml that `up` finds.
 `selection` and `implied` find the cluster that a user means, and `targets` the processes.
 
 lifecycle       up, down, run, status, ls, doctor/
@@ -88,7 +89,7 @@ GROUPS = {
         ),
         Command("net", "run a command inside the cluster's network"),
         Command("export", "write logs, events and objects to a directory, as for a bug report"),
-        Command("doctor", "check what this machine supports"),
+        Command("doctor", "check what this machine supports; --fix enables what images need"),
     ),
     "Break and measure": (
         _signal("kill", "kill processes (SIGKILL); they are started again automatically"),

@@ -17,11 +17,13 @@ from cluster import settings
 from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
 from cluster.cluster_spec import ClusterSpec
+from cluster.commands import preflight
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
+from cluster.settings.kinds import ON
 from cluster.state import spec_file
 from store.component.flags import parse_duration
 
@@ -144,6 +146,9 @@ def start(
         Progress(sys.stdout, time.monotonic()),
         bool(described.charts or described.manifests),
     )
+    stored, was_running = _stored(home), home.is_running()
+    if wish.chosen.get(settings.STORE_ONLY.key) != ON and not (stored and stored.is_store_only):
+        preflight.check(home, stored, contents.objects if wait_s else (), progress)
     rebuilt: set[str] = set()
     if described.images or described.builds or has_objects:
         from cluster.commands.image import wanted
@@ -152,7 +157,6 @@ def start(
             raise ClusterError("a cluster made with --store-only takes no images and no manifests")
         wanted.fetch(home, spec, described.images)
         rebuilt = wanted.build(home, described.builds, progress)
-    stored, was_running = _stored(home), home.is_running()
     has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
     converges = has_objects or _has_applied(home, described)
     if not (converges or has_ports):

@@ -67,6 +67,8 @@ class ClusterNetwork:
             if wanted is NetworkMode.NETNS:
                 raise ClusterError(f"the network mode netns is not available on this machine: {reason}")
             return cls(NetworkMode.LOOPBACK, reason, home)
+        if has_loopback_ranges(spec):  # in a namespace, 127/8 is each pod's own
+            return cls(NetworkMode.LOOPBACK, "the cluster was made without network namespaces", home)
         return cls._create_netns(home, allowed, spec)
 
     @classmethod
@@ -184,6 +186,11 @@ def ranges(wanted: str) -> dict[str, str]:
         "service_cidr": f"127.{drawn}.0.0/16",
         "cluster_cidr": f"127.{drawn + LOOPBACK_COUNT}.0.0/16",
     }
+
+
+def has_loopback_ranges(spec: ClusterSpec) -> bool:
+    """Tell whether the cluster was made for the loopback interface, by its address ranges."""
+    return spec.service_cidr.startswith("127.")
 
 
 def clean_leftovers(home: Home) -> None:

@@ -21,7 +21,12 @@ _LOGIN = (
     "on this machine"
 )
 _CERTIFICATE = "put the registry's authority into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
+_PROXY = "correct HTTPS_PROXY, and start the cluster again: balsa down && balsa up"
 ADVICE = (  # the advice by the error of the registry or its client; the first match is used
+    ("pods are not isolated from the host", "let this machine run images: balsa doctor --fix"),
+    ("overlays cannot be mounted", "see what this machine lacks: balsa doctor"),
+    ("proxyconnect tcp", _PROXY),
+    ("Proxy Authentication Required", _PROXY),
     ("429 Too Many Requests", _LOGIN),
     ("401 Unauthorized", _LOGIN),
     ("authorization failed", _LOGIN),

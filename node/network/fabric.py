@@ -36,6 +36,13 @@ from node.network.namespaces import HolderClient, run_in, socket_in
 
 FABRIC = "fabric"
 STOP_TIMEOUT_S = 5.0
+APPARMOR_RESTRICTION = "kernel.apparmor_restrict_unprivileged_userns"  # Ubuntu has it since 24.04
+# Settings that keep user namespaces from an ordinary user: the value that forbids them, and one that allows them.
+RESTRICTIONS = {
+    APPARMOR_RESTRICTION: ("1", "0"),
+    "kernel.unprivileged_userns_clone": ("0", "1"),
+    "user.max_user_namespaces": ("0", "15000"),
+}
 HOLDER = """\
 import os, sys
 sys.path.insert(0, sys.argv[1])
@@ -74,7 +81,8 @@ def capabilities() -> Capabilities:
     problem = _try_in_child(new_user=True)
     if not problem:
         return Capabilities(Mode.USER_NAMESPACE, reasons)
-    return Capabilities(Mode.NONE, (*reasons, f"user namespaces cannot be used: {problem}", *_restrictions()))
+    settings = (f"{name} = {value}" for name, value in restrictions().items())
+    return Capabilities(Mode.NONE, (*reasons, f"user namespaces cannot be used: {problem}", *settings))
 
 
 def without_way_out(allowed: Capabilities) -> str:
@@ -123,18 +131,13 @@ def _try_in_child(new_user: bool, work: Callable[[], None] = _make_fabric) -> st
     return problem
 
 
-def _restrictions() -> list[str]:
-    """List the sysctls, with their values, that are set to forbid user namespaces."""
-    forbidding = {
-        "kernel/unprivileged_userns_clone": "0",
-        "user/max_user_namespaces": "0",
-        "kernel/apparmor_restrict_unprivileged_userns": "1",
-    }
-    found = []
-    for name, value in forbidding.items():
+def restrictions() -> dict[str, str]:
+    """Return the sysctls, with their values, that are set to forbid user namespaces."""
+    found = {}
+    for name, (forbidding, _) in RESTRICTIONS.items():
         with contextlib.suppress(OSError):
-            if Path("/proc/sys", name).read_text().strip() == value:
-                found.append(f"{name.replace('/', '.')} = {value}")
+            if Path("/proc/sys", name.replace(".", "/")).read_text().strip() == forbidding:
+                found[name] = forbidding
     return found
 
 

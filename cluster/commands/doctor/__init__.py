@@ -1,19 +1,37 @@
 """`balsa doctor`: check what this machine allows a cluster to do.
 
 The checks are in `checks` and `cgroups`, and each gives a `finding`. They import much of the node's code, so
-`kubectl_version`, which `balsa up` needs too, is a module of its own.
+`kubectl_version`, which `balsa up` needs too, is a module of its own. `fix` changes the machine.
 """
 
 from __future__ import annotations
 
-from argparse import Namespace
+from argparse import ArgumentParser, Namespace
 
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError
 from cluster.home import Home
 
 
+def arguments(parser: ArgumentParser) -> None:
+    either = parser.add_mutually_exclusive_group().add_argument
+    either("--fix", action="store_true", help="show what has to change for images to run, ask, and call sudo")
+    either("--undo", action="store_true", help="take back what --fix has changed")
+    parser.add_argument("--yes", action="store_true", help="do not ask before --fix or --undo")
+
+
 def run(_: Namespace) -> int:
+    flags = getattr(
+        _, "__dict__", {}
+    )  # the parameter keeps its name, and may lack these flags, since it was released
+    if flags.get("fix") or flags.get("undo"):
+        from cluster.commands.doctor import fix
+
+        return (fix.fix if flags["fix"] else fix.undo)(flags["yes"])
+    if flags.get("yes"):
+        raise ClusterError("--yes goes with --fix or --undo")
     from cluster.commands.doctor.checks import examine
 
     for finding in examine(Home.find()):
-        print(*finding.lines(), sep="\n")
+        print(*map(as_typed, finding.lines()), sep="\n")
     return 0

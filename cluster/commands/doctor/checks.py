@@ -18,6 +18,7 @@ from cluster.commands.doctor.finding import AS_ROOT, Finding, remedy
 from cluster.commands.doctor.kubectl_version import kubectl
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.host import description, obstacles
 from cluster.lifecycle import etcd
 from cluster.state import spec_file
 from cluster.supervisor import fork
@@ -29,6 +30,7 @@ from node import subordinate_ids
 from node.images import engines
 from node.images.store import Store, directory
 from node.network import fabric
+from node.network.fabric import RESTRICTIONS
 from node.offline import is_offline
 from node.proxy import nftables
 from node.runtime.process.isolation import Isolation
@@ -41,12 +43,6 @@ LOW_DISK_FRACTION = 0.01  # where the nodes of a cluster begin to evict (EVICTIO
 CONNECT_TIMEOUT_S = 5.0
 DOCKER_SOCKET = Path("/var/run/docker.sock")
 SYSCTLS = Path("/proc/sys")
-# Settings that keep user namespaces from an ordinary user: the value that forbids them, and one that allows them.
-RESTRICTIONS = {
-    "kernel.apparmor_restrict_unprivileged_userns": ("1", "0"),  # Ubuntu 24.04
-    "kernel.unprivileged_userns_clone": ("0", "1"),
-    "user.max_user_namespaces": ("0", "15000"),
-}
 LOAD_NFTABLES = "sudo modprobe -a nf_tables nft_{chain_nat,ct,fib_inet,masq,nat,numgen,reject_inet,tproxy}"
 
 
@@ -105,7 +101,7 @@ def _namespace_remedies() -> tuple[str, ...]:
     if settings:
         return remedy(
             f"sudo sysctl {' '.join(settings)}"
-        ), "a line in /etc/sysctl.d/balsa.conf makes that last"
+        ), "`balsa doctor --fix` makes a change that lasts, and a narrower one where it can"
     in_container = "in a container, start that with docker run --privileged"
     return (remedy(in_container if os.geteuid() == 0 else f"{AS_ROOT}; {in_container}"),)
 
@@ -163,7 +159,9 @@ def _users() -> Iterator[Finding]:
         yield Finding("users", f"programs in pods can change to {count} other users")
         return
     consequence = "an image whose program changes its user, as nginx and redis do, fails"
-    command = subordinate_ids.find().remedy or "sudo apt install --reinstall uidmap"
+    command = (
+        "balsa doctor --fix" if subordinate_ids.find().remedy else "reinstall the package with newuidmap"
+    )
     yield Finding("users", "all programs in pods run as one user", (problem, consequence, remedy(command)))
 
 
@@ -222,7 +220,9 @@ def _python() -> Finding:
     extension."""
     if native.extension is not None:
         return Finding("python", f"Python {platform.python_version()} with the C extension")
-    install = "sudo apt install gcc python3-dev, then install Balsa again"
+    install = (
+        f"{obstacles.installation(description.distributions(), 'a C compiler')}, then install Balsa again"
+    )
     command = f"unset {native.SWITCH}" if os.environ.get(native.SWITCH) else install
     but = (native.why_not, "the API server is slower, above all with protobuf", remedy(command))
     return Finding("python", f"pure Python {platform.python_version()}", but)

@@ -86,7 +86,7 @@ def test_a_machine_that_allows_everything(examine, tmp_path: Path) -> None:
             "Linux 5.11",
         ),
         ({"fork.call_in_child": {}}, "isolation", "could not be checked"),
-        ({"subordinate_ids.run_inside": "no newuidmap"}, "users", "sudo apt install --reinstall uidmap"),
+        ({"subordinate_ids.run_inside": "no newuidmap"}, "users", "reinstall the package with newuidmap"),
         ({"is_offline": True}, "images", "unset BALSA_OFFLINE"),
         (
             {"engines.of_machine": [Given(path=Path("podman.sock"))], "_refusal": errno.ENOENT},

@@ -124,13 +124,13 @@ def test_up_names_the_node_ports_that_another_cluster_has(sim):
 
 def test_without_namespaces_pods_share_the_loopback_interface(sim):
     sim.has_namespaces = False
-    assert sim.balsa("up --network netns") == (
+    assert sim.balsa("up --network netns").endswith(
         "starting the cluster in HOME\n"
         "2> balsa: the supervisor ended: the network mode netns is not available on this machine: "
         "not root; no user namespaces\n"
         "exit 1\n"
     )
-    assert sim.balsa("up --service-cidr 10.1.0.0/16") == (
+    assert sim.balsa("up --service-cidr 10.1.0.0/16").endswith(
         "starting the cluster in HOME\n"
         "2> balsa: address ranges can be chosen only with network namespaces, and this cluster "
         "would use the loopback interface; see `balsa doctor`\n"

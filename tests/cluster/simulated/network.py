@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import ipaddress
 import shutil
 import socket
@@ -13,6 +14,8 @@ import pytest
 
 from cluster.errors import PortTaken
 from cluster.faults.cable import Cable
+from cluster.host import description
+from cluster.host.description import Host
 from cluster.state import ports
 from cluster.supervisor import network
 from node.network import fabric, ipv6
@@ -25,6 +28,7 @@ class Network:
 
     def _replace_network(self, patch: pytest.MonkeyPatch, opened: ExitStack) -> None:
         self.has_namespaces, self.without_ipv6 = True, ""
+        self.host = Host()
         self.taken_ports: set[int] = set()
         self.cables: dict[str, Any] = {}
 
@@ -53,6 +57,11 @@ class Network:
                 return fabric.Capabilities(fabric.Mode.ROOT)
             return fabric.Capabilities(fabric.Mode.NONE, ("not root", "no user namespaces"))
 
+        def describe() -> Host:
+            refused = "" if self.has_namespaces else "Operation not permitted"
+            return dataclasses.replace(self.host, without_namespaces=refused, without_network=refused)
+
+        patch.setattr(description, "describe", describe)
         patch.setattr(ports, "check_free", check_free)
         patch.setattr(ports, "check_outside", lambda _, port: check_free(port, "other machines"))
         patch.setattr(ports, "listen", listen)

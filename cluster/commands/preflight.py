@@ -1,0 +1,78 @@
+"""Before a cluster starts: say what will not work on this machine, and stop a project that needs it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from cluster import control
+from cluster.cluster_spec import ClusterSpec, NetworkMode
+from cluster.commands.hints import as_typed
+from cluster.errors import ClusterError
+from cluster.home import Home
+from cluster.host import description, needs, obstacles
+from cluster.lifecycle.progress import Progress
+from cluster.supervisor import network
+from cluster.wording import some
+from control_plane.api.meta import Object
+from node.images.reference import repository
+from node.runtime.interface import ImageError
+from node.runtime.process import set_images
+from node.runtime.process.known_images import KNOWN
+
+_WITHOUT_NAMESPACES = (
+    "Until then pods run this machine's programs, mount no volumes, and resolve no Service names."
+)
+_MADE_WITHOUT = (
+    "this cluster was made without network namespaces, so its pods resolve no Service names.",
+    "This makes it again, with its objects and volumes:",
+    "  balsa save cluster.balsa && balsa down --delete && balsa up --from cluster.balsa",
+)
+_STARTED_WITHOUT = (
+    "this cluster was started without namespaces, which this machine allows by now.",
+    "To use them: balsa down && balsa up",
+)
+
+
+def check(home: Home, stored: ClusterSpec | None, awaited: Sequence[Object], progress: Progress) -> None:
+    """Warn of each obstacle. Raises ClusterError if one of the workloads that `up` would wait for cannot run."""
+    try:
+        host = description.describe()
+    except (ClusterError, OSError):  # a machine that is short of something; the start says of what
+        return
+    found = obstacles.find(host)
+    if found:
+        _warn(
+            [*obstacles.summary(found), *([_WITHOUT_NAMESPACES] if host.without_namespaces else [])], progress
+        )
+    if host.without_namespaces:
+        if unmet := list(needs.unmet(awaited, partial(_has_stand_in, home))):
+            raise ClusterError(
+                f"nothing was changed, since {some(unmet)}; --wait=0s starts the cluster all the same"
+            )
+    elif stored is not None and stored.network == NetworkMode.AUTO and not host.without_network:
+        _warn(_missed_namespaces(home, stored), progress)
+
+
+def _missed_namespaces(home: Home, stored: ClusterSpec) -> Sequence[str]:
+    """Say how a cluster gets the namespaces that its machine has come to allow."""
+    if network.has_loopback_ranges(stored):
+        return _MADE_WITHOUT
+    with suppress(ClusterError):
+        if control.call(home, {"op": "status"})["network"] == NetworkMode.LOOPBACK:
+            return _STARTED_WITHOUT
+    return ()
+
+
+def _has_stand_in(home: Home, image: str) -> bool:
+    try:
+        reference = set_images.normalise(image)
+        return repository(reference) in KNOWN or set_images.find(home.images, reference) is not None
+    except ImageError:
+        return False
+
+
+def _warn(lines: Sequence[str], progress: Progress) -> None:
+    if lines:
+        progress.warn(as_typed("\n    ".join(lines)))

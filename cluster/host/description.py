@@ -1,0 +1,71 @@
+"""Finds out, by trying, what this machine allows."""
+
+from __future__ import annotations
+
+import os
+import platform
+import shutil
+import sys
+import tempfile
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cluster.supervisor import fork
+from node import subordinate_ids
+from node.network import fabric
+from node.runtime.process.isolation import Isolation
+from node.runtime.process.shim.probe import probe
+
+_OF_CONTAINERS = ("/.dockerenv", "/run/.containerenv")
+_APPARMOR_4 = Path("/etc/apparmor.d/abi/4.0")  # the first that has the rule `userns`
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """The defaults describe an ordinary user's machine that allows everything."""
+
+    distributions: tuple[str, ...] = ()  # ID and ID_LIKE of os-release
+    is_root: bool = False
+    is_container: bool = False
+    without_namespaces: str = ""  # the error of the attempt to make them
+    without_network: str = ""  # the same for a network namespace with a bridge
+    restrictions: Mapping[str, str] = field(default_factory=dict)  # the sysctls that forbid user namespaces
+    without_overlays: str = ""
+    has_id_helpers: bool = True
+    lacking_ids: tuple[str, str] | None = None  # the user without subordinate IDs, and a range that is free
+    has_apparmor_4: bool = False
+    interpreter: str = ""
+
+
+def describe() -> Host:
+    """Describe this machine. The process must have one thread. Raises ClusterError."""
+    allowed, isolation = fabric.capabilities(), _isolation()
+    is_root = os.geteuid() == 0
+    return Host(
+        distributions=distributions(),
+        is_root=is_root,
+        is_container="container" in os.environ or any(Path(each).exists() for each in _OF_CONTAINERS),
+        without_namespaces=isolation.reason,
+        without_network="" if allowed.netns else "; ".join(allowed.reasons),
+        restrictions={} if is_root else fabric.restrictions(),
+        without_overlays=isolation.without_overlays,
+        has_id_helpers=is_root or all(map(shutil.which, subordinate_ids.HELPERS)),
+        lacking_ids=None if is_root else subordinate_ids.lacking(),
+        has_apparmor_4=_APPARMOR_4.exists(),
+        interpreter=os.path.realpath(sys.executable),
+    )
+
+
+def distributions() -> tuple[str, ...]:
+    """Name this machine's distribution, and then those that it derives from."""
+    with suppress(OSError):
+        release = platform.freedesktop_os_release()
+        return (release["ID"], *release.get("ID_LIKE", "").split())
+    return ()
+
+
+def _isolation() -> Isolation:
+    with tempfile.TemporaryDirectory(prefix="balsa-host-") as directory:
+        return Isolation(**fork.call_in_child(lambda: probe(directory)))

@@ -1,0 +1,151 @@
+"""`balsa up` and `balsa doctor --fix` on a simulated machine. `sudo` is a script that notes its arguments."""
+
+import io
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cluster.commands.doctor import fix
+from cluster.host.description import Host
+from tests import builders
+from tests.cluster.commands.test_project import TINY
+from tests.cluster.host.test_obstacles import UBUNTU
+
+PROFILE = "/etc/apparmor.d/balsa.usr.bin.python3.12"
+
+
+@pytest.fixture
+def ubuntu(sim):
+    sim.host, sim.has_namespaces = UBUNTU, False
+    return sim
+
+
+@pytest.fixture
+def sudo(tmp_path, monkeypatch):
+    """Return a function that takes the calls so far. Those with $FAILING in them fail."""
+    (calls := tmp_path / "calls").touch()
+    script = f'#!/bin/sh\necho "$*" >>{calls}\ncase "$*" in *${{FAILING:-nothing}}*) exit 9; esac\n'
+    (tmp_path / "sudo").write_text(script)
+    (tmp_path / "sudo").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("cluster.host.changes.os", type("Os", (), {"geteuid": lambda: 1000}))
+    monkeypatch.setattr(fix, "_record", lambda: tmp_path / "data" / "host-changes.json")
+    monkeypatch.setattr(fix, "_left", lambda: "")
+
+    def taken():
+        lines = calls.read_text().splitlines()
+        calls.write_text("")
+        return lines
+
+    return taken
+
+
+def answer(monkeypatch, text):
+    monkeypatch.setattr("sys.stdin", type("Terminal", (io.StringIO,), {"isatty": lambda _: True})(text))
+
+
+def test_up_names_the_obstacles_first_and_still_starts(ubuntu):
+    lines = ubuntu.balsa(f"up {TINY}").splitlines()
+    assert lines[:2] == [
+        "  ! images cannot run here: AppArmor restricts user namespaces, and uidmap is missing.",
+        "    `balsa doctor --fix` shows what has to change, and asks before it calls sudo.",
+    ]
+    assert ubuntu.home.is_running()
+
+
+def test_a_store_alone_needs_none_of_that(ubuntu):
+    assert "!" not in ubuntu.balsa("up --store-only --stores 1") + ubuntu.balsa("up")
+
+
+def test_a_project_that_needs_an_image_stops_before_anything_starts(ubuntu):
+    nginx = builders.template(containers=[builders.container(image="nginx")])
+    (ubuntu.directory / "web.yaml").write_text(json.dumps(builders.deployment(template=nginx)))
+    (ubuntu.directory / "c.yaml").write_text("manifests: [web.yaml]")
+    assert ubuntu.balsa(f"up -f {ubuntu.directory}/c.yaml {TINY}").splitlines()[-2:] == [
+        "2> balsa: nothing was changed, since deployment/web needs the image nginx; "
+        "--wait=0s starts the cluster all the same",
+        "exit 1",
+    ]
+    assert not ubuntu.home.spec.exists()
+
+
+def test_a_cluster_that_was_made_without_namespaces_keeps_its_network_and_says_how_to_leave_it(ubuntu):
+    ubuntu.up(TINY)
+    ubuntu.balsa("down")
+    ubuntu.host, ubuntu.has_namespaces = Host(), True
+    assert "balsa up --from cluster.balsa" in ubuntu.balsa("up")
+    assert "network: loopback (the cluster was made without network namespaces)" in ubuntu.balsa("status")
+
+
+def test_a_cluster_that_loses_namespaces_and_gets_them_back_says_both(sim):
+    sim.up(TINY)
+    sim.balsa("down")
+    sim.has_namespaces = False
+    assert "! images cannot run here" in sim.balsa("up")
+    sim.has_namespaces = True
+    assert "To use them: balsa down && balsa up" in sim.balsa("up")
+    sim.balsa("down")
+    assert "!" not in sim.balsa("up")
+
+
+@pytest.mark.parametrize("typed", [None, "\n", "n\n", ""], ids=["no terminal", "enter", "no", "ctrl-d"])
+def test_without_a_yes_sudo_is_not_called(ubuntu, sudo, monkeypatch, typed):
+    if typed is not None:
+        answer(monkeypatch, typed)
+    output = ubuntu.balsa("doctor --fix")
+    assert f"sudo apparmor_parser --replace {PROFILE}\n" in output
+    assert ("nothing was changed" in output, output.endswith("exit 1\n"), sudo()) == (True, True, [])
+
+
+def test_after_a_yes_the_commands_run_and_can_be_undone_once(ubuntu, sudo, monkeypatch):
+    answer(monkeypatch, "y\nn\nyes\n")
+    assert "images can run here now" in ubuntu.balsa("doctor --fix")
+    assert sudo() == [
+        f"tee {PROFILE}",
+        f"apparmor_parser --replace {PROFILE}",
+        "apt-get update",
+        "apt-get install -y uidmap",
+    ]
+    assert ("nothing was changed" in ubuntu.balsa("doctor --undo"), sudo()) == (True, [])
+    assert ubuntu.balsa("doctor --undo").endswith("the changes are undone\n")
+    assert sudo() == ["apt-mark auto uidmap", "apparmor_parser --remove", f"rm -f {PROFILE}"]
+    assert ubuntu.balsa("doctor --undo") == "`balsa doctor --fix` has changed nothing\n"
+
+
+def test_a_command_that_fails_stops_the_rest_and_what_was_begun_can_be_undone(ubuntu, sudo, monkeypatch):
+    monkeypatch.setenv("FAILING", "apparmor_parser")
+    assert "--replace " + PROFILE + "` failed with status 9" in ubuntu.balsa("doctor --fix --yes")
+    assert len(sudo()) == 2
+    assert ubuntu.balsa("doctor --undo --yes").endswith("exit 1\n")
+    monkeypatch.delenv("FAILING")
+    ubuntu.balsa("doctor --undo --yes")
+    assert sudo() == ["apparmor_parser --remove", f"rm -f {PROFILE}"] * 2
+
+
+def test_success_is_printed_only_if_the_obstacles_are_gone(ubuntu, sudo, monkeypatch):
+    monkeypatch.setattr(fix, "_left", lambda: "uidmap is missing")
+    assert "the commands succeeded, but uidmap is missing." in ubuntu.balsa("doctor --fix --yes")
+
+
+def test_nothing_is_called_where_nothing_is_missing_or_nothing_helps(sim, sudo):
+    assert sim.balsa("doctor --fix --yes").startswith("nothing has to change")
+    sim.host, sim.has_namespaces = Host(is_container=True), False
+    assert "docker run --privileged" in sim.balsa("doctor --fix --yes")
+    assert sudo() == []
+
+
+def test_a_record_of_format_1_is_undone(sim, sudo):
+    fix._record().parent.mkdir()
+    shutil.copy(Path(__file__).with_name("host-changes-1.json"), fix._record())
+    sim.balsa("doctor --undo --yes")
+    assert sudo() == ["usermod --del-subuids 100000-165535 --del-subgids 100000-165535 -- ann"]
+
+
+@pytest.mark.parametrize(("text", "expected"), [('{"format": 2}', "has format 2"), ("[", "cannot be read")])
+def test_a_record_that_cannot_be_read_changes_nothing(ubuntu, sudo, text, expected):
+    fix._record().parent.mkdir()
+    fix._record().write_text(text)
+    assert expected in ubuntu.balsa("doctor --fix --yes")
+    assert (sudo(), fix._record().read_text()) == ([], text)

@@ -1,0 +1,130 @@
+"""What is said of each kind of machine, and which commands remedy it."""
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.host import changes, needs, obstacles
+from cluster.host.description import Host
+from node.network.fabric import APPARMOR_RESTRICTION
+from tests import builders
+
+UBUNTU = Host(
+    ("ubuntu", "debian"),
+    without_namespaces="Operation not permitted",
+    without_network="not root",
+    restrictions={APPARMOR_RESTRICTION: "1"},
+    has_id_helpers=False,
+    has_apparmor_4=True,
+    interpreter="/usr/bin/python3.12",
+)
+ONE_USER = "images that change their user, such as nginx, redis and postgres, fail here: "
+REFUSED = Host(without_namespaces="Operation not permitted")
+
+
+def commands(host):
+    found = (each.change for each in obstacles.find(host) if each.change)
+    return [" ".join(command.words) for change in found for command in change.do]
+
+
+def test_a_machine_that_allows_everything_has_no_obstacle():
+    assert obstacles.find(Host()) == obstacles.find(Host(restrictions={APPARMOR_RESTRICTION: "1"})) == []
+
+
+@pytest.mark.parametrize(
+    ("host", "first", "last"),
+    [
+        (
+            UBUNTU,
+            "images cannot run here: AppArmor restricts user namespaces, and uidmap is missing.",
+            "--fix",
+        ),
+        (Host(("debian",), has_id_helpers=False), f"{ONE_USER}uidmap is missing.", "--fix"),
+        (Host(("nixos",), has_id_helpers=False), f"{ONE_USER}newuidmap is missing.", "Install the package"),
+        (Host(lacking_ids=("ann", "1-2")), f"{ONE_USER}you have no subordinate UIDs.", "--fix"),
+        (replace(UBUNTU, is_container=True, has_id_helpers=True), "this container may not", "--privileged"),
+        (REFUSED, "namespaces are refused (Operation not permitted)", "An administrator"),
+        (Host(without_overlays="No such device"), "overlays cannot be mounted", "5.11 or newer"),
+        (Host(is_root=True, without_overlays="No such device"), "images cannot run", "modprobe overlay`."),
+        (Host(without_network="no bridge"), "resolve no Service names: no bridge.", "doctor"),
+    ],
+)
+def test_all_obstacles_are_named_at_once(host, first, last):
+    lines = obstacles.summary(obstacles.find(host))
+    assert (len(lines), first in lines[0], last in lines[1]) == (2, True, True), lines
+
+
+def test_ubuntu_gets_a_profile_for_one_interpreter_and_not_the_sysctl():
+    profile = "/etc/apparmor.d/balsa.usr.bin.python3.12"
+    assert commands(UBUNTU) == [
+        f"tee {profile}",
+        f"apparmor_parser --replace {profile}",
+        "apt-get update",
+        "apt-get install -y uidmap",
+    ]
+    written = obstacles.find(UBUNTU)[0].change.do[0].text
+    assert (
+        "profile balsa.usr.bin.python3.12 /usr/bin/python3.12 flags=(unconfined) {\n  userns,\n}" in written
+    )
+
+
+@pytest.mark.parametrize(
+    "other", [{"interpreter": "/home/a b/python"}, {"interpreter": "/**"}, {"has_apparmor_4": False}], ids=str
+)
+def test_where_no_profile_can_name_the_interpreter_the_sysctl_is_set(other):
+    assert commands(replace(UBUNTU, **other))[1] == f"sysctl -w {APPARMOR_RESTRICTION}=0"
+
+
+def test_a_sysctl_lasts_and_its_undoing_restores_the_value(monkeypatch):
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    (found,) = obstacles.find(replace(REFUSED, restrictions={"user.max_user_namespaces": "0"}))
+    assert [*changes.shown(found.change.do), *changes.shown(found.change.undo)] == [
+        "sudo tee /etc/sysctl.d/99-balsa-max_user_namespaces.conf <<'END'",
+        "user.max_user_namespaces=15000",
+        "END",
+        "sudo sysctl -w user.max_user_namespaces=15000",
+        "sudo sysctl -w user.max_user_namespaces=0",
+        "sudo rm -f /etc/sysctl.d/99-balsa-max_user_namespaces.conf",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("distributions", "expected"),
+    [
+        (("fedora",), "dnf install -y shadow-utils"),
+        (("rocky", "rhel", "centos", "fedora"), "dnf install -y shadow-utils"),
+        (("manjaro", "arch"), "pacman -S --needed --noconfirm shadow"),
+    ],
+)
+def test_each_distribution_has_its_own_package_which_is_never_removed(distributions, expected):
+    host = Host(distributions, has_id_helpers=False)
+    assert (commands(host), obstacles.find(host)[0].change.undo) == ([expected], [])
+    assert obstacles.installation(distributions, "newuidmap") == f"sudo {expected}"
+
+
+def web(volume="configMap", **container):
+    mounts = [{"name": "v", "mountPath": "/app"}]
+    pod = {
+        "containers": [builders.container(volumeMounts=mounts, **container)],
+        "volumes": [{"name": "v", volume: {}}],
+    }
+    return builders.deployment(template=builders.template(**pod))
+
+
+@pytest.mark.parametrize(
+    ("workload", "expected"),
+    [
+        (web(image="nginx"), ["deployment/web needs the image nginx"]),
+        (web(command=["python3", "/app/shop.py"]), ["deployment/web needs a volume at /app"]),
+        (web(), []),
+        (web(image="nginx", command=["sleep", "9"]), []),
+        (web(command=["sh", "-c", "python3 $BALSA_VOLUMES/app/shop.py"]), []),
+        (web("emptyDir", command=["touch", "/app/x"]), []),
+        (builders.deployment(replicas=0, template=web(image="nginx")["spec"]["template"]), []),
+        (builders.deployment(template={"spec": {"containers": "wrong"}}), []),
+        ({"kind": "Job", "spec": 3}, []),
+        (builders.service(), []),
+    ],
+)
+def test_only_what_cannot_work_without_images_is_a_need(workload, expected):
+    assert list(needs.unmet([workload], has_stand_in="busybox".__eq__)) == expected
