@@ -58,6 +58,7 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
     )
 
 
+@pytest.mark.long
 @pytest.mark.timeout(TIMEOUT_S + 30)
 @pytest.mark.parametrize(
     ("enter", "suites"),
@@ -68,10 +69,7 @@ def _as_user(command: list[str], prefix: Sequence[str] = ()) -> subprocess.Compl
             id="user-namespace-of-the-cluster",
         ),
         pytest.param(
-            [],
-            ["--tier=integration", f"{HERE}/runtime", UNPACKING],
-            id="user-namespace-of-each-pod",
-            marks=pytest.mark.long,
+            [], ["--tier=integration", f"{HERE}/runtime", UNPACKING], id="user-namespace-of-each-pod"
         ),
     ],
 )

@@ -16,6 +16,7 @@ FIRST, _, LAST = os.environ.get("SIM_SEEDS", "10-39").partition("-")
 SEEDS = range(int(FIRST), int(LAST or FIRST) + 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", SEEDS[::SEEDS_PER_TEST])
 def test_seeds(first: int) -> None:
     for seed in range(first, min(first + SEEDS_PER_TEST, SEEDS.stop)):
