@@ -89,7 +89,8 @@ def _note_opened(path: object, _: str | None, flags: int) -> None:
 def _note(path: object) -> None:
     if not isinstance(path, str | os.PathLike) or _writer().startswith(("tests/", *FOR_PODS)):
         return
-    if not _may_others_read(path):
+    # Compiled source may spell a secret's marks, and is written by whichever test imports it first.
+    if "/__pycache__/" not in os.fsdecode(path) and not _may_others_read(path):
         _written.add(os.fsdecode(path))
 
 

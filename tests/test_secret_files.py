@@ -34,3 +34,9 @@ def test_what_a_test_writes_itself_does_not_count(tmp_path):
     (tmp_path / "ca.key").write_bytes(KEY)
     (tmp_path / "ca.key").chmod(PUBLIC_MODE)
     assert secret_files.take_written() == []
+
+
+def test_compiled_source_does_not_count(tmp_path):
+    (tmp_path / "__pycache__").mkdir()
+    write_atomic(tmp_path / "__pycache__" / "tokens.pyc", KEY, PUBLIC_MODE)
+    assert secret_files.take_written() == []
