@@ -94,7 +94,7 @@ async def test_a_call_that_is_lost_with_its_connection_has_an_unknown_outcome(cl
 
 
 async def test_a_call_without_an_answer_in_time_has_an_unknown_outcome_and_the_others_go_on(client):
-    hasty, patient, prompt = client.call(timeout_s=2), client.call(), client.call()
+    hasty, unhurried, prompt = client.call(timeout_s=2), client.call(), client.call()
     client.answer(3)
     await asyncio.sleep(1.9)
     assert (hasty.done(), prompt.done(), len(client.slow_at)) == (False, True, 2)
@@ -102,7 +102,7 @@ async def test_a_call_without_an_answer_in_time_has_an_unknown_outcome_and_the_o
     assert type(hasty.exception()) is OutcomeUnknown
     assert (client.channel.retired, client.wire.is_aborted) == (True, False)
     client.answer(2)
-    assert (patient.result().revision, client.wire.is_aborted) == (2, True)
+    assert (unhurried.result().revision, client.wire.is_aborted) == (2, True)
 
 
 @pytest.mark.parametrize("is_wanted", [True, False])

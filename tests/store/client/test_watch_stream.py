@@ -187,7 +187,7 @@ FINAL = {
 
 
 @pytest.mark.parametrize(("answer", "error"), FINAL.values(), ids=FINAL)
-async def test_what_no_other_member_would_mend_is_raised(answer: bytes, error: type) -> None:
+async def test_what_no_other_member_would_fix_is_raised(answer: bytes, error: type) -> None:
     async with watching(first := Member(answer), second := Member()) as it:
         await asyncio.sleep(0.1)
         assert type(it.reader.exception()) is error

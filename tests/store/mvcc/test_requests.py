@@ -40,7 +40,7 @@ def store():
     made = MvccStore(LeaseTable())
     made.leases.grant(7, 60)
     for key, value in zip((b"a", b"b", b"c", b"d"), (b"4", b"3", b"2", b"1"), strict=True):
-        made.put(PutRequest(key, value, lease=7 * (key == b"b")))
+        made.put(PutRequest(key, value, lease=7 if key == b"b" else 0))
     return made
 
 

@@ -30,7 +30,7 @@ class Own:
         self.greeter.on_expelled = self.expelled.append
         self.greeter.adopt(membership)
 
-    def judge(self, founded=False, since=1):
+    def verdict(self, founded=False, since=1):
         return self.greeter.judge({"member_id": 2, "data_id": THEIRS, "founded": founded, "since": since})
 
     def stored(self):
@@ -59,17 +59,17 @@ GREETINGS = {
 
 @pytest.mark.parametrize(("peer", "own", "is_founded", "verdict"), GREETINGS.values(), ids=GREETINGS)
 def test_the_verdict_on_a_member(peer, own, is_founded, verdict):
-    assert Own(members(1, 2, **peer), **own).judge(is_founded) is verdict
+    assert Own(members(1, 2, **peer), **own).verdict(is_founded) is verdict
 
 
 def test_data_that_it_has_met_is_on_the_disk_before_it_answers():
     own = Own(members(1, 2), founded=False)
-    assert (own.judge(), own.stored().met) == (KNOWN, {2: THEIRS})
+    assert (own.verdict(), own.stored().met) == (KNOWN, {2: THEIRS})
 
 
 @pytest.mark.parametrize(("since", "verdict"), [(5, REMOVED), (6, LATER)])
 def test_a_stranger_was_removed_only_if_its_entry_is_applied_here(since, verdict):
-    assert Own(members(1, 3)).judge(since=since) is verdict
+    assert Own(members(1, 3)).verdict(since=since) is verdict
 
 
 @pytest.mark.parametrize(
@@ -104,10 +104,10 @@ def test_a_member_that_takes_part_awaits_nobody_and_writes_nothing(state, data_i
 
 
 @pytest.mark.parametrize(
-    ("ids", "told", "has_parted"), [((2, 3), [2], False), ((2, 3), [2, 3], True), ((), [], True)]
+    ("ids", "informed", "has_parted"), [((2, 3), [2], False), ((2, 3), [2, 3], True), ((), [], True)]
 )
-def test_a_removed_member_stays_until_most_of_the_others_know(ids, told, has_parted):
+def test_a_removed_member_stays_until_most_of_the_others_know(ids, informed, has_parted):
     own = Own(members(*ids))
-    for each in told:
+    for each in informed:
         own.greeter.told(each, REMOVED)
     assert own.greeter.has_parted is has_parted

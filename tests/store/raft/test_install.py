@@ -131,7 +131,7 @@ def test_a_loaded_snapshot_is_acknowledged_if_its_sender_is_still_a_member(trans
         transfer.follower.core.installed(transfer.meta.index, transfer.meta.term)
     transfer.follower.core.set_members(map(ident, "AB" if is_member else "B"), ())
     assert transfer.installer.install() == (None if is_overtaken else transfer.meta)
-    assert transfer.answers() == [("next_node_idx", transfer.meta.index + 1)] * is_member
+    assert transfer.answers() == ([("next_node_idx", transfer.meta.index + 1)] if is_member else [])
 
 
 @pytest.mark.parametrize(
@@ -143,5 +143,5 @@ def test_a_snapshot_of_what_is_committed_or_in_the_log_is_acknowledged_unread(in
     sent = a.hear(
         "B", "snapshot_chunk", term=2, index=index, index_term=term, offset=0, data=b"x", last=False
     )
-    assert fields(sent, "B", "next_node_idx", "next_node_idx") == [index + 1] * is_known
-    assert (fields(sent, "B", "snapshot_reply", "offset"), a.log.last_index) == ([1] * (not is_known), 4)
+    assert fields(sent, "B", "next_node_idx", "next_node_idx") == ([index + 1] if is_known else [])
+    assert (fields(sent, "B", "snapshot_reply", "offset"), a.log.last_index) == ([] if is_known else [1], 4)

@@ -96,7 +96,7 @@ def test_what_a_follower_acknowledges_or_asks_for(follower, append, answer):
     ],
 )
 def test_a_follower_is_silent_only_if_it_has_no_news(follower, data, append, is_answered):
-    assert acknowledged(follower.append(*data, **append)) == [(True, 5)] * is_answered
+    assert acknowledged(follower.append(*data, **append)) == ([(True, 5)] if is_answered else [])
 
 
 def test_a_refusal_is_repeated(follower):

@@ -53,7 +53,11 @@ def test_a_whole_directory_is_read_and_not_changed(has_snapshot, up_to_damage):
     member.disk.create(Path("/A/member/snap/note"))
     member.disk.before = lambda _, name: name == "sync_dir" or pytest.fail(name)
     remains = member.read(up_to_damage)
-    assert (remains.name, remains.snapshot_index, len(remains.state.entries)) == ("A", 2 * has_snapshot, 8)
+    assert (remains.name, remains.snapshot_index, len(remains.state.entries)) == (
+        "A",
+        2 if has_snapshot else 0,
+        8,
+    )
     assert (remains.damage, remains.tail, len(member.segments)) == (None, None, 4)
 
 

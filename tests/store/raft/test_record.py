@@ -56,7 +56,7 @@ def test_a_write_that_is_cut_anywhere_is_torn_and_dropped_whole(reserved_bytes):
         assert (found.end, found.last_batch, found.torn) == (ENDS[whole], 6 + whole, size > ENDS[whole]), size
         assert (found.records, found.garbled) == (RECORDS[: (0, 2, 3, 5)[whole]], False), size
         count, rest = divmod(size - HEADER_BYTES, SIZE)
-        assert list(intact_records(data))[count:] == [Gap(len(data), False)] * bool(rest), size
+        assert list(intact_records(data))[count:] == ([Gap(len(data), False)] if rest else []), size
 
 
 @pytest.mark.parametrize("batches", [2, 3])
@@ -128,7 +128,7 @@ def test_a_record_whose_length_goes_beyond_the_file_is_none_though_its_checksum_
 @pytest.mark.parametrize(("batch", "is_taken"), [(6, False), (7, True), (9, True), (10, False)])
 def test_behind_a_gap_a_record_counts_only_if_its_batch_can_come_next(batch, is_taken):
     data = segment(BATCHES[0], b"\xff" * FRAME_BYTES, pack_batch(batch, [entry()]))
-    assert payloads(data)[2:] == [None, *[b"payload"] * is_taken]
+    assert payloads(data)[2:] == ([None, b"payload"] if is_taken else [None])
 
 
 def test_a_value_that_holds_a_record_is_skipped_with_its_damaged_record():

@@ -135,7 +135,7 @@ def test_only_the_last_snapshot_that_was_fetched_is_kept(member):
 def test_a_member_sends_data_only_of_the_snapshot_that_is_asked_for(asked, has_data):
     storage = Damaged().running.member.storage
     reply = answers.of_running(storage, {"last": 3, "snapshot": asked, "offset": 5})
-    assert (reply["snapshot"], reply["data"][:3]) == (2, b"SNP" * has_data)
+    assert (reply["snapshot"], reply["data"][:3]) == (2, b"SNP" if has_data else b"")
     assert reply["pieces"] == ((DATA[3], 3, 1, 1), (DATA[2], 2, 1, 0))
 
 

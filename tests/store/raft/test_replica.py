@@ -142,7 +142,7 @@ def test_requests_end_at_their_deadline():
 def test_a_member_that_did_not_run_does_not_blame_the_others(follower, late_s, is_forgiven):
     election_at = follower.core.election_at
     follower.turn(follower.replica.wake_at - follower.now + late_s)
-    assert follower.core.election_at == pytest.approx(election_at + late_s * is_forgiven, abs=1e-6)
+    assert follower.core.election_at == pytest.approx(election_at + (late_s if is_forgiven else 0), abs=1e-6)
 
 
 @pytest.mark.parametrize(

@@ -90,8 +90,8 @@ def test_a_follower_keeps_its_requests_until_it_can_reach_a_leader(has_leader, i
     a.member.read()
     a.member.change(change(REMOVE, "C"))
     sent = a.propose()
-    assert [kind["type"] for _, kind in sent] == ["propose_change", "propose", "read_request"] * (
-        has_leader and is_connected
+    assert [kind["type"] for _, kind in sent] == (
+        ["propose_change", "propose", "read_request"] if has_leader and is_connected else []
     )
 
 
@@ -184,7 +184,7 @@ def test_a_voter_that_lags_may_publish_its_urls(leader):
 def test_with_one_of_three_away_no_change_may_cost_the_quorum(leader, how, made, refusal):
     if how == "is gone":
         leader.disconnect("C")
-    for _ in range(2 * (how == "is silent")):
+    for _ in range(2 if how == "is silent" else 0):
         leader.cluster.now += 0.25
         leader.acknowledge("B")
         leader.cluster.now += 0.25
@@ -231,7 +231,7 @@ def test_a_followers_request_stands_for_a_round_only_if_the_two_are_a_quorum_in_
     names, term, is_at_once
 ):
     sent = Scripted(names).lead().hear("B", "read_request", term=term, number=7)
-    assert fields(sent, "B", "read_reply", "index") == [2] * is_at_once
+    assert fields(sent, "B", "read_reply", "index") == ([2] if is_at_once else [])
 
 
 def test_a_learners_request_stands_for_no_round(with_learner):

@@ -153,12 +153,12 @@ async def test_a_new_connection_of_a_member_replaces_its_old_one(caller):
 
 async def test_a_peer_is_pinged_again_only_when_it_has_answered(caller):
     pong = {"type": "pong", "number": 999}
-    said = asyncio.create_task(
+    messages = asyncio.create_task(
         caller.say("m1", caller.hello, KNOWN, pong, wait_s=3 * transport.PING_INTERVAL_S)
     )
     await asyncio.sleep(transport.PING_INTERVAL_S + 0.1)
     caller.writers[0].write(encode(pong))
-    assert await said == ["verdict", "ping"]
+    assert await messages == ["verdict", "ping"]
 
 
 async def test_a_peer_that_is_cut_off_is_not_pinged(caller):
