@@ -1,0 +1,39 @@
+"""What the probes' answers make of a host. Nothing is tried on this one."""
+
+import os
+import platform
+
+import pytest
+
+from cluster.host import description
+from node import subordinate_ids
+from node.network import fabric
+from node.network.fabric import Capabilities, Mode
+
+RESTRICTED = {fabric.APPARMOR_RESTRICTION: "1"}
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    """An Ubuntu that allows nothing, has no newuidmap, and gives subordinate IDs only to another user."""
+    (ranges := tmp_path / "ranges").write_text("somebody-else:100000:65536\n")
+    monkeypatch.setattr(subordinate_ids, "FILES", (ranges, ranges))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(platform, "freedesktop_os_release", lambda: {"ID": "ubuntu", "ID_LIKE": "debian"})
+    monkeypatch.setattr(fabric, "capabilities", lambda: Capabilities(Mode.NONE, ("not root", "refused")))
+    monkeypatch.setattr(fabric, "restrictions", lambda: RESTRICTED)
+    monkeypatch.setattr(description.fork, "call_in_child", lambda _: {"isolated": False, "reason": "no"})
+
+
+def test_all_that_a_user_lacks_is_found_although_nothing_can_be_tried(machine, monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    host = description.describe()
+    assert (host.distributions, host.restrictions) == (("ubuntu", "debian"), RESTRICTED)
+    assert (host.without_namespaces, host.without_network) == ("no", "not root; refused")
+    assert (host.has_id_helpers, host.lacking_ids[1]) == (False, "165536-231071")
+
+
+def test_root_needs_neither_user_namespaces_nor_subordinate_ids(machine, monkeypatch):
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    host = description.describe()
+    assert (host.restrictions, host.has_id_helpers, host.lacking_ids) == ({}, True, None)
