@@ -13,9 +13,6 @@ from node.images import web
 from node.images.errors import PullFailed, Unreachable
 from node.images.hosts import Endpoint
 from tests.ports import free_port
-from tests.virtual_time import pytest_asyncio_loop_factories, virtual_time
-
-__all__ = ["pytest_asyncio_loop_factories", "virtual_time"]
 
 URL, PASSWORD = "https://registry.example/v2/", "made-up-word"
 FAILED = f'failed to do request: Get "{URL}": '
@@ -36,7 +33,7 @@ async def server(answer, after_s=0.0):
         tasks.append(asyncio.current_task())
         try:
             heard.append(await reader.read(9000))
-            await asyncio.sleep(after_s)
+            await asyncio.sleep(after_s if heard[-1] else 0)
             writer.write(answer)
         except asyncio.CancelledError:
             pass
@@ -64,18 +61,25 @@ async def failure(url=URL):
     [
         ("403 Forbidden", 0, "Forbidden"),
         ("407 Proxy Authentication Required", 0, "Proxy Authentication Required"),
-        ("403 Forbidden", 35, "Forbidden"),
-        ("403 Forbidden", 3600, "net/http: TLS handshake timeout"),
+        ("403 Forbidden", 0.05, "Forbidden"),
     ],
-    ids=["refuses", "wants another password", "is slow", "hangs"],
+    ids=["refuses", "wants another password", "is slow"],
 )
 async def test_a_proxy_that_accepts_the_connection_is_no_absent_registry(
-    virtual_time, monkeypatch, status, after_s, expected
+    monkeypatch, status, after_s, expected
 ):
+    monkeypatch.setattr(web, "CONNECT_TIMEOUT_S", 0.001)  # it bounds only the connection's acceptance
     async with server(f"HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n".encode(), after_s) as (port, heard):
         monkeypatch.setenv("HTTPS_PROXY", f"http://me:{PASSWORD}@127.0.0.1:{port}")
         assert await failure() == (PullFailed, FAILED + expected)
     assert base64.b64encode(f"me:{PASSWORD}".encode()) in heard[0]
+
+
+async def test_a_proxy_that_hangs_is_no_absent_registry_either(monkeypatch):
+    monkeypatch.setattr(web, "_SET_UP_TIMEOUT_S", 0.05)
+    async with server(b"", after_s=3600) as (port, _):
+        monkeypatch.setenv("HTTPS_PROXY", f"http://me:{PASSWORD}@127.0.0.1:{port}")
+        assert await failure() == (PullFailed, f"{FAILED}net/http: TLS handshake timeout")
 
 
 async def test_a_proxy_that_is_down_is_named(monkeypatch):
