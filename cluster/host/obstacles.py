@@ -158,11 +158,14 @@ def _id_helpers(family: str) -> Change:
 
 
 def _subordinate_ids(user: str, span: str) -> Change:
+    # `usermod --del-subuids` refuses a user who has a process, as whoever types the command has.
+    first, last = map(int, span.split("-"))
+    line = f"{re.sub(r'[^a-zA-Z0-9_-]', '.', user)}:{first}:{last - first + 1}"
     return Change(
         f"give {user} the subordinate UIDs and GIDs {span}",
         [
             Command(["touch", "/etc/subuid", "/etc/subgid"]),
             Command(["usermod", "--add-subuids", span, "--add-subgids", span, "--", user]),
         ],
-        [Command(["usermod", "--del-subuids", span, "--del-subgids", span, "--", user])],
+        [Command(["sed", "-i", f"/^{line}$/d", "/etc/subuid", "/etc/subgid"])],
     )

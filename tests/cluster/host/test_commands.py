@@ -140,7 +140,7 @@ def test_a_record_of_format_1_is_undone(sim, sudo):
     fix._record().parent.mkdir()
     shutil.copy(Path(__file__).with_name("host-changes-1.json"), fix._record())
     sim.balsa("doctor --undo --yes")
-    assert sudo() == ["usermod --del-subuids 100000-165535 --del-subgids 100000-165535 -- ann"]
+    assert sudo() == ["sed -i /^ann:100000:65536$/d /etc/subuid /etc/subgid"]
 
 
 @pytest.mark.parametrize(("text", "expected"), [('{"format": 2}', "has format 2"), ("[", "cannot be read")])

@@ -102,6 +102,11 @@ def test_each_distribution_has_its_own_package_which_is_never_removed(distributi
     assert obstacles.installation(distributions, "newuidmap") == f"sudo {expected}"
 
 
+def test_undoing_subordinate_ids_deletes_only_their_own_line():
+    (found,) = obstacles.find(Host(lacking_ids=("corp/ann", "100000-165535")))
+    assert found.change.undo[0].words[:3] == ["sed", "-i", "/^corp.ann:100000:65536$/d"]
+
+
 def web(volume="configMap", **container):
     mounts = [{"name": "v", "mountPath": "/app"}]
     pod = {
