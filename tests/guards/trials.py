@@ -6,6 +6,7 @@ caches. Each mutant then gets a fork, which runs those tests until one fails or 
 
 from __future__ import annotations
 
+import faulthandler
 import functools
 import gc
 import mmap
@@ -185,6 +186,7 @@ class Trials:
 
     def _run(self, tests: Sequence[pytest.Item], base: Path) -> None:
         os.setsid()
+        faulthandler.disable()  # a mutant may crash the interpreter
         tests[0].config.pluginmanager.unregister(name="terminalreporter")
         tests[0].config._tmp_path_factory._basetemp = base
         _forget_cached_results({each.file for each in self._mutants})
