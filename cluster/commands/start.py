@@ -146,7 +146,7 @@ def start(
         Progress(sys.stdout, time.monotonic()),
         bool(described.charts or described.manifests),
     )
-    stored, was_running = _stored(home), home.is_running()
+    stored = _stored(home)
     if wish.chosen.get(settings.STORE_ONLY.key) != ON and not (stored and stored.is_store_only):
         preflight.check(home, stored, contents.objects if wait_s else (), progress)
     rebuilt: set[str] = set()
@@ -157,6 +157,7 @@ def start(
             raise ClusterError("a cluster made with --store-only takes no images and no manifests")
         wanted.fetch(home, spec, described.images)
         rebuilt = wanted.build(home, described.builds, progress)
+    stored, was_running = _stored(home), home.is_running()  # pulls and builds may have taken minutes
     has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
     converges = has_objects or _has_applied(home, described)
     if not (converges or has_ports):
