@@ -121,6 +121,7 @@ format_ = property(lambda self: spec_file.FORMAT)
 apiserver_names = _names("apiserver", "apiservers")
 scheduler_names = _names("scheduler", "schedulers")
 controller_manager_names = _names("controller-manager", "controller_managers")
+node_names = _names("node", "nodes")  # a released name; ClusterSpec has its own method again
 
 
 def hollow_names(self: ClusterSpec) -> list[str]:
