@@ -21,9 +21,8 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def run(_: Namespace) -> int:
-    flags = getattr(
-        _, "__dict__", {}
-    )  # the parameter keeps its name, and may lack these flags, since it was released
+    # The parameter keeps its name, and may lack these flags, since it was released.
+    flags = getattr(_, "__dict__", {})
     if flags.get("fix") or flags.get("undo"):
         from cluster.commands.doctor import fix
 
