@@ -76,14 +76,28 @@ def test_the_table_is_bounded() -> None:
     assert -fill(0) + fill(1_000_000) < 5000
 
 
-def test_parts_that_nobody_else_has_are_forgotten_before_memory_is_released():
-    unique = "".join(random.choices("abcdef", k=40))
-    references = sys.getrefcount(unique)
-    kept = [shared({"kept": [1]}) for _ in range(4)][-1]
-    for _ in range(4):
-        shared({"a": [unique]})
-    assert sys.getrefcount(unique) > references + 1
+def held_by_the_table(make):
+    """Return the first of `make(0)`, `make(1)`, … whose parts do not push each other out of the table."""
+    for number in range(100):
+        *_, last, again = [shared(make(number)) for _ in range(5)]
+        if again is last:
+            return last
+    raise AssertionError("nothing is shared")
+
+
+def forget_unused() -> None:
     for forget in trimming.before_release:
         forget()
-    assert sys.getrefcount(unique) == references + 1  # the table's own, since the test has it too
-    assert shared({"kept": [1]}) is kept
+
+
+def test_parts_that_nobody_else_has_are_forgotten_before_memory_is_released():
+    text = held_by_the_table(lambda number: {"a": [f"unused-{number}"]})["a"][0]
+    references = sys.getrefcount(text)
+    forget_unused()
+    assert sys.getrefcount(text) == references - 1  # the list's
+
+
+def test_parts_that_somebody_has_stay_shared_when_memory_is_released():
+    kept = held_by_the_table(lambda number: {"kept": [number]})
+    forget_unused()
+    assert shared(copied(kept)) is kept
