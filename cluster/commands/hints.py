@@ -13,24 +13,20 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from cluster import source
 from cluster.commands import COMMANDS, selection
 from cluster.components import COMPONENTS
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home
+from store.component import manual
 
 _NAMES = (*(command.name for command in COMMANDS), *COMPONENTS)
 _NAMED = re.compile(rf"(?<![\w/.-])balsa(?= ({'|'.join(_NAMES)})(?![\w-]))")
-_PAGE = re.compile(r"(?<= )docs/[\w/-]+\.md\b")
-_INSTALLED = "_lib"  # the folder of the source and the manual in a wheel
 
 
 def as_typed(text: str) -> str:
     """Rewrite each `balsa COMMAND` in a message so that it works in the user's shell: with the program's path
     if it is not on the PATH, and with the flag that names the current cluster if that is needed. An installed
     Balsa also gives the full path of a page of its manual, since the user has no checkout."""
-    if source.ROOT.name == _INSTALLED:
-        text = _PAGE.sub(lambda found: str(source.ROOT / found[0]), text)
-    return _NAMED.sub(lambda found: program() + _name_flag(found[1]), text)
+    return _NAMED.sub(lambda found: program() + _name_flag(found[1]), manual.located(text))
 
 
 def _name_flag(command: str) -> str:

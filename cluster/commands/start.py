@@ -25,6 +25,7 @@ from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.settings.kinds import ON
 from cluster.state import spec_file
+from store.component import manual
 from store.component.flags import parse_duration
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ def description(args: Namespace) -> Description:
         raise ClusterError(f"{args.file} is a saved cluster; use --from instead of -f")
     found = reader.read(args.file)
     for warning in found.warnings:
-        print(f"warning: {warning}", file=sys.stderr)
+        print(f"warning: {manual.located(warning)}", file=sys.stderr)
     return found
 
 

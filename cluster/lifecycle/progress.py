@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
+from store.component import manual
+
 FRAMES = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
 FRAMES_PER_S = 10
 NAME_WIDTH = 26
@@ -88,7 +90,7 @@ class Progress(MovingLine):
 
     def warn(self, text: str) -> None:
         self.clear()
-        self._write(f"  {self._paint(_YELLOW, '!')} {text}\n")
+        self._write(f"  {self._paint(_YELLOW, '!')} {manual.located(text)}\n")
 
     def _line(self, mark: str, name: str, seconds: float) -> str:
         return f"{mark} {name:<{NAME_WIDTH}} {seconds:5.1f} s"

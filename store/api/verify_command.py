@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from store.api import recovery
+from store.component import manual
 from store.mvcc.snapshot import Damaged
 from store.raft.errors import StorageError
 
@@ -20,7 +21,7 @@ def main(argv: list[str]) -> int:
     try:
         machine, status, tail = recovery.verify(args.directory)
     except (StorageError, Damaged, OSError) as error:
-        print(f"error: {error}\n{recovery.advice(args.directory)}", file=sys.stderr)
+        print(f"error: {error}\n{manual.located(recovery.advice(args.directory))}", file=sys.stderr)
         return 1
     members = ", ".join(member.name or f"{member.id:x}" for member in status.members)
     print(

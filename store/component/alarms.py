@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from store.component import manual
+
 _CORRUPT = re.compile(r"memberID:(\d+) alarm:CORRUPT\s*")
 
 
@@ -15,4 +17,6 @@ def explained(error: str, names: Mapping[int, str]) -> str:
     cause = "the members' keys differ, and no majority agrees"
     if member_id := int(found[1]):
         cause = f"the keys of {names.get(member_id) or f'member {member_id:x}'} differ from the majority's"
-    return f"The store refuses requests under the alarm CORRUPT: {cause}. See docs/guides/store-recovery.md."
+    return manual.located(
+        f"The store refuses requests under the alarm CORRUPT: {cause}. See docs/guides/store-recovery.md."
+    )

@@ -15,6 +15,8 @@ from typing import Any, TextIO
 
 import orjson
 
+from store.component import manual
+
 DEBUG_VERBOSITY = 4
 
 
@@ -90,10 +92,14 @@ def _timestamp(created: float) -> str:
     return f"{whole}.{int(created * 1000) % 1000:03d}Z"
 
 
+def _message(record: logging.LogRecord) -> str:
+    return manual.located(record.getMessage())
+
+
 class _Text(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         pairs = "".join(f" {key}={_quote(value)}" for key, value in getattr(record, "pairs", {}).items())
-        line = f"{_timestamp(record.created)} {record.levelname} {record.name} {record.getMessage()}{pairs}"
+        line = f"{_timestamp(record.created)} {record.levelname} {record.name} {_message(record)}{pairs}"
         return f"{line}\n{self.formatException(record.exc_info)}" if record.exc_info else line
 
 
@@ -103,7 +109,7 @@ class _Json(logging.Formatter):
             "ts": _timestamp(record.created),
             "level": record.levelname.lower(),
             "logger": record.name,
-            "msg": record.getMessage(),
+            "msg": _message(record),
             **getattr(record, "pairs", {}),
         }
         if record.exc_info:

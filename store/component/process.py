@@ -21,7 +21,7 @@ from typing import Any
 
 import uvloop
 
-from store.component import faults, logs, shortage, time_slices, watchdog
+from store.component import faults, logs, manual, shortage, time_slices, watchdog
 from store.component.flags import Parser
 from store.component.trimming import Trimmer
 
@@ -81,7 +81,7 @@ def run(
     try:
         uvloop.run(_supervised(args, main, works_in_batches))
     except FatalError as error:
-        log.error("cannot go on", reason=error)
+        log.error("cannot go on", reason=manual.located(str(error)))
         return _status_after(error, error.status, is_supervised)
     except Exception as error:
         log.exception("failed")

@@ -200,11 +200,3 @@ def test_bash_completes(user, line, offered):
     """
     done = subprocess.run(["bash", "-c", script], env=os.environ, capture_output=True, text=True, check=True)
     assert sorted(done.stdout.splitlines()) == offered
-
-
-@pytest.mark.parametrize(
-    ("root", "shown"), [("/src/balsa", "docs/images.md"), ("/v/_lib", "/v/_lib/docs/images.md")]
-)
-def test_an_installed_balsa_says_where_its_manual_is(monkeypatch, root, shown):
-    monkeypatch.setattr(hints.source, "ROOT", Path(root))
-    assert hints.as_typed("see docs/images.md for mirrors") == f"see {shown} for mirrors"

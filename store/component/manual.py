@@ -1,0 +1,20 @@
+"""Completes the paths of the manual's pages in messages, so that the reader can open them."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+_ROOT = Path(__file__).parents[2]
+_INSTALLED = "_lib"  # the folder of the source and the manual in a wheel
+_PAGE = re.compile(r"(?<= )docs/[\w/-]+\.md\b")
+
+
+def located(text: str) -> str:
+    """Give each page that a message names, such as docs/images.md, its full path if Balsa is installed. Its user
+    has no checkout."""
+    return _PAGE.sub(_in_full, text) if _ROOT.name == _INSTALLED else text
+
+
+def _in_full(found: re.Match[str]) -> str:
+    return str(page) if (page := _ROOT / found[0]).exists() else found[0]
