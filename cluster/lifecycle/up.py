@@ -362,6 +362,11 @@ def _finish(
     """
     spec_file.keep_copy(home, spec)
     _warn_of_crashes(home, progress)
+    if (members := request.chosen.get("stores")) and members % 2 == 0:
+        progress.warn(
+            f"a store of {members} members survives no more failures than one of {members - 1}, since a majority "
+            f"is {members // 2 + 1}; use {members - 1} or {members + 1}"
+        )
     if spec.ip_family != IpFamily.IPV4 and (why := control.call(home, {"op": "status"}).get("without_ipv6")):
         progress.warn(f"the cluster has IPv4 only: {why}")
     if mixture := unfinished_restore.warning(home):

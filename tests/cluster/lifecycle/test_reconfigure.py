@@ -149,6 +149,7 @@ def test_the_store_grows_and_shrinks(sim):
     sim.up(TINY)
     assert steps(sim.balsa("up --stores 2")) == text("""
         stores: 1 → 2
+        ! a store of 2 members survives no more failures than one of 1, since a majority is 2; use 1 or 3
         ✓ store-2 joined the store     0.8 s
         ✓ apiserver-1 started          2.6 s
     """)
