@@ -31,12 +31,12 @@ from cluster.lifecycle.progress import Progress
 from cluster.state import catalog, kubeconfigs
 from node.images.errors import ImagesError
 
-_VERSION = "0.31.0"  # the release of kind with which tests/peers compares this command
+_VERSION = "0.33.0"  # the release of kind whose nodes have Kubernetes 1.37
 _GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 # A script that relies on these fails with a message of Docker or kubectl, which cannot name the cause.
 _UNLIKE_KIND = (
-    "note: Balsa's nodes are processes, so `docker exec` finds none of them, and there are no pods of the control "
-    "plane, CoreDNS or local-path-storage to wait for; see docs/guides/from-kind.md"
+    "note: Balsa's nodes are processes, so `docker exec` finds none of them, and kube-system has no pods "
+    "to wait for; see docs/guides/from-kind.md"
 )
 
 
@@ -125,7 +125,9 @@ def _create(call: _Call) -> None:
 def _start(call: _Call, home: Home, chosen: dict[str, object]) -> None:
     """Start a new cluster for `balsa kind create cluster`. A start that fails leaves only its logs, which say
     why."""
+    from cluster.client import ClusterClient
     from cluster.commands import application
+    from cluster.kind import placeholders
     from cluster.lifecycle import unfinished, up
     from cluster.lifecycle.changes import ChangeRequest
     from cluster.state import images
@@ -134,6 +136,8 @@ def _start(call: _Call, home: Home, chosen: dict[str, object]) -> None:
     unfinished.finish_deletion(home, progress)
     application.check_ports(None, up.specification(home, request), progress)
     up.up(home, request, progress=progress)
+    for each in placeholders.create(ClusterClient(*_existing(call, home.name))):
+        call.say(f"warning: {each}")
     call.say(_UNLIKE_KIND)
     if remark := images.situation(home):
         call.say(remark)

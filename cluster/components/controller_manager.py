@@ -18,6 +18,7 @@ def _flags(place: Place) -> tuple[str, ...]:
         f"--service-account-private-key-file={pki}/sa.key",
         f"--supervisor-socket={place.home.control}",
         "--ingress-nginx=on",  # the cluster's default; a stored flag follows, and wins
+        *(["--default-ingress-class=off"] if spec.is_of_kind else []),
         f"--service-cluster-ip-range={spec.service_cidrs()}",
         f"--cluster-cidr={spec.cluster_cidrs()}",
         *spec.version_flags(),

@@ -6,5 +6,6 @@ configuration  the settings of a new cluster, from kind's flags and file
 clusters       which clusters `balsa kind` has made, and may delete
 contexts       which kubeconfig gets the context kind-NAME
 engine         images of the machine's Docker or Podman
+placeholders   workloads without pods, for scripts that wait for kind's own
 program        the `kind` that `balsa env --kind` puts on the PATH
 """

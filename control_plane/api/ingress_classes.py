@@ -1,7 +1,8 @@
 """Decides which Ingresses Balsa's own ingress controller serves.
 
 It serves those whose class names it, by `ingressClassName` or by the older annotation, and those without a class
-while its class is the default. All others belong to the controller of their class. It also stands in for
+while its class is the default. A cluster of `balsa kind` has no default class, like kind's; there it serves those
+without a class until another controller's class exists. All others belong to the controller of their class. It also stands in for
 ingress-nginx, until an IngressClass `nginx` exists. It does not create that class, because the real ingress-nginx
 could not be installed over it.
 """
@@ -18,6 +19,7 @@ CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 NGINX = "nginx"
 STANDS_IN_ANNOTATION = "balsa.dev/stands-in-for"
+_FALLBACK_ANNOTATION = "balsa.dev/serves-ingresses-without-class"
 INVALID_REASON = "InvalidAnnotation"  # the event reason for an Ingress with an invalid annotation or path
 NGINX_PREFIX = "nginx.ingress.kubernetes.io/"
 NGINX_ANNOTATIONS = [
@@ -43,12 +45,13 @@ NGINX_ANNOTATIONS = [
 ]
 
 
-def made() -> Object:
+def made(*, is_default: bool = True) -> Object:
     """Return Balsa's IngressClass, as a new cluster has it."""
+    annotation = DEFAULT_ANNOTATION if is_default else _FALLBACK_ANNOTATION
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "IngressClass",
-        "metadata": {"name": NAME, "annotations": {DEFAULT_ANNOTATION: "true"}},
+        "metadata": {"name": NAME, "annotations": {annotation: "true"}},
         "spec": {"controller": CONTROLLER},
     }
 
@@ -62,7 +65,8 @@ def is_ours(ingress: Object, classes: Iterable[Object]) -> bool:
     by_name = {each["metadata"]["name"]: each for each in classes}
     ours = {name: each for name, each in by_name.items() if each["spec"].get("controller") == CONTROLLER}
     if not (name := class_of(ingress)):
-        return any(map(is_default, ours.values()))
+        is_alone = len(ours) == len(by_name)
+        return any(is_default(each) or (is_alone and _is_fallback(each)) for each in ours.values())
     return name in ours if name in by_name else any(stands_in_for(each) == name for each in ours.values())
 
 
@@ -79,3 +83,7 @@ def stands_in_for(ingress_class: Object) -> str:
 
 def is_default(ingress_class: Object) -> bool:
     return (ingress_class["metadata"].get("annotations") or {}).get(DEFAULT_ANNOTATION) == "true"
+
+
+def _is_fallback(ingress_class: Object) -> bool:
+    return (ingress_class["metadata"].get("annotations") or {}).get(_FALLBACK_ANNOTATION) == "true"

@@ -1,4 +1,4 @@
-"""ingress-class: makes the class `balsa`, which new Ingresses get by default, and has the ingress controller
+"""ingress-class: makes the class `balsa`, usually the default of new Ingresses, and has the ingress controller
 started when it is first needed: for an Ingress of this class, or for the Gateway API. Until then it takes no
 memory.
 
@@ -37,6 +37,7 @@ class IngressClassController(Controller):
         super().__init__(context)
         self._supervisor = context.options.supervisor_socket
         self._stands_in_for = ingress_classes.NGINX if context.options.ingress_nginx else ""
+        self._is_default = context.options.default_ingress_class
         self._started = not self._supervisor
         if self._started:  # there is no supervisor to start it
             return
@@ -47,7 +48,7 @@ class IngressClassController(Controller):
             CUSTOM_RESOURCE_DEFINITIONS, field_selector=definitions, optional=True
         )
         for each in (self.ingresses, self.classes, self.definitions):
-            each.add_handler(on_add=self._look, on_update=self._look)
+            each.add_handler(on_add=self._look, on_update=self._look, on_delete=self._look)
         self.queue.add(CLASS)
 
     def _look(self, *_: object) -> None:
@@ -72,7 +73,7 @@ class IngressClassController(Controller):
         found = self.classes.get("", ingress_classes.NAME)
         if found is None:
             try:
-                await self.client.create(INGRESS_CLASSES, ingress_classes.made())
+                await self.client.create(INGRESS_CLASSES, ingress_classes.made(is_default=self._is_default))
             except StatusError as error:
                 if not is_already_exists(error):
                     raise

@@ -127,6 +127,13 @@ def parser() -> Parser:
         help="have the built-in ingress controller serve the class nginx, while no such IngressClass exists",
     )
     parser.add_argument(
+        "--default-ingress-class",
+        choices=("on", "off"),
+        default="on",
+        help="create the IngressClass balsa as the default; if off, the built-in ingress controller serves "
+        "Ingresses without a class until another class exists",
+    )
+    parser.add_argument(
         "--node-monitor-period",
         type=parse_duration,
         default="1s",
@@ -239,6 +246,7 @@ def _options(args: argparse.Namespace) -> Options:
         supervisor_socket=args.supervisor_socket,
         skips_time=True,
         ingress_nginx=args.ingress_nginx == "on",
+        default_ingress_class=args.default_ingress_class == "on",
         service_account_key=load_private_key(Path(key_file)) if key_file else None,
     )
 

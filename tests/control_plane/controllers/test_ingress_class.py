@@ -88,3 +88,13 @@ async def test_the_class_says_whether_it_stands_in(tmp_path: Path, before, is_on
     )
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
+
+
+async def test_a_class_that_is_not_the_default_serves_ingresses_without_one(tmp_path: Path) -> None:
+    api, options = FakeApi(), Options(supervisor_socket=str(tmp_path / "s"), default_ingress_class=False)
+    running = asyncio.create_task(Manager(api.client(), options, [IngressClassController]).run())
+    found = await eventually(lambda: api.get(INGRESS_CLASSES, "balsa"))
+    assert not ingress_classes.is_default(found)
+    assert ingress_classes.is_ours({"metadata": {}, "spec": {}}, [found])
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
