@@ -6,17 +6,20 @@ import asyncio
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
 from certs.kubeconfig import KubeConfig
+from cluster import settings
 from cluster.client import ClusterClient
 from cluster.home import Home
 from cluster.lifecycle.objects import Key, Objects
 from cluster.log_view import attempts
-from cluster.state.urls import Endpoint, Urls
+from cluster.state.urls import DEFAULT_PORTS, Endpoint, Urls
 from cluster.why import fetch, probe, render, target, urls
 from cluster.why.probe import Outcome
+from cluster.why.routing import Routing, Verdict
 from cluster.why.urls import MAX_TRIED
 from control_plane.api.meta import Object
 from node.proxy import host_ports
@@ -29,38 +32,75 @@ _INGRESS, _SERVICE = ("networking.k8s.io", "Ingress"), ("", "Service")
 
 
 class Offer(NamedTuple):
-    """An endpoint of an Ingress or a Service, or without a key, a published port."""
+    """An endpoint of an Ingress or a Service, or without a key, a published port. `verdict` says why an Ingress
+    may not be what answers there."""
 
     key: Key | None
     endpoint: Endpoint
+    verdict: Verdict = Verdict()
 
 
 def offers(client: ClusterClient, objects: Sequence[Object]) -> list[Offer]:
     """List the URLs, each with its object, at which these Ingresses and Services should answer, or else those
     of the cluster's published ports. Raises ClusterError."""
-    known, api, found = (
-        Urls(client.spec, ingress_classes(client)),
-        Objects(client, lambda _: None),
-        list[Offer](),
-    )
-    for kind, endpoints in ((_INGRESS, known.ingress_endpoints), (_SERVICE, known.service_endpoints)):
-        for live in filter(None, (api.find(each) for each in objects if Key.of(each)[:2] == kind)):
-            found += (Offer(Key.of(live), each) for each in endpoints(live))
-    return list(dict.fromkeys(found)) or [Offer(None, each) for each in known.published_endpoints()]
+    known = known_urls(client)
+    found = _offers(client, known, _live(client, objects, _INGRESS), _live(client, objects, _SERVICE))
+    return found or [Offer(None, each) for each in known.published_endpoints()]
+
+
+def _live(client: ClusterClient, objects: Sequence[Object], kind: tuple[str, str]) -> list[Object]:
+    api = Objects(client, lambda _: None)
+    return list(filter(None, (api.find(each) for each in objects if Key.of(each)[:2] == kind)))
+
+
+def _offers(
+    client: ClusterClient, known: Urls, ingresses: Sequence[Object], services: Sequence[Object]
+) -> list[Offer]:
+    rivals = _items(client, "/apis/networking.k8s.io/v1/ingresses") if ingresses else []
+    routing = Routing(rivals or ingresses, ingress_classes(client))
+    found = [
+        Offer(Key.of(live), each, routing.verdict(live, each, known.holder(each)))
+        for live in ingresses
+        for each in known.ingress_endpoints(live)
+    ]
+    found += (Offer(Key.of(live), each) for live in services for each in known.service_endpoints(live))
+    return list(dict.fromkeys(found))
+
+
+def known_urls(client: ClusterClient) -> Urls:
+    """Ask a cluster where its published ports lead, and return its URLs."""
+    spec = client.spec
+    nodes = {
+        spec.node_of(it.node) for it in settings.PORTS.of(spec) if it.node_port in DEFAULT_PORTS.values()
+    }
+    pods = [
+        pod for each in nodes for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{each}")
+    ]
+    return Urls(spec, ingress_classes(client), pods)
 
 
 def ingress_classes(client: ClusterClient) -> list[Object]:
-    return list((client.api("/apis/networking.k8s.io/v1/ingressclasses")[0] or {}).get("items", ()))
+    return _items(client, "/apis/networking.k8s.io/v1/ingressclasses")
+
+
+def _items(client: ClusterClient, path: str) -> list[Object]:
+    return list((client.api(path)[0] or {}).get("items", ()))
 
 
 def lines(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> Iterator[str]:
     """Probe the URLs of these Ingresses and Services for at most `wait_s`, and yield lines that report the results
     and explain the failures. Raises ClusterError.
     """
-    offered, outcomes = _try_all(client, objects, wait_s)
-    yield from dict.fromkeys(_sentence(key, each) for (key, _), each in outcomes.items())
+    known, ingresses = known_urls(client), _live(client, objects, _INGRESS)
+    offered = _offers(client, known, ingresses, _live(client, objects, _SERVICE))
+    outcomes = _try_all(
+        client, offered or [Offer(None, each) for each in known.published_endpoints()], wait_s
+    )
+    yield from dict.fromkeys(_sentence(offer, each) for offer, each in outcomes.items())
     yield from urls.untried(len(offered))
-    failing = [key for (key, _), each in outcomes.items() if key and urls.fails(each)]
+    yield from (f"{Key.of(live)} {each}" for live in ingresses for each in known.diversions(live))
+    yield from _dead_ports(known, offered) if offered else ()
+    failing = [offer.key for offer, each in outcomes.items() if offer.key and urls.fails(each)]
     without = [
         key for key in map(Key.of, objects) if key[:2] == _INGRESS and all(key != it.key for it in offered)
     ]
@@ -70,18 +110,30 @@ def lines(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> It
     yield from explanations(client.home, list(dict.fromkeys([*failing, *without])))
 
 
-def _try_all(
-    client: ClusterClient, objects: Sequence[Object], wait_s: float
-) -> tuple[list[Offer], dict[Offer, Outcome]]:
+def _dead_ports(known: Urls, offered: Sequence[Offer]) -> Iterator[str]:
+    """Name the published ports that lead to none of the application's URLs, and behind which nothing listens."""
+    used = {known.node_port(each.endpoint) for each in offered}
+    if any(each.key and each.key[:2] == _INGRESS for each in offered):
+        used.update(DEFAULT_PORTS.values())
+    for each in known.published_endpoints():
+        number = known.node_port(each)
+        if number not in used and probe.attempt(replace(each, scheme="tcp")).problem:
+            yield (
+                f"port {each.port} is published, but nothing listens at port {number} of the node; Ingresses are "
+                "at 80 and 443, and a Service is at its nodePort"
+            )
+
+
+def _try_all(client: ClusterClient, offered: Sequence[Offer], wait_s: float) -> dict[Offer, Outcome]:
     began, outcomes = time.monotonic(), dict[Offer, Outcome]()
 
     def is_due(offer: Offer) -> bool:
         if (last := outcomes.get(offer)) is None:
             return True
         limit_s = _FAILING_S if urls.fails(last) else _NOT_FOUND_S if last.status == _NOT_FOUND else 0
-        return offer.key is not None and time.monotonic() - began < min(limit_s, wait_s)
+        may_change = offer.key is not None and not offer.verdict.obstacle
+        return may_change and time.monotonic() - began < min(limit_s, wait_s)
 
-    offered = offers(client, objects)
     with ThreadPoolExecutor(MAX_TRIED) as pool:
         while due := list(filter(is_due, offered[:MAX_TRIED])):
             obstacles = {each: why for each in due if (why := _obstacle(client, each))}
@@ -90,15 +142,15 @@ def _try_all(
             outcomes |= zip(tried, pool.map(probe.attempt, [each.endpoint for each in tried]), strict=True)
             if any(map(is_due, due)):
                 time.sleep(_POLL_S)
-    return offered, {each: outcomes[each] for each in offered[:MAX_TRIED]}
+    return {each: outcomes[each] for each in offered[:MAX_TRIED]}
 
 
 def _obstacle(client: ClusterClient, offer: Offer) -> str:
-    """Say why a Service cannot be what answers at its host port: another program has the port, or no pod is ready.
-    Return "" if it can.
+    """Say why an object cannot be what answers at its endpoint, or return "" if it can. A Service cannot if
+    another program has the port, or no pod is ready.
     """
     if offer.key is None or offer.key[:2] != _SERVICE:
-        return ""
+        return offer.verdict.obstacle
     taken = host_ports.taken(client.home.nodes / host_ports.LOCK)
     if any((each.address, each.port) == (offer.endpoint.address, offer.endpoint.port) for each in taken):
         return urls.PORT_TAKEN
@@ -114,10 +166,10 @@ def _obstacle(client: ClusterClient, offer: Offer) -> str:
     )
 
 
-def _sentence(key: Key | None, outcome: Outcome) -> str:
-    if key is None and (urls.fails(outcome) or outcome.status == _NOT_FOUND):
+def _sentence(offer: Offer, outcome: Outcome) -> str:
+    if (key := offer.key) is None and (urls.fails(outcome) or outcome.status == _NOT_FOUND):
         return f"port {outcome.endpoint.port} is published, but no application answers there yet"
-    return f"{key.name if key else 'the cluster'} {urls.described(outcome).says}"
+    return f"{key.name if key else 'the cluster'} {urls.described(outcome, offer.verdict.doubt).says}"
 
 
 def explanations(home: Home, keys: Sequence[Key]) -> Iterable[str]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import sys
 from argparse import ArgumentParser, Namespace
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from cluster import control, health
@@ -86,7 +86,7 @@ def run(args: Namespace) -> int:
         *store_damage.replacements(home),
         *displaced,
         *ports,
-        *_ingress(status, spec),
+        *_ingress(status, ClusterClient(home, spec), asks_api=not problem),
         "" if spec.is_store_only else images.situation(home),
         mixture,
         # If there is a problem, these are printed after its message instead.
@@ -182,16 +182,18 @@ def _displaced_ports(client: ClusterClient) -> list[str]:
     ]
 
 
-def _ingress(status: control.Status, spec: ClusterSpec) -> list[str]:
+def _ingress(status: control.Status, client: ClusterClient, *, asks_api: bool) -> list[str]:
     """Return the line of `balsa status` that gives the ingress controller's URLs, or says that its port does
     not answer, after probing its ports. Return no line if no ingress controller runs."""
     if all(row["component"] != ingress_controller.NAME for row in status["processes"]):
         return []
-    from cluster.state.urls import DEFAULT_PORTS, LOOPBACK, Endpoint
-    from cluster.why import probe  # this is slow to import
+    from cluster.application import answers  # this is slow to import
+    from cluster.state.urls import DEFAULT_PORTS, Urls
+    from cluster.why import probe
 
-    ports = zip(DEFAULT_PORTS, ingress_controller.ports(spec), strict=False)
-    outcomes = [probe.attempt(Endpoint(LOOPBACK, port, _NO_HOST, scheme)) for scheme, port in ports]
+    known = answers.known_urls(client) if asks_api else Urls(client.spec, ())
+    places = zip(DEFAULT_PORTS, known.of_own_controller().values(), strict=False)
+    outcomes = [probe.attempt(replace(each, host=_NO_HOST, scheme=scheme)) for scheme, each in places]
     if urls := [f"{each.endpoint.scheme}://HOST:{each.endpoint.port}/" for each in outcomes if each.status]:
         return [f"ingress: {' and '.join(urls)}, where HOST is a name under .localhost"]
     return [

@@ -5,14 +5,14 @@ from __future__ import annotations
 
 import errno
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
 from cluster import settings
 from cluster.cluster_spec import ClusterSpec
 from cluster.components import ingress_controller
-from control_plane.api import ingress_classes, load_balancers
+from control_plane.api import ingress_classes, load_balancers, meta
 from control_plane.api.meta import Object
 from control_plane.api.protocols import BAD_PORTS
 from control_plane.cloud.local.load_balancers import refusal
@@ -57,12 +57,24 @@ class Endpoint:
 
 
 class Urls:
-    def __init__(self, spec: ClusterSpec, classes: Iterable[Object]) -> None:
+    def __init__(self, spec: ClusterSpec, classes: Iterable[Object], pods: Sequence[Object] = ()) -> None:
+        """Find where the published ports lead. A node's port 80 or 443 leads to Balsa's ingress controller unless
+        one of `pods` has it as a host port."""
         mappings = settings.PORTS.of(spec)
-        self._published = {
-            each.node_port: _at(each.address, served_port(each, mappings))
+        reached = {
+            each.node_port: each
             for each in mappings
             if each.protocol == "TCP" and (each.is_loopback or ip_address(each.address).is_unspecified)
+        }
+        self._published = {
+            number: _at(each.address, served_port(each, mappings)) for number, each in reached.items()
+        }
+        self._holders = {
+            number: pod
+            for number in DEFAULT_PORTS.values()
+            if number in reached
+            for pod in pods
+            if _has_host_port(pod, spec.node_of(reached[number].node), number)
         }
         own = ingress_controller.ports(spec) if spec.counts["ingress_controllers"] else ()
         self._own = {
@@ -79,9 +91,39 @@ class Urls:
     def of_published_ports(self) -> list[str]:
         return list(_for_browsers(self.published_endpoints()))
 
+    def holder(self, endpoint: Endpoint) -> Object | None:
+        """Return the pod to which an Ingress's endpoint leads, or None if it leads to Balsa's controller."""
+        return self._holders.get(self.node_port(endpoint))
+
+    def node_port(self, endpoint: Endpoint) -> int:
+        """Return the port of the node to which an endpoint leads, or 0 if it is not a published port."""
+        place = endpoint.address, endpoint.port
+        return next((number for number, it in self._published.items() if (it.address, it.port) == place), 0)
+
+    def of_own_controller(self) -> dict[int, Endpoint]:
+        """Return where Balsa's ingress controller serves ports 80 and 443: at a published port if one leads to
+        it, and else at its own."""
+        return {
+            number: self._published[number] if number in self._published.keys() - self._holders else own
+            for number, own in self._own.items()
+        }
+
+    def diversions(self, ingress: Object) -> list[str]:
+        """Say which published port a user would expect an Ingress of Balsa's controller at, but leads to a pod."""
+        if not ingress_classes.is_ours(ingress, self._classes):
+            return []
+        return [
+            f"is served by Balsa's controller, but port {self._published[number].port} leads to pod "
+            f"{meta.key_of(pod)}; if that is to serve it, set its ingressClassName to that controller's class"
+            for number, pod in list(self._holders.items())[:1]
+        ]
+
     def ingress_endpoints(self, ingress: Object) -> Iterator[Endpoint]:
         """Yield an endpoint for each path of an Ingress: by HTTPS if its host has TLS, and else by HTTP."""
-        ports = (self._own if ingress_classes.is_ours(ingress, self._classes) else {}) | self._published
+        is_ours = ingress_classes.is_ours(ingress, self._classes)
+        ports = (
+            self.of_own_controller() if is_ours else {each: self._published[each] for each in self._holders}
+        )
         plain, secure = (ports.get(each) for each in DEFAULT_PORTS.values())
         with_tls = {host for tls in ingress["spec"].get("tls") or () for host in tls.get("hosts") or [""]}
         for rule in ingress["spec"].get("rules") or [{}]:
@@ -125,6 +167,13 @@ def served_port(mapping: PortMapping, others: Iterable[PortMapping] = ()) -> int
     """Return the host port that a port mapping really opens: the wanted one, or a substitute if that needs root."""
     is_refused = refusal(LOOPBACK, mapping.port, mapping.protocol) == errno.EACCES
     return substitute(mapping, others) if is_refused else mapping.port
+
+
+def _has_host_port(pod: Object, node: str, number: int) -> bool:
+    if pod["spec"].get("nodeName") != node or meta.nested(pod, "status", "phase") in ("Succeeded", "Failed"):
+        return False
+    ports = (port for each in pod["spec"].get("containers") or () for port in each.get("ports") or ())
+    return any(each.get("hostPort") == number and each.get("protocol", "TCP") == "TCP" for each in ports)
 
 
 def _at(address: str, port: int) -> Endpoint:

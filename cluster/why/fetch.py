@@ -14,7 +14,7 @@ from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.state import images, spec_file
 from cluster.why import nodes
-from cluster.why.world import Process, World, phase
+from cluster.why.world import Process, World, container_ports, phase
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
@@ -81,6 +81,7 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
         async with Client(config, user_agent="balsa-why") as client:
             await asyncio.gather(
                 read("allpods", gvr.PODS, ""),
+                read("allingresses", gvr.INGRESSES, ""),
                 *(read(name, which, namespace) for name, which in NAMESPACED.items()),
                 *(read(name, which, "") for name, which in OUTSIDE.items()),
             )
@@ -88,6 +89,7 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
         raise ClusterError(
             f"no API server answers ({error}); `balsa status` shows the cluster's processes"
         ) from error
+    unseen.pop("allingresses", None)  # a user of one namespace is told of the Ingresses there
     complaints = list(dict.fromkeys(unseen.values()))
     if at_s is None:
         world = World(
@@ -133,4 +135,8 @@ def _outline(pod: Object) -> Object:
     spec = {key: pod["spec"][key] for key in ("nodeName", "overhead") if key in pod["spec"]}
     for kind in ("containers", "initContainers"):
         spec[kind] = [{"resources": each.get("resources")} for each in pod["spec"].get(kind) or ()]
-    return {"metadata": {"name": meta.name_of(pod)}, "spec": spec, "status": {"phase": phase(pod)}}
+    metadata: Object = {"name": meta.name_of(pod)}
+    if ports := [each for each in container_ports([pod]) if each.get("hostPort")]:
+        spec["containers"][0]["ports"] = ports
+        metadata |= {"namespace": meta.namespace_of(pod), "labels": meta.labels(pod)}
+    return {"metadata": metadata, "spec": spec, "status": {"phase": phase(pod)}}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 
 from cluster.why.cause import Cause
@@ -22,6 +23,7 @@ _LOGIN = (
 )
 _CERTIFICATE = "put the registry's authority into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
 _PROXY = "correct HTTPS_PROXY, and start the cluster again: balsa down && balsa up"
+_CONTAINER_NAME = re.compile(r"(?!localhost:)[\w-]+:\d+/")  # such a host resolves only in a network of Docker
 ADVICE = (  # the advice by the error of the registry or its client; the first match is used
     ("pods are not isolated from the host", "let this machine run images: balsa doctor --fix"),
     ("overlays cannot be mounted", "see what this machine lacks: balsa doctor"),
@@ -52,6 +54,8 @@ def _steps(image: str, reason: str, message: str) -> tuple[str, ...]:
     first = next((advice for words, advice in ADVICE if words in message), "correct the image's name")
     if reason == "ErrImageNeverPull":
         first = f"pull it by hand, since the pod's policy is Never: balsa image pull {name}"
+    elif "failed to do request" in message and _CONTAINER_NAME.match(image):
+        first = "if the registry is a container of Docker, name its port on localhost; see docs/guides/from-kind.md"
     elif "failed to do request" in message and first == "correct the image's name":
         first = "check that the registry can be reached from this machine"
     return (

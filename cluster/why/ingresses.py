@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from cluster.why import service_hops, services
 from cluster.why.cause import Cause
+from cluster.why.routing import Routing
 from cluster.why.world import World
 from control_plane.api import ingress_classes, ingress_status, meta
 from control_plane.api.meta import Object
@@ -28,9 +29,20 @@ def explain(world: World, ingress: Object) -> Cause:
     because = tuple(_problems(world, ingress))
     events = world.events(ingress, "CertificateNotUsed", "UnsupportedBackend", ingress_classes.INVALID_REASON)
     facts = tuple(dict.fromkeys(str(each.get("message")) for each in events))
+    if shadows := routing_of(world).shadows(ingress):
+        step = "give one of them another host or path, or delete one"
+        return Cause(about, "has rules that get no requests", (*shadows, *facts), because, do=(step,))
     if because:
         return Cause(about, f"is served at {where}, but not all of its services answer", facts, because)
     return Cause(about, f"is served at {where}", facts, healthy=True)
+
+
+def routing_of(world: World) -> Routing:
+    """Return the routing of all Ingresses that the user may see."""
+    classes = world.all("ingressclasses") if world.knows("ingressclasses") else ()
+    if world.knows("allingresses"):
+        return world.once_for_cluster(Routing, lambda: Routing(world.all("allingresses"), classes))
+    return world.once(Routing, lambda: Routing(world.all("ingresses"), classes))
 
 
 def _places(ingress: Object) -> list[str]:
@@ -44,7 +56,7 @@ def _of_others(about: str, ingress: Object, classes: dict[str, Object]) -> Cause
     patch = '{"spec":{"ingressClassName":"balsa"}}'
     command = f"kubectl -n {meta.namespace_of(ingress)} patch {about} --type=merge -p '{patch}'"
     if not name:
-        return Cause(about, "has no class, so that no controller serves it", do=(command,))
+        return _without_class(about, ingress, classes, command)
     if name not in classes:
         known = ", ".join(sorted(classes)) or "none"
         # The class nginx is served unless that was turned off, or the cluster was started by an older release.
@@ -54,6 +66,21 @@ def _of_others(about: str, ingress: Object, classes: dict[str, Object]) -> Cause
     facts = [f"the controller {controller} has to serve it"]
     facts += [f"it says that it does, at {each}" for each in ingress_status.shown(ingress)]
     return Cause(about, f"has the class {name}, which is not Balsa's", tuple(facts), healthy=len(facts) > 1)
+
+
+def _without_class(about: str, ingress: Object, classes: dict[str, Object], command: str) -> Cause:
+    others = sorted(
+        name for name, each in classes.items() if each["spec"].get("controller") != ingress_classes.CONTROLLER
+    )
+    if places := ingress_status.shown(ingress):
+        return Cause(
+            about, f"has no class, and a controller says that it serves it at {places[0]}", healthy=True
+        )
+    if not others:
+        return Cause(about, "has no class, so that no controller serves it", do=(command,))
+    fact = "ingress-nginx takes such Ingresses only with --watch-ingress-without-class, and says so within a minute"
+    step = command.replace(f'"{ingress_classes.NAME}"', f'"{others[0]}"')
+    return Cause(about, "has no class, and no controller says that it serves it", (fact,), do=(step,))
 
 
 def _not_served(world: World, about: str, ingress: Object) -> Cause | None:

@@ -4,19 +4,20 @@ that a browser can open, becomes a link."""
 from __future__ import annotations
 
 import http.client
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
 
 from cluster.cluster_spec import ClusterSpec
 from cluster.state.urls import DEFAULT_PORTS, LOOPBACK, Endpoint, Urls
-from cluster.why import probe, services
+from cluster.why import ingresses, probe, services
 from cluster.why.probe import Outcome
 from cluster.why.world import World
-from control_plane.api import ingress_classes, ingress_status
+from control_plane.api import ingress_classes, ingress_status, meta
 from control_plane.api.meta import Object
 
 MAX_TRIED = 24
@@ -35,32 +36,49 @@ class Finding(NamedTuple):
 
 
 class Candidate(NamedTuple):
-    """An endpoint of an object. With an `obstacle` it gets no request, since only another program could answer."""
+    """An endpoint of an object. With an `obstacle` it gets no request, since only another program could answer.
+    With a `doubt`, an answer does not count as the object's."""
 
     endpoint: Endpoint
     obstacle: str = ""
+    doubt: str = ""
 
     def tried(self) -> Finding:
         """Probe this URL, which may take seconds, and describe the outcome. If a reason why it cannot work is
         already known (`obstacle`), describe that and send nothing."""
         if self.obstacle:
             return described(Outcome(self.endpoint, problem=self.obstacle))
-        return described(probe.attempt(self.endpoint))
+        return described(probe.attempt(self.endpoint), self.doubt)
 
 
 def candidates(world: World, spec: ClusterSpec | None, resource: str, obj: Object) -> list[Candidate]:
     """List the endpoints at which an Ingress or a Service should answer. A past state of the cluster has none."""
     if spec is None or not world.is_present or resource not in RESOURCES:
         return []
-    classes = world.all("ingressclasses") if world.knows("ingressclasses") else ()
-    known = world.once(Urls, lambda: Urls(spec, classes))  # a new Urls tries to bind the published ports
+    known = _known(world, spec)
     if resource == "services":
         found = [Candidate(each, _obstacle(world, obj, each)) for each in known.service_endpoints(obj)]
-    elif ingress_classes.is_ours(obj, classes) and not ingress_status.read(obj):
+    elif ingress_classes.is_ours(obj, _classes(world)) and not ingress_status.read(obj):
         found = []
     else:
-        found = [Candidate(_as_in_status(each, obj)) for each in known.ingress_endpoints(obj)]
+        routing = ingresses.routing_of(world)
+        found = [
+            Candidate(
+                each if known.node_port(each) else _as_in_status(each, obj),
+                *routing.verdict(obj, each, known.holder(each)),
+            )
+            for each in known.ingress_endpoints(obj)
+        ]
     return list(dict.fromkeys(found))
+
+
+def _classes(world: World) -> Sequence[Object]:
+    return world.all("ingressclasses") if world.knows("ingressclasses") else ()
+
+
+def _known(world: World, spec: ClusterSpec) -> Urls:
+    """Return the cluster's URLs, which are found once, since that tries to bind the published ports."""
+    return world.once_for_cluster(Urls, lambda: Urls(spec, _classes(world), world.all("allpods")))
 
 
 def facts(world: World, spec: ClusterSpec | None, resource: str, obj: Object) -> tuple[str, ...]:
@@ -69,7 +87,27 @@ def facts(world: World, spec: ClusterSpec | None, resource: str, obj: Object) ->
     found = candidates(world, spec, resource, obj)
     with ThreadPoolExecutor(MAX_TRIED) as pool:
         lines = dict.fromkeys(f"it {each.says}" for each in pool.map(Candidate.tried, found[:MAX_TRIED]))
-    return (*lines, *untried(len(found)))
+    if resource == "services":
+        more = _of_node_addresses(world, obj)
+    else:
+        more = [f"it {each}" for each in _known(world, spec).diversions(obj)] if spec and found else []
+    return (*lines, *untried(len(found)), *more)
+
+
+def _of_node_addresses(world: World, service: Object) -> list[str]:
+    """Say that this machine does not reach a NodePort at a node's address, where scripts for kind and minikube
+    look for it."""
+    addresses = (
+        each["address"]
+        for node in world.all("nodes")
+        for each in meta.nested(node, "status", "addresses", default=())
+        if each["type"] == "InternalIP" and not ip_address(each["address"]).is_loopback
+    )
+    if service["spec"].get("type") != "NodePort" or not (address := next(addresses, "")):
+        return []
+    return [
+        f"this machine has its NodePorts at {LOOPBACK}; only pods and `balsa net` reach a node's {address}"
+    ]
 
 
 def untried(count: int) -> list[str]:
@@ -86,11 +124,7 @@ def _obstacle(world: World, service: Object, endpoint: Endpoint) -> str:
 
 
 def _as_in_status(endpoint: Endpoint, ingress: Object) -> Endpoint:
-    """Return an Ingress's endpoint with the loopback address and ports from the Ingress's status, if it has them.
-
-    A published port reaches the same ingress controller, but kubectl, Balsa's diagnoses and the dashboard's lists
-    all show the ports in the status.
-    """
+    """Return an Ingress's endpoint with the loopback address and ports from its status, if that has them."""
     ports = {each.port: each.at for each in ingress_status.read(ingress) if each.address == LOOPBACK}
     if not (port := ports.get(DEFAULT_PORTS[endpoint.scheme])):
         return endpoint
@@ -104,12 +138,15 @@ def fails(outcome: Outcome) -> bool:
     return bool(outcome.problem) or outcome.status >= http.client.INTERNAL_SERVER_ERROR
 
 
-def described(outcome: Outcome) -> Finding:
-    """Describe the outcome of a probe for the user, with a link if a browser can open the URL."""
+def described(outcome: Outcome, doubt: str = "") -> Finding:
+    """Describe the outcome of a probe for the user, with a link if a browser can open the URL. `doubt` says why
+    an answer may be another application's."""
     status = f"{outcome.status} {http.client.responses.get(outcome.status, '')}".strip()
     place, remarks = _place(outcome.endpoint)
     if fails(outcome):
         return Finding(f"does not answer at {place}: {outcome.problem or status}", fails=True)
+    if doubt:
+        return Finding(f"may not be what gives {status} at {place}: {doubt}")
     if not outcome.status:
         return Finding(f"accepts TCP connections at {place}")
     if outcome.elsewhere:

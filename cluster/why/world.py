@@ -99,6 +99,7 @@ class World:
         self.is_present = True  # this is false for a past state, whose processes are not known
         self._objects = objects
         self._computed: dict[Hashable, Any] = {}  # bounded by the questions of one command
+        self._of_cluster: dict[Hashable, Any] = {}  # likewise, and shared with narrowed views
         self._by_name = _by_name(objects)
 
     def narrowed(self, namespace: str, objects: Mapping[str, Sequence[Object]]) -> World:
@@ -136,6 +137,13 @@ class World:
         if question not in self._computed:
             self._computed[question] = compute()
         answer: _T = self._computed[question]
+        return answer
+
+    def once_for_cluster(self, question: Hashable, compute: Callable[[], _T]) -> _T:
+        """Memoise like `once`, for a result that is the same in the views of all namespaces."""
+        if question not in self._of_cluster:
+            self._of_cluster[question] = compute()
+        answer: _T = self._of_cluster[question]
         return answer
 
     def having(

@@ -1,0 +1,113 @@
+"""Tells whether a request to an Ingress's URL reaches that Ingress. Pure.
+
+An answer at a URL shows only that something is there. Another Ingress may have the same host and path, and a
+published port may lead to a controller that ignores the Ingress. Routes are looked up in the table that Balsa's
+controller builds, which for another controller's Ingresses gives what the API's rules say.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from http import HTTPStatus
+from typing import NamedTuple
+
+from cluster.state.urls import Endpoint
+from control_plane.api import ingress_classes, load_balancers, meta
+from control_plane.api.meta import Object
+from node.ingress.routes import Asked, Route, Table
+
+_APPLICATION = "app.kubernetes.io/name"  # manifests and charts of controllers put it on their class and pods
+_OURS = ingress_classes.CONTROLLER
+
+
+class Verdict(NamedTuple):
+    """With an `obstacle`, the Ingress cannot be what answers. With a `doubt`, an answer may be another's."""
+
+    obstacle: str = ""
+    doubt: str = ""
+
+
+class Routing:
+    def __init__(self, ingresses: Sequence[Object], classes: Sequence[Object]) -> None:
+        """Group the Ingresses of all namespaces by the controller that has to serve them."""
+        self._classes = classes
+        self._ingresses: dict[str, list[Object]] = defaultdict(list)
+        self._tables: dict[str, Table] = {}
+        for each in ingresses:
+            self._ingresses[self._controller(each)].append(each)
+
+    def verdict(self, ingress: Object, endpoint: Endpoint, holder: Object | None) -> Verdict:
+        """Judge one URL of an Ingress. `holder` is the pod to which its port leads, unless that is Balsa's
+        controller."""
+        route = self._route(ingress, endpoint.host, endpoint.path)
+        if route is not None and not _is_of(route, ingress):
+            elsewhere = f"that URL leads to {route.about}"
+            return (
+                Verdict(doubt=f"{elsewhere}, whose canary it is")
+                if _is_canary(ingress)
+                else Verdict(elsewhere)
+            )
+        if _is_not_found(route) if route else ingress["spec"].get("rules"):
+            return Verdict(doubt="none of its rules matches that URL")
+        return Verdict(doubt=self._doubt(ingress, holder) if holder else "")
+
+    def shadows(self, ingress: Object) -> list[str]:
+        """Describe the rules of an Ingress that get no request, because an older Ingress has the same."""
+        found = []
+        for rule in () if _is_canary(ingress) else ingress["spec"].get("rules") or ():
+            host = rule.get("host") or ""
+            for each in (rule.get("http") or {}).get("paths") or ():
+                path, is_exact = each.get("path") or "/", each.get("pathType") == "Exact"
+                # A prefix is asked below its own path, which another Ingress may have as an exact one.
+                route = self._route(ingress, host, path if is_exact else f"{path.rstrip('/')}/-")
+                if route and not _is_of(route, ingress) and route.path.rstrip("/") == path.rstrip("/"):
+                    found.append(
+                        f"{route.about} has the path {path} of {host or 'every host'} too, and is served"
+                    )
+        return found
+
+    def _controller(self, ingress: Object) -> str:
+        if ingress_classes.is_ours(ingress, self._classes):
+            return _OURS
+        named = self._named_classes(ingress)
+        return (
+            str(named[0]["spec"].get("controller")) if len(named) == 1 else ingress_classes.class_of(ingress)
+        )
+
+    def _named_classes(self, ingress: Object) -> list[Object]:
+        """List the class of another controller's Ingress, or all other controllers' classes if it names none."""
+        name = ingress_classes.class_of(ingress)
+        others = (each for each in self._classes if each["spec"].get("controller") != _OURS)
+        return [each for each in others if name in ("", meta.name_of(each))]
+
+    def _route(self, ingress: Object, host: str, path: str) -> Route | None:
+        from node.ingress import from_ingress  # this is slow to import
+
+        if (controller := self._controller(ingress)) not in self._tables:
+            served = from_ingress.read(self._ingresses[controller], lambda *_: None)
+            self._tables[controller] = Table(served.routes)
+        return self._tables[controller].find(Asked(host, path or "/", "GET", lambda _: None, ""))
+
+    def _doubt(self, ingress: Object, holder: Object) -> str:
+        """Say why the pod that has the port may not serve another controller's Ingress, or return ""."""
+        port = f"that port leads to pod {meta.key_of(holder)}"
+        names = {meta.labels(each).get(_APPLICATION) for each in self._named_classes(ingress)}
+        if meta.labels(holder).get(_APPLICATION, "") not in names:
+            return f"{port}, which is not labelled as the controller of its class"
+        if not ingress_classes.class_of(ingress) and not load_balancers.ingress(ingress):
+            return f"{port}, and no controller has written an address into this Ingress, which has no class"
+        return ""
+
+
+def _is_of(route: Route, ingress: Object) -> bool:
+    return route.about == f"ingress {meta.key_of(ingress)}"
+
+
+def _is_canary(ingress: Object) -> bool:
+    is_marked = meta.annotations(ingress).get(f"{ingress_classes.NGINX_PREFIX}canary") == "true"
+    return is_marked and ingress_classes.class_of(ingress) == ingress_classes.NGINX
+
+
+def _is_not_found(route: Route) -> bool:
+    return any(each.refusal and each.refusal[0] == HTTPStatus.NOT_FOUND for each in route.destinations)
