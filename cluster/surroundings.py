@@ -6,7 +6,9 @@ import os
 import signal
 import sys
 
+LAUNCHER = "/usr/local/sbin/balsa-userns-{uid}"  # `balsa doctor --fix` writes it, with its AppArmor profile
 _REEXECUTED = "BALSA_UTF8"
+_LAUNCHED = "BALSA_LAUNCHED"
 # A supervisor blocks these while it executes new code, and unblocks them itself.
 _SUPERVISORS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD}
 
@@ -21,6 +23,18 @@ def settle() -> None:
     signal.pthread_sigmask(signal.SIG_UNBLOCK, signal.valid_signals() - _SUPERVISORS)
     if os.environ.pop(_REEXECUTED, None) is None and sys.getfilesystemencoding() != "utf-8":
         _execute_in_utf8()
+    if os.environ.pop(_LAUNCHED, None) is None and (words := launcher()):
+        command = [*words, sys.executable, *sys.orig_argv[1:]]
+        os.execve(words[0], command, {**os.environ, _LAUNCHED: "1", _REEXECUTED: "1"})
+
+
+def launcher() -> list[str]:
+    """Return the program after which AppArmor lets this user's commands make user namespaces, if there is one.
+
+    A profile for Python would not do, since AppArmor knows a script such as `balsa` by its own path.
+    """
+    path = LAUNCHER.format(uid=os.geteuid())
+    return [path] if os.access(path, os.R_OK | os.X_OK) else []
 
 
 def _execute_in_utf8() -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import platform
 import shutil
-import sys
 import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
@@ -36,7 +35,7 @@ class Host:
     has_id_helpers: bool = True
     lacking_ids: tuple[str, str] | None = None  # the user without subordinate IDs, and a range that is free
     has_apparmor_4: bool = False
-    interpreter: str = ""
+    uid: int = 1000
 
 
 def describe() -> Host:
@@ -54,7 +53,7 @@ def describe() -> Host:
         has_id_helpers=is_root or all(map(shutil.which, subordinate_ids.HELPERS)),
         lacking_ids=None if is_root else subordinate_ids.lacking(),
         has_apparmor_4=_APPARMOR_4.exists(),
-        interpreter=os.path.realpath(sys.executable),
+        uid=os.geteuid(),
     )
 
 

@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from cluster import surroundings
 from cluster.host.description import Host
 from node.network.fabric import APPARMOR_RESTRICTION, RESTRICTIONS
 
@@ -23,11 +24,14 @@ _PACKAGES = {
     "newuidmap": {"debian": "uidmap", "fedora": "shadow-utils", "arch": "shadow"},
     "a C compiler": {"debian": "gcc python3-dev", "fedora": "gcc python3-devel", "arch": "gcc"},
 }
-_PLAIN_PATH = re.compile(r"[\w./+-]+", re.ASCII)  # without what a profile takes for a pattern
+_LAUNCHER = """\
+#!/bin/sh
+exec "$@"
+"""
 _PROFILE = """\
 # Written by `balsa doctor --fix`.
 abi <abi/4.0>,
-profile {name} {interpreter} flags=(unconfined) {{
+profile {name} {launcher} flags=(unconfined) {{
   userns,
 }}
 """
@@ -104,8 +108,8 @@ def _of_namespaces(host: Host) -> Iterator[Obstacle]:
             yield Obstacle(
                 f"user namespaces are switched off ({name} = {value})", change=_sysctl(name, value)
             )
-        elif host.has_apparmor_4 and _PLAIN_PATH.fullmatch(host.interpreter):
-            yield Obstacle("AppArmor restricts user namespaces", change=_profile(host.interpreter))
+        elif host.has_apparmor_4:
+            yield Obstacle("AppArmor restricts user namespaces", change=_profile(host.uid))
         else:
             yield Obstacle("AppArmor restricts user namespaces", change=_sysctl(name, value))
 
@@ -137,14 +141,21 @@ def _sysctl(name: str, forbidding: str) -> Change:
     )
 
 
-def _profile(interpreter: str) -> Change:
-    """Allow one interpreter, and not the `balsa` script: the test kit starts clusters without that."""
-    name = f"balsa{interpreter.replace('/', '.')}"
-    file, text = f"/etc/apparmor.d/{name}", _PROFILE.format(name=name, interpreter=interpreter)
+def _profile(uid: int) -> Change:
+    """Allow what one script starts, which only this user may run. That holds for every Python and installation."""
+    launcher = surroundings.LAUNCHER.format(uid=uid)
+    name = launcher.rpartition("/")[2]
+    file, text = f"/etc/apparmor.d/{name}", _PROFILE.format(name=name, launcher=launcher)
     return Change(
-        f"let {interpreter}, whoever runs it, and what it starts make user namespaces",
-        [Command(["tee", file], text), Command(["apparmor_parser", "--replace", file])],
-        [Command(["apparmor_parser", "--remove"], text), Command(["rm", "-f", file])],
+        f"let what you start through {launcher} make user namespaces",
+        [
+            Command(["tee", launcher], _LAUNCHER),
+            Command(["chown", str(uid), launcher]),
+            Command(["chmod", "500", launcher]),
+            Command(["tee", file], text),
+            Command(["apparmor_parser", "--replace", file]),
+        ],
+        [Command(["rm", "-f", launcher, file]), Command(["apparmor_parser", "--remove"], text)],
     )
 
 

@@ -47,6 +47,15 @@ def test_it_can_wait_for_children_and_keeps_what_nohup_and_a_supervisor_mean() -
     assert run(shown, before).split() == ["256", "SIG_IGN", "['SIGTERM']"]
 
 
+@pytest.mark.parametrize(("mode", "expected"), [(0o500, "once"), (0o400, "None")])
+def test_it_goes_through_the_users_launcher_once(tmp_path, mode: int, expected: str) -> None:
+    (launcher := tmp_path / str(os.geteuid())).write_text('#!/bin/sh\nPASSED=${PASSED}once exec "$@"\n')
+    launcher.chmod(mode)
+    before = f"cli.surroundings.LAUNCHER = '{tmp_path}/{{uid}}'"
+    shown = run("os.environ.get('PASSED'), words, {'BALSA_LAUNCHED', 'BALSA_UTF8'} & {*os.environ}", before)
+    assert shown.split() == [expected, "['größe']", "set()"]
+
+
 def test_up_names_what_reaches_pods_all_the_same(sim, monkeypatch) -> None:
     monkeypatch.setattr(inherited, "lasting", lambda: ["pods get this command's nice value"])
     assert "nice value" in sim.balsa(f"up {SMALL}")

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import source
+from cluster import source, surroundings
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
 from cluster.host import changes, description, obstacles
@@ -68,7 +68,8 @@ def _confirm(steps: Iterable[tuple[str, Sequence[Command]]], is_agreed: bool) ->
 
 def _left() -> str:
     """Name the obstacles that a new process finds. A profile of AppArmor holds only for those."""
-    done = subprocess.run([sys.executable, "-P", "-c", _CHECK, source.ROOT], capture_output=True, text=True)
+    command = [*surroundings.launcher(), sys.executable, "-P", "-c", _CHECK, str(source.ROOT)]
+    done = subprocess.run(command, capture_output=True, text=True)
     return "their effect could not be checked" if done.returncode else done.stdout.strip()
 
 

@@ -11,9 +11,9 @@ from cluster.commands.doctor import fix
 from cluster.host.description import Host
 from tests import builders
 from tests.cluster.commands.test_project import TINY
-from tests.cluster.host.test_obstacles import UBUNTU
+from tests.cluster.host.test_obstacles import LAUNCHER, PROFILE, UBUNTU, commands
 
-PROFILE = "/etc/apparmor.d/balsa.usr.bin.python3.12"
+UNDOING = [f"rm -f {LAUNCHER} {PROFILE}", "apparmor_parser --remove"]
 
 
 @pytest.fixture
@@ -102,26 +102,21 @@ def test_without_a_yes_sudo_is_not_called(ubuntu, sudo, monkeypatch, typed):
 def test_after_a_yes_the_commands_run_and_can_be_undone_once(ubuntu, sudo, monkeypatch):
     answer(monkeypatch, "y\nn\nyes\n")
     assert "images can run here now" in ubuntu.balsa("doctor --fix")
-    assert sudo() == [
-        f"tee {PROFILE}",
-        f"apparmor_parser --replace {PROFILE}",
-        "apt-get update",
-        "apt-get install -y uidmap",
-    ]
+    assert sudo() == commands(UBUNTU)
     assert ("nothing was changed" in ubuntu.balsa("doctor --undo"), sudo()) == (True, [])
     assert ubuntu.balsa("doctor --undo").endswith("the changes are undone\n")
-    assert sudo() == ["apt-mark auto uidmap", "apparmor_parser --remove", f"rm -f {PROFILE}"]
+    assert sudo() == ["apt-mark auto uidmap", *UNDOING]
     assert ubuntu.balsa("doctor --undo") == "`balsa doctor --fix` has changed nothing\n"
 
 
 def test_a_command_that_fails_stops_the_rest_and_what_was_begun_can_be_undone(ubuntu, sudo, monkeypatch):
     monkeypatch.setenv("FAILING", "apparmor_parser")
     assert "--replace " + PROFILE + "` failed with status 9" in ubuntu.balsa("doctor --fix --yes")
-    assert len(sudo()) == 2
+    assert len(sudo()) == 5
     assert ubuntu.balsa("doctor --undo --yes").endswith("exit 1\n")
     monkeypatch.delenv("FAILING")
     ubuntu.balsa("doctor --undo --yes")
-    assert sudo() == ["apparmor_parser --remove", f"rm -f {PROFILE}"] * 2
+    assert sudo() == UNDOING * 2
 
 
 def test_success_is_printed_only_if_the_obstacles_are_gone(ubuntu, sudo, monkeypatch):

@@ -16,8 +16,8 @@ UBUNTU = Host(
     restrictions={APPARMOR_RESTRICTION: "1"},
     has_id_helpers=False,
     has_apparmor_4=True,
-    interpreter="/usr/bin/python3.12",
 )
+LAUNCHER, PROFILE = "/usr/local/sbin/balsa-userns-1000", "/etc/apparmor.d/balsa-userns-1000"
 ONE_USER = "images that change their user, such as nginx, redis and postgres, fail here: "
 REFUSED = Host(without_namespaces="Operation not permitted")
 
@@ -54,25 +54,22 @@ def test_all_obstacles_are_named_at_once(host, first, last):
     assert (len(lines), first in lines[0], last in lines[1]) == (2, True, True), lines
 
 
-def test_ubuntu_gets_a_profile_for_one_interpreter_and_not_the_sysctl():
-    profile = "/etc/apparmor.d/balsa.usr.bin.python3.12"
+def test_ubuntu_gets_a_profile_for_one_users_launcher_and_not_the_sysctl():
     assert commands(UBUNTU) == [
-        f"tee {profile}",
-        f"apparmor_parser --replace {profile}",
+        f"tee {LAUNCHER}",
+        f"chown 1000 {LAUNCHER}",
+        f"chmod 500 {LAUNCHER}",
+        f"tee {PROFILE}",
+        f"apparmor_parser --replace {PROFILE}",
         "apt-get update",
         "apt-get install -y uidmap",
     ]
-    written = obstacles.find(UBUNTU)[0].change.do[0].text
-    assert (
-        "profile balsa.usr.bin.python3.12 /usr/bin/python3.12 flags=(unconfined) {\n  userns,\n}" in written
-    )
+    written = obstacles.find(UBUNTU)[0].change.do[3].text
+    assert f"profile balsa-userns-1000 {LAUNCHER} flags=(unconfined) {{\n  userns,\n}}" in written
 
 
-@pytest.mark.parametrize(
-    "other", [{"interpreter": "/home/a b/python"}, {"interpreter": "/**"}, {"has_apparmor_4": False}], ids=str
-)
-def test_where_no_profile_can_name_the_interpreter_the_sysctl_is_set(other):
-    assert commands(replace(UBUNTU, **other))[1] == f"sysctl -w {APPARMOR_RESTRICTION}=0"
+def test_where_profiles_have_no_rule_for_user_namespaces_the_sysctl_is_set():
+    assert commands(replace(UBUNTU, has_apparmor_4=False))[1] == f"sysctl -w {APPARMOR_RESTRICTION}=0"
 
 
 def test_a_sysctl_lasts_and_its_undoing_restores_the_value(monkeypatch):
