@@ -27,7 +27,6 @@ ELSEWHERE = {
     ("unpause",): "balsa resume",
     ("mount",): "balsa up --mounts PATH:NODE_PATH",
     ("ssh",): "balsa net bash",
-    ("ip",): "kubectl get nodes -o wide",
     ("service",): "balsa why service/NAME",
     ("update-context",): "balsa kubeconfig --merge",
     ("cache",): "balsa image pull",
