@@ -23,7 +23,7 @@ _WORKLOADS = (
 
 def create(client: ClusterClient) -> Iterator[str]:
     """Create the placeholders in a new cluster, and yield a warning for each that could not be created."""
-    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": _STORAGE}}
+    namespace: Object = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": _STORAGE}}
     objects = [("/api/v1/namespaces", namespace)] + [
         (f"/apis/apps/v1/namespaces/{place}/{kind.lower()}s", _workload(kind, name, labels))
         for kind, place, name, labels in _WORKLOADS

@@ -171,6 +171,7 @@ def test_a_member_that_does_not_join_is_taken_out_again(sim):
     sim.processes.never_ready.add("store-2")
     assert steps(sim.balsa("up --stores 2")) == text("""
         stores: 1 → 2
+        ! a store of 2 members survives no more failures than one of 1, since a majority is 2; use 1 or 3
         ✓ store-2 left the store      60.5 s
         2> balsa: store-2 does not join the store: it has not started yet; its log is HOME/logs/store-2.log
         exit 1
