@@ -1,6 +1,7 @@
 """The state directory: where everything of one cluster lives, and the lock that says it is running.
 
-A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`.
+A named cluster has the same files in `~/.local/share/balsa/clusters/NAME`. A project's `.balsa` is usually a link
+to a directory beside those; see `state.project_link`.
 
 .balsa/cluster.json        what the cluster is made of, and its ports: stays the same over restarts
 .balsa/cluster.json.good   its copy as of the last start, for when it is damaged
@@ -166,9 +167,8 @@ class Home:
     def create(self) -> None:
         """Create the state directory and its subdirectories, closed to other users. Raises ClusterError."""
         if len(os.fsencode(self.control)) > UNIX_PATH_LIMIT_BYTES:
-            variable = CLUSTERS_VARIABLE if self.name else HOME_VARIABLE
             raise ClusterError(
-                f"the path {self.control} is too long for a socket; set ${variable} to a shorter one"
+                f"the path {self.control} is too long for a socket; set ${self._variable()} to a shorter one"
             )
         try:
             for path in (self.root, self.pki, self.stores, self.nodes, self.logs):
@@ -201,7 +201,13 @@ class Home:
             )
 
     def _unusable(self, error: OSError) -> WrongDirectory:
-        return WrongDirectory(f"cannot use {self.root} as the state directory: {error.strerror}")
+        text = f"cannot use {self.root} as the state directory: {error.strerror}"
+        if error.errno in (errno.EROFS, errno.EACCES) and not os.path.lexists(self.root):
+            text += f"; set ${self._variable()} to a directory that you can write"
+        return WrongDirectory(text)
+
+    def _variable(self) -> str:
+        return CLUSTERS_VARIABLE if self.name else HOME_VARIABLE
 
     def is_still(self, lock: int) -> bool:
         """Tell whether the state directory is still the one in which the file descriptor `lock` was opened,

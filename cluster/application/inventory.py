@@ -21,6 +21,7 @@ from cluster.errors import ClusterError, StateDamaged, StateNewer
 from cluster.home import Home
 from cluster.lifecycle.objects import MANAGER, Key
 from cluster.lifecycle.progress import Progress
+from cluster.state import project_link
 from control_plane.api import meta
 from control_plane.api.meta import Object
 from store.component import format_number
@@ -78,7 +79,7 @@ class Inventory:
     def __init__(self, home: Home, file: Path | None, lock: int = -1) -> None:
         self.lock = lock
         self._home, self._files = home, _read(home)
-        self._name = _NO_FILE if file is None else os.path.relpath(file.resolve(), home.root.resolve())
+        self._name = _NO_FILE if file is None else os.path.relpath(file.resolve(), project_link.anchor(home))
         own = self._files.pop(self._name, _OfFile())
         self.objects = {Key.of(each.stub()): each for each in own.objects}
         self.releases, self.images = own.releases, own.images
@@ -108,8 +109,9 @@ class Inventory:
 
     def of_other_files(self) -> tuple[list[Entry], set[str]]:
         """Return the object entries and the Helm release names of the other cluster files that still exist."""
-        root = self._home.root.resolve()
-        files = [each for name, each in self._files.items() if (root / name).exists()]
+        files = [
+            each for name, each in self._files.items() if project_link.file_at(self._home, name).exists()
+        ]
         return [each for it in files for each in it.objects], {each for it in files for each in it.releases}
 
     def save(self) -> None:

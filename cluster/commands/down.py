@@ -17,7 +17,7 @@ from cluster.home import HOME_VARIABLE, Home
 from cluster.lifecycle.progress import Progress, error_line
 from cluster.past import server as past_server
 from cluster.role import Role
-from cluster.state import catalog, intents, kubeconfigs, layout, roster, spec_file
+from cluster.state import catalog, intents, kubeconfigs, layout, project_link, roster, spec_file
 from cluster.supervisor import network
 
 
@@ -50,6 +50,9 @@ def run(args: Namespace) -> int:
     if args.all:
         return _all(args)
     home = Home.resolve() if args.delete else Home.find()
+    if args.delete and (dropped := project_link.drop_foreign(home)):
+        print(f"{dropped}; only the link was deleted")
+        return 0
     if args.delete:
         _check_deletable(home)
     _down(home, args)
@@ -124,6 +127,12 @@ def _check_deletable(home: Home) -> None:
     has_joined = home.role() is Role.WORKER or intents.Join.read(home) is not None
     if has_joined and not (intents.is_deleting(home) or home.role().is_server):
         raise ClusterError("this machine has joined a cluster elsewhere; `balsa leave` ends that")
+    if not (os.environ.get(HOME_VARIABLE) or home.name) and project_link.leads_to_other_cluster(home):
+        real = project_link.as_known(home.root.resolve())
+        raise ClusterError(
+            f"{home.root} is a link to another cluster, and nothing was deleted; to delete that one: "
+            f"{home_assignment(real)} balsa down --delete"
+        )
     if layout.is_removable(home):
         return
     hint = ""

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 import sys
 from argparse import ArgumentParser, Namespace
 from typing import Any
 
 from cluster import health
-from cluster.commands.hints import as_typed
+from cluster.commands.hints import as_typed, home_assignment
 from cluster.errors import ClusterError, NotRunning
 from cluster.home import Home
-from cluster.state import catalog, kubeconfigs, spec_file
+from cluster.state import catalog, kubeconfigs, project_link, spec_file
 from store.component import output
 
 COLUMNS = ("name", "state", "nodes", "context", "server", "directory")
@@ -43,12 +45,27 @@ def _row(home: Home, meant: Home) -> dict[str, Any]:
         if (spec := spec_file.load(home)) and not spec.is_store_only:
             context = kubeconfigs.context_name(home, spec)
             row |= {"nodes": len(spec.node_names()), "context": context, "server": spec.server()}
+        if project_link.is_orphan(home) and not home.is_running():
+            return row | {"state": "orphaned", "problem": _of_orphan(home)}
         problem = health.trouble(home)
     except NotRunning:
         return row | {"state": "starting" if home.is_running() else "stopped"}
     except ClusterError as error:
         return row | {"state": "unknown", "problem": str(error)}
     return row | {"state": "unavailable" if problem else "running", "problem": problem}
+
+
+def _of_orphan(home: Home) -> str:
+    """Say which project has lost its link to a state directory, and how to delete or use that."""
+    link = project_link.anchor(home)
+    back = shlex.join(["ln", "-s", str(home.root), str(link)])
+    again = (
+        back if link.parent.is_dir() and not os.path.lexists(link) else f"{home_assignment(home)} balsa up"
+    )
+    return as_typed(
+        f"{link} no longer leads here. If that folder was moved, any command in it finds the cluster again.\n"
+        f"  to delete it: {home_assignment(home)} balsa down --delete\n  to use it: {again}"
+    )
 
 
 def _print_table(rows: list[dict[str, Any]]) -> None:

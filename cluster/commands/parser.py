@@ -10,18 +10,19 @@ from contextlib import suppress
 
 from certs.errors import CertsError
 from cluster import commands, control, source
-from cluster.commands import env, implied, selection, suggestions
+from cluster.commands import env, implied, other_tools, selection, suggestions
 from cluster.commands.hints import as_typed
 from cluster.components import AT_FIRST_USE, COMPONENTS, load
 from cluster.errors import EXIT_INTERRUPTED, ClusterError, Interrupted, NotRunning
 from cluster.health import shortages
 from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
 from cluster.lifecycle.progress import error_line
-from cluster.state import catalog, git
+from cluster.state import catalog, git, project_link
 from store.component import shortage
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
 # These replace or end the running cluster, or are not about it.
+_WORKING_IN_A_COPY = ("ls", "up", "run", "test-operator", "doctor")
 _WITHOUT_WARNING = (
     *selection.ABOUT_ALL,
     "up",
@@ -38,6 +39,9 @@ _WITHOUT_WARNING = (
 def run(words: list[str]) -> int:
     """Parse a command line of `balsa`, run its subcommand or component, print any error, and return the exit
     status; see `cluster.cli`."""
+    if advice := other_tools.advice(words):
+        print(f"balsa: error: that is a command of minikube or k3d; {as_typed(advice)}", file=sys.stderr)
+        sys.exit(2)
     if words and (words[0] in COMPONENTS or words[0] in AT_FIRST_USE):
         env.lead_to_own_store(words)
         return load(words[0])(words[1:])
@@ -47,6 +51,7 @@ def run(words: list[str]) -> int:
             selection.select(name)
         if not getattr(args, "kind", False):  # `env --kind` is about no cluster
             implied.choose(args.command_name, is_deleting=getattr(args, "delete", False))
+        _follow_link(args)
         implied.announce(args)
         _hide_from_git(args.command_name)
         _warn_of_other_code(args.command_name)
@@ -86,6 +91,16 @@ def _fail(text: str, error: Exception) -> int:
     for each in notes:
         print(f"note: {each}", file=sys.stderr)
     return 1
+
+
+def _follow_link(args: argparse.Namespace) -> None:
+    """Notice that a project's folder was moved, and keep a copy of it from using the original's cluster."""
+    if args.command_name in ("completion", "envtest", "kind") or getattr(args, "kind", False):
+        return
+    project_link.follow_move(home := Home.find())
+    is_deleting = getattr(args, "delete", False)
+    if args.command_name not in _WORKING_IN_A_COPY and not (is_deleting or getattr(args, "all", False)):
+        project_link.check_original(home)
 
 
 def _hide_from_git(command: str) -> None:

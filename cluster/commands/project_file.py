@@ -4,6 +4,7 @@ first."""
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -14,7 +15,7 @@ from cluster.cluster_file.description import Description
 from cluster.commands.hints import as_typed, home_assignment
 from cluster.errors import ClusterError
 from cluster.home import DEFAULT_NAME, HOME_VARIABLE, NAME_VARIABLE, Home
-from cluster.state import project, spec_file
+from cluster.state import project, project_link, spec_file
 
 
 def find() -> Path | None:
@@ -28,7 +29,7 @@ def find() -> Path | None:
     if not is_chosen:
         home = _home_of(shown)
     if _has_cluster(home) and not project.is_made_from(home, file):
-        hint = f"to apply it from now on: balsa up -f {shown}"
+        hint = f"to apply it from now on: balsa up -f {shlex.quote(str(shown))}"
         if not is_chosen:
             without = f"to start it as it is: {home_assignment(home)} balsa up"
             raise ClusterError(f"the cluster in {home.root} was made without {shown}; {hint}; {without}")
@@ -41,6 +42,8 @@ def find() -> Path | None:
 
 
 def _has_cluster(home: Home) -> bool:
+    if project_link.original(home):
+        return False
     return (
         home.spec.exists() or home.role().has_joined or (home.stores.is_dir() and any(home.stores.iterdir()))
     )
@@ -91,7 +94,8 @@ def confirm(home: Home, file: Path, found: list[str]) -> None:
     except EOFError:
         answer = ""
     if answer.strip().lower() not in ("y", "yes"):
-        raise ClusterError(f"nothing was changed; to accept that without a question: balsa up -f {file}")
+        command = shlex.join(["balsa", "up", "-f", str(file)])
+        raise ClusterError(f"nothing was changed; to accept that without a question: {command}")
 
 
 def _in_effect(home: Home) -> list[str]:

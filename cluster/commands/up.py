@@ -12,7 +12,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
-from cluster import settings
+from cluster import settings, stop
 from cluster.client import ClusterClient
 from cluster.cluster_file.description import Description
 from cluster.cluster_spec import ClusterSpec
@@ -27,13 +27,13 @@ from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
 from cluster.role import Role
 from cluster.settings.kinds import ON, Group, Setting
-from cluster.state import images, layout, project, spec_file
+from cluster.state import images, layout, project, project_link, spec_file
 from cluster.supervisor import owner
 from cluster.wording import counted
 from node.proxy import host_ports
 
 PLACE = (
-    "A cluster without a name is stored in .balsa in the working directory, or in the directory that "
+    "A cluster without a name is reached through .balsa in the working directory, or is in the directory that "
     f"${HOME_VARIABLE} names. Settings that are not given keep their values. Without -f, a balsa.yaml "
     "in the working directory or above it is used."
 )
@@ -136,7 +136,7 @@ def run(args: Namespace) -> int:
         return 0
     if args.store_only == ON and args.cluster_reset:
         raise ClusterError("--cluster-reset does not apply to a cluster made with --store-only")
-    began = time.monotonic()
+    began, is_home_chosen = time.monotonic(), bool(os.environ.get(HOME_VARIABLE))
     # A test's cluster, a saved one and a lone store are independent of the project in this directory.
     is_apart = args.file or args.saved or args.delete_after or args.store_only == ON
     found = None if is_apart else project_file.find()
@@ -152,6 +152,8 @@ def run(args: Namespace) -> int:
         move_data=args.move_data,
     )
     if not args.dry_run:
+        if dropped := project_link.drop_foreign(home):
+            print(f"{dropped}; this folder gets a new cluster")
         unfinished.clear(home, Progress(sys.stdout, began), from_saved=args.saved is not None)
     if home.role() is Role.WORKER:
         if (
@@ -176,6 +178,8 @@ def run(args: Namespace) -> int:
         _mention_alternatives(home)
     contents = start.Contents(described)
     started, vet = _as_project(home, args.file, described, contents, must_ask=found is not None)
+    if not (is_home_chosen or home.name):
+        _link_state(home)
     owner.choose(home, args.delete_after)
     if args.cluster_reset:
         from cluster.machines import recovery
@@ -203,6 +207,9 @@ def run(args: Namespace) -> int:
             as_typed(f"this machine runs, and goes on waiting for the others. {error}")
         )
         return 0
+    except ClusterError:
+        project_link.remove_if_empty(home)
+        raise
     if args.cluster_reset:
         recovery.free_leases(home)
     if home.role().has_joined:
@@ -225,6 +232,16 @@ def run(args: Namespace) -> int:
 
         application.print_answers(ClusterClient(home, spec), contents.objects, args.wait)
     return 0
+
+
+def _link_state(home: Home) -> None:
+    """Give a project's new cluster its place in the user's data directory, and mention what earlier ones left."""
+    for each in () if home.root.exists() else project_link.orphans_of(home):
+        stop.stop(
+            each, now=True
+        )  # until it notices that its link is gone, it would write into the new cluster
+        print(as_typed(f"an earlier cluster of this folder is kept in {each.root}; see `balsa ls`"))
+    project_link.provide(home)
 
 
 def _prepare_advice(home: Home) -> None:
@@ -297,6 +314,7 @@ def _with_flag(home: Home) -> str:
 
 
 def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
+    project_link.check_original(home)
     layout.check_usable(home)
     spec = up.specification(home, request)
     processes = plan.preview(spec, home)

@@ -13,7 +13,7 @@ import os
 from pathlib import Path
 
 from cluster.home import Home, clusters_directory
-from cluster.state import intents
+from cluster.state import intents, project_link
 
 LINKS = ".links"
 _PLACES = ".places"
@@ -66,12 +66,15 @@ def prune() -> None:
 
 def homes(*besides: Home) -> list[Home]:
     """List the state directories of this user's clusters: first the named clusters, sorted by name, then the
-    others and `besides`, sorted by path."""
+    others and `besides`, sorted by path, and last the orphans of projects' folders."""
     named = [each for each in _entries(clusters_directory()) if each.name not in (LINKS, _PLACES)]
     others = {each.resolve() for each in _entries(clusters_directory() / LINKS)}
     others |= {each.root.resolve() for each in besides}
     others -= {each.resolve() for each in named}
-    return [home for home in map(Home, (*named, *sorted(others))) if _is_ours(home)]
+    orphans = project_link.orphans()
+    others -= {each.root.resolve() for each in orphans}
+    known = sorted(map(project_link.as_known, others), key=lambda each: each.root)
+    return [*filter(_is_ours, (*map(Home, named), *known)), *orphans]
 
 
 def _is_ours(home: Home) -> bool:

@@ -28,6 +28,7 @@ from certs.kubeconfig_merge import FormerNames
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.home import DEFAULT_NAME, Home
+from cluster.state import project_link
 
 FORMER = FormerNames(cluster="balsa", user="admin", context="balsa")
 TOKEN_LENGTH = 4
@@ -38,7 +39,8 @@ POLL_INTERVAL_S = 0.05
 def context_name(home: Home, spec: ClusterSpec) -> str:
     if home.name:
         return f"{'kind' if spec.is_of_kind else 'balsa'}-{home.name}"
-    place = home.root.parent if home.root.name == DEFAULT_NAME else home.root
+    root = project_link.anchor(home) if project_link.directory_of(home) == home.root else home.root
+    place = root.parent if root.name == DEFAULT_NAME else root
     words = re.sub(r"[^a-z0-9]+", "-", place.name.lower()).strip("-")
     return "-".join(filter(None, ("balsa", words, spec.token[:TOKEN_LENGTH])))
 

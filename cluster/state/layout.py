@@ -20,7 +20,7 @@ from pathlib import Path
 
 from cluster.errors import ClusterError, NotRunning, WrongDirectory
 from cluster.home import DEFAULT_NAME, HOME_VARIABLE, Home
-from cluster.state import catalog, git, intents
+from cluster.state import catalog, git, intents, project_link
 from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
@@ -128,8 +128,9 @@ def remove(home: Home) -> list[str]:
         if git.is_ours(home):
             (home.root / git.FILE).unlink()
         left = sorted(each.name for each in home.root.iterdir() if each.name != EMPTY_DISK)
-        if not left and not _is_needed(home.root):
+        if not left and not _is_needed(home.root) and not project_link.directory_of(home):
             home.root.rmdir()
+        project_link.remove_if_empty(home)
     except VolumeError as error:
         raise ClusterError(str(error)) from error
     except OSError as error:
@@ -162,6 +163,8 @@ def _is_remains(home: Home) -> bool:
     """Tell whether a state directory holds leftovers of a cluster and nothing else. Names as common as `logs`
     or `images` count as leftovers only in a directory that is named as Balsa names its own."""
     entries = list(home.root.iterdir())
+    if project_link.directory_of(home):
+        return all(map(_is_made, entries))
     is_named = home.root.name == DEFAULT_NAME or bool(home.name)
     return bool(entries) and (is_named or _has_data(home)) and all(map(_is_made, entries))
 

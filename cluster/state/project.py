@@ -10,7 +10,7 @@ import msgspec
 
 from certs.files import write_atomic
 from cluster.home import Home
-from cluster.state import catalog
+from cluster.state import catalog, project_link
 
 FILE_NAME = "balsa.yaml"
 _FORMAT = 1
@@ -35,7 +35,7 @@ def nearest_file() -> Path | None:
 
 def is_made_from(home: Home, file: Path) -> bool:
     record = _read(home)
-    return record is not None and (home.root / record.file).resolve() == file.resolve()
+    return record is not None and project_link.file_at(home, record.file).resolve() == file.resolve()
 
 
 def named_cluster_of(file: Path) -> Home | None:
@@ -54,7 +54,7 @@ def record(home: Home, file: Path, risks: list[str]) -> None:
     """Record in project.json the balsa.yaml that a cluster was made from, and the security risks that its user has
     accepted. Raises OSError.
     """
-    made = _Record(_FORMAT, os.path.relpath(file.resolve(), home.root.resolve()), risks)
+    made = _Record(_FORMAT, os.path.relpath(file.resolve(), project_link.anchor(home)), risks)
     write_atomic(home.project, msgspec.json.encode(made))
 
 
