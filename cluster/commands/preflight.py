@@ -29,10 +29,7 @@ _MADE_WITHOUT = (
     "This makes it again, with its objects and volumes:",
     "  balsa save cluster.balsa && balsa down --delete && balsa up --from cluster.balsa",
 )
-_STARTED_WITHOUT = (
-    "this cluster was started without namespaces, which this machine allows by now.",
-    "To use them: balsa down && balsa up",
-)
+_STILL_RUNS = "The running cluster keeps its namespaces until it stops."
 
 
 def check(home: Home, stored: ClusterSpec | None, awaited: Sequence[Object], progress: Progress) -> None:
@@ -42,6 +39,9 @@ def check(home: Home, stored: ClusterSpec | None, awaited: Sequence[Object], pro
     except (ClusterError, OSError):  # a machine that is short of something; the start says of what
         return
     found = obstacles.find(host)
+    if host.without_namespaces and _runs_in_namespaces(home):
+        _warn([*obstacles.summary(found), _STILL_RUNS], progress)
+        return
     if found:
         _warn(
             [*obstacles.summary(found), *([_WITHOUT_NAMESPACES] if host.without_namespaces else [])], progress
@@ -52,17 +52,14 @@ def check(home: Home, stored: ClusterSpec | None, awaited: Sequence[Object], pro
                 f"nothing was changed, since {some(unmet)}; --wait=0s starts the cluster all the same"
             )
     elif stored is not None and stored.network == NetworkMode.AUTO and not host.without_network:
-        _warn(_missed_namespaces(home, stored), progress)
+        # `up` adapts any other cluster by itself.
+        _warn(_MADE_WITHOUT if stored.listen and network.has_loopback_ranges(stored) else (), progress)
 
 
-def _missed_namespaces(home: Home, stored: ClusterSpec) -> Sequence[str]:
-    """Say how a cluster gets the namespaces that its machine has come to allow."""
-    if network.has_loopback_ranges(stored):
-        return _MADE_WITHOUT
+def _runs_in_namespaces(home: Home) -> bool:
     with suppress(ClusterError):
-        if control.call(home, {"op": "status"})["network"] == NetworkMode.LOOPBACK:
-            return _STARTED_WITHOUT
-    return ()
+        return bool(control.call(home, {"op": "status"})["network"] == NetworkMode.NETNS)
+    return False
 
 
 def _has_stand_in(home: Home, image: str) -> bool:

@@ -11,6 +11,7 @@ objects      read, apply and delete objects of any kind
 manifests    read and apply the manifests of a cluster file; `tools` runs kubectl and helm for them
 builds       build the images of a cluster file
 upgrade      bring a running cluster to the code of this command
+adaptation   follow a machine that has gained or lost namespaces; `readdress` rewrites the objects for that
 power        turn the machines of the local cloud off and on
 unfinished   finish, undo or refuse what a killed command has left
 crash_loop   find out why a process keeps exiting

@@ -57,7 +57,7 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
             _set_aside(home, after, progress)
             _found_store(home, after, etcd.ask(StoreAccess.of(home, before), _revision))
         for spec in (before, after):
-            stack.enter_context(_members(home, spec))
+            stack.enter_context(running_members(home, spec))
         try:
             with progress.during("moving"):
                 count, behind = asyncio.run(_copy(StoreAccess.of(home, before), StoreAccess.of(home, after)))
@@ -145,7 +145,7 @@ def _found_store(home: Home, spec: ClusterSpec, revision: int) -> None:
 
 
 @contextmanager
-def _members(home: Home, spec: ClusterSpec) -> Iterator[None]:
+def running_members(home: Home, spec: ClusterSpec) -> Iterator[None]:
     """Run the members of Balsa's own store, if the specification has any, for the duration of the block."""
     members = [each for each in plan.preview(spec, home) if each.component == "store"]
     pids = [fork.start("store", each.argv, home.log_of(each.name), (), title=each.name) for each in members]

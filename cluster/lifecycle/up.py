@@ -34,6 +34,7 @@ from cluster.errors import (
 from cluster.health import shortages
 from cluster.home import Home
 from cluster.lifecycle import (
+    adaptation,
     changes,
     crash_loop,
     declared,
@@ -94,6 +95,7 @@ def up(
     # A start from a saved cluster that fails deletes the directory itself.
     with contextlib.nullcontext() if request.fill else shortages.noticing_deletion(home):
         instances.restore(home)
+        adaptation.adapt(home, request, progress, check=lambda: specification(home, request))
         upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         _renew_running(home, progress)
         _choose_store(home, request, progress)

@@ -8,6 +8,7 @@ Each kind is one file in the state directory, which is there from before the fir
     unfinished-settings.json   cluster.json and components.json are being replaced; it counts in their place
     unfinished-trial.json      shared settings are on trial; they are undone unless all machines take them
     unfinished-join.json       `join` may have been admitted; `join` goes on, and `leave` undoes it
+    unfinished-readdress.json  Services are moving to other address ranges; `up` goes on with it
     unfinished-delete          files are being removed; `up`, `join`, `leave` and `down --delete` remove the rest
 
 The last one is empty, so that a full disk has room for it. `unfinished_restore` has the mark of `balsa restore`.
@@ -68,6 +69,11 @@ class Fill(_Intent):
 class Resize(_Intent):
     FILE = "unfinished-resize.json"
     stores: int
+
+
+class Readdress(_Intent):
+    FILE = "unfinished-readdress.json"
+    ranges: dict[str, str]
 
 
 class Settings(_Intent):

@@ -32,6 +32,7 @@ _CERTIFICATES = ("*.crt", "*.key", "*.pub", "*.kubeconfig", "*.shared")
 MADE: dict[str, tuple[str, ...]] = {
     intents.Settings.FILE: (),
     intents.Resize.FILE: (),
+    intents.Readdress.FILE: (),
     intents.Trial.FILE: (),
     "cluster.json": (),
     "cluster.json.good": (),

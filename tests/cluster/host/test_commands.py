@@ -71,25 +71,6 @@ def test_a_project_that_needs_an_image_stops_before_anything_starts(ubuntu):
     assert not ubuntu.home.spec.exists()
 
 
-def test_a_cluster_that_was_made_without_namespaces_keeps_its_network_and_says_how_to_leave_it(ubuntu):
-    ubuntu.up(TINY)
-    ubuntu.balsa("down")
-    ubuntu.host, ubuntu.has_namespaces = Host(), True
-    assert "balsa up --from cluster.balsa" in ubuntu.balsa("up")
-    assert "network: loopback (the cluster was made without network namespaces)" in ubuntu.balsa("status")
-
-
-def test_a_cluster_that_loses_namespaces_and_gets_them_back_says_both(sim):
-    sim.up(TINY)
-    sim.balsa("down")
-    sim.has_namespaces = False
-    assert "! images cannot run here" in sim.balsa("up")
-    sim.has_namespaces = True
-    assert "To use them: balsa down && balsa up" in sim.balsa("up")
-    sim.balsa("down")
-    assert "!" not in sim.balsa("up")
-
-
 @pytest.mark.parametrize("typed", [None, "\n", "n\n", ""], ids=["no terminal", "enter", "no", "ctrl-d"])
 def test_without_a_yes_sudo_is_not_called(ubuntu, sudo, monkeypatch, typed):
     if typed is not None:

@@ -37,6 +37,7 @@ def test_format_1_is_read(tmp_path: Path) -> None:
     home = stopped_cluster(tmp_path / "c")
     shutil.copytree(FORMAT_1, home.root, dirs_exist_ok=True)
     assert intents.Resize.read(home).stores == 5
+    assert intents.Readdress.read(home).ranges["service_cidr"] == "10.96.0.0/16"
     assert intents.Join.read(home).authority == b"PEM"
     assert previous(intents.Trial.read(home)).files == {"sha256:0": b"key"}
     counts = spec_file.load(home).counts

@@ -1,0 +1,48 @@
+"""Rewrites the stored Services and Nodes of a stopped cluster for other address ranges, as `up --from` does."""
+
+from __future__ import annotations
+
+from cluster.client.store_access import StoreAccess
+from cluster.cluster_spec import ClusterSpec
+from cluster.errors import ClusterError
+from cluster.lifecycle.store_move import PAGE, TIMEOUT_S
+from cluster.saved import objects
+from store.client import StoreClient, StoreError
+from store.client.types import prefix_end
+
+_Changes = dict[bytes, bytes | None]  # None deletes a key
+
+
+async def plan(access: StoreAccess, before: ClusterSpec, after: ClusterSpec) -> _Changes:
+    """Read the objects with addresses of the cluster's ranges, and return what changes. Raises ClusterError."""
+    values: dict[bytes, bytes] = {}
+    old, new = (objects.Place("", each.service_cidr, each.cluster_cidr) for each in (before, after))
+    try:
+        async with access.client(TIMEOUT_S) as client:
+            for prefix in (objects.SERVICES, objects.NODES, *objects.OF_RANGES):
+                values |= await _read(client, prefix)
+        moved = objects.moved(values, old, new)
+    except StoreError as error:
+        raise ClusterError(f"its store cannot be read: {error}") from error
+    except objects.Unreadable as error:
+        raise ClusterError(f"{error} is encrypted, or cannot be read") from error
+    return {key: moved.get(key) for key, value in values.items() if moved.get(key) != value}
+
+
+async def write(access: StoreAccess, changes: _Changes) -> None:
+    """Write what `plan` has returned. Raises ClusterError."""
+    try:
+        async with access.client(TIMEOUT_S) as client:
+            for key, value in changes.items():
+                await (client.delete_range(key) if value is None else client.put(key, value))
+    except StoreError as error:
+        raise ClusterError(f"cannot change the cluster's addresses: {error}; `balsa up` goes on") from error
+
+
+async def _read(client: StoreClient, prefix: bytes) -> dict[bytes, bytes]:
+    values: dict[bytes, bytes] = {}
+    start = prefix
+    while page := (await client.range(start, prefix_end(prefix), limit=PAGE)).kvs:
+        values |= {each.key: each.value for each in page}
+        start = page[-1].key + b"\0"
+    return values
