@@ -44,9 +44,11 @@ def _needs_load(program: str) -> bool:
 
 
 def save(wanted: Build, image_id: str, scratch: Path) -> Path:
-    """Export a built image from Docker or Podman to a tar archive in `scratch`, and return its path. The
-    image is saved by id, so that it has no name there and Podman's `localhost/` prefix stays out."""
-    tools.run(str(wanted), builder(), "save", f"--output={scratch / 'image.tar'}", image_id)
+    """Export a built image from Docker or Podman to a tar archive in `scratch`, and return its path. Podman
+    is given the ID, so that its prefix `localhost/` stays out. Docker is given the name: with containerd's store,
+    buildx may report the digest of the image's configuration, which Docker does not know as an ID."""
+    image = normalise(wanted.name) if builder() == "docker" else image_id
+    tools.run(str(wanted), builder(), "save", f"--output={scratch / 'image.tar'}", image)
     return scratch / "image.tar"
 
 

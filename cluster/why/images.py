@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 import shlex
+from contextlib import suppress
 
 from cluster.why.cause import Cause
 from cluster.why.world import World, age
 from control_plane.api import meta
 from control_plane.api.meta import Object
+from node.images.errors import InvalidName
+from node.images.reference import normalise, split
 
 REASONS = (
     "ErrImagePull",
@@ -21,8 +24,11 @@ _LOGIN = (
     "create a secret of the type docker-registry and name it in the pod's imagePullSecrets, or use `docker login` "
     "on this machine"
 )
-_CERTIFICATE = "put the registry's authority into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
-_PROXY = "correct HTTPS_PROXY, and start the cluster again: balsa down && balsa up"
+_CERTIFICATE = "put the CA of the registry, or of a proxy that inspects TLS, into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
+_PROXY = (
+    "export HTTPS_PROXY=http://[USER:PASSWORD@]HOST:PORT with special characters percent-encoded, "
+    "and start the cluster again: balsa down && balsa up"
+)
 _CONTAINER_NAME = re.compile(r"(?!localhost:)[\w-]+:\d+/")  # such a host resolves only in a network of Docker
 ADVICE = (  # the advice by the error of the registry or its client; the first match is used
     ("pods are not isolated from the host", "let this machine run images: balsa doctor --fix"),
@@ -47,11 +53,19 @@ def explain(world: World, pod: Object, container: Object, reason: str, message: 
     return Cause(f"pod/{meta.name_of(pod)}", says, facts, do=_steps(image, reason, text))
 
 
+def remedy(image: str, message: str) -> str:
+    """Return what to do about the error of an image's pull, or "" if nothing is known."""
+    advice = next((advice for words, advice in ADVICE if words in message), "")
+    with suppress(InvalidName):
+        return advice.replace("REGISTRY", split(normalise(image))[0])
+    return advice
+
+
 def _steps(image: str, reason: str, message: str) -> tuple[str, ...]:
     if reason == "InvalidImageName":
         return ("correct the image's name",)
     name = shlex.quote(image)
-    first = next((advice for words, advice in ADVICE if words in message), "correct the image's name")
+    first = remedy(image, message) or "correct the image's name"
     if reason == "ErrImageNeverPull":
         first = f"pull it by hand, since the pod's policy is Never: balsa image pull {name}"
     elif "failed to do request" in message and _CONTAINER_NAME.match(image):

@@ -16,7 +16,7 @@ import aiohttp
 
 from node.images import answers, challenges
 from node.images.credentials import Credentials
-from node.images.errors import PullFailed, Unreachable
+from node.images.errors import Denied, PullFailed, Unreachable
 from node.images.hosts import Endpoint
 from node.images.web import Web, authority, broken_off, is_downgrade, is_same_server
 
@@ -67,7 +67,7 @@ class Authenticator:
         if is_repeated:
             errors = [each.parameters["error"] for each in offered if "error" in each.parameters]
             message = f"server message: {errors[0]}: " if errors else ""
-            raise PullFailed(f"{DENIED}: {message}authorization failed{where}")
+            raise Denied(f"{DENIED}: {message}authorization failed{where}")
         known = await self._credentials_for(url)
         bearers = [each for each in offered if each.scheme == "bearer" and each.parameters.get("realm")]
         if bearers:
@@ -76,7 +76,7 @@ class Authenticator:
         elif known is not None and any(each.scheme == "basic" for each in offered):
             self._authorizations[origin(url)] = known.basic
         else:
-            raise PullFailed(f"{DENIED}: authorization failed: no basic auth credentials{where}")
+            raise Denied(f"{DENIED}: authorization failed: no basic auth credentials{where}")
 
     async def _credentials_for(self, url: str) -> Credentials | None:
         if is_downgrade(self._endpoint.url, url):
@@ -113,7 +113,7 @@ class Authenticator:
             sending = answers.with_retries(lambda: self._web.send(self._endpoint, method, url, headers, form))
             async with await sending as answer:
                 if answer.status != HTTPStatus.OK:
-                    raise PullFailed(f"{what}: {await answers.refusal(answer, method)}")
+                    raise kind_of(answer.status)(f"{what}: {await answers.refusal(answer, method)}")
                 data = await answers.read(answer, MAX_ANSWER_BYTES)
         except (aiohttp.ClientError, OSError, ValueError, Unreachable) as error:
             raise PullFailed(f"{what}: {broken_off(error)}") from error
@@ -124,6 +124,12 @@ class Authenticator:
             raise PullFailed(
                 f"{what}: authorization server did not include a token in the response"
             ) from error
+
+
+def kind_of(status: int) -> type[PullFailed]:
+    """Return the class of error for a refusal. OAuth answers 400 to a token that has expired."""
+    denials = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+    return Denied if status in denials else PullFailed
 
 
 def origin(url: str) -> str:

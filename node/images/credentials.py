@@ -15,20 +15,22 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
+from node.images import docker_context
 from node.images.reference import DOCKER
 
 HELPER_TIMEOUT_S = 10.0
 DOCKER_HUB = "https://index.docker.io/v1/"  # the name of docker.io in these files
 IS_TOKEN = "<token>"  # noqa: S105 the user name that says so
 _SOURCE = "balsa.dev/source"  # a key of a pod's document, which says what Secret it is from
+_TROUBLE = "balsa.dev/trouble"  # the key of a document that says why a credential helper has not answered
 Document = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
     username: str = ""
-    password: str = ""
-    identity_token: str = ""
+    password: str = field(default="", repr=False)
+    identity_token: str = field(default="", repr=False)
     source: str = field(default="", compare=False)
 
     @property
@@ -76,12 +78,17 @@ def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.envi
     """
     found: list[Document] = []
     for file in _files(environment):
-        document = _read(file)
+        document = docker_context.document(file)
         name = _table(document, "credHelpers").get(domain) or (helpers and document.get("credsStore"))
-        if name and (entry := _ask(str(name), DOCKER_HUB if domain == DOCKER else domain)):
-            found.append({"auths": {domain: entry}})
+        if name:
+            found.append(_ask(f"docker-credential-{name}", domain))
         found.append(document)
     return found
+
+
+def troubles(documents: Iterable[Document]) -> list[str]:
+    """Say which credential helpers could not be asked for these documents of `of_user`, and why."""
+    return [str(each[_TROUBLE]) for each in documents if _TROUBLE in each]
 
 
 def _table(document: Document, key: str) -> Document:
@@ -91,7 +98,7 @@ def _table(document: Document, key: str) -> Document:
 
 def _files(environment: Mapping[str, str]) -> Iterator[Path]:
     home = Path(environment.get("HOME") or "/")
-    yield Path(environment.get("DOCKER_CONFIG") or home / ".docker") / "config.json"
+    yield docker_context.directory(environment) / "config.json"
     if "REGISTRY_AUTH_FILE" in environment:
         yield Path(environment["REGISTRY_AUTH_FILE"])
     if "XDG_RUNTIME_DIR" in environment:
@@ -99,29 +106,29 @@ def _files(environment: Mapping[str, str]) -> Iterator[Path]:
     yield Path(environment.get("XDG_CONFIG_HOME") or home / ".config") / "containers/auth.json"
 
 
-def _read(file: Path) -> Document:
-    """Read a credential file. One that cannot be read counts as empty, because most images need no credentials."""
-    try:
-        document = json.loads(file.read_bytes())
-    except (OSError, ValueError, RecursionError):
-        return {}
-    return document if isinstance(document, dict) else {}
-
-
-def _ask(helper: str, server: str) -> Document | None:
+def _ask(program: str, domain: str) -> Document:
+    """Ask a credential helper. Without a terminal it cannot prompt, and its output is never quoted."""
     try:
         done = subprocess.run(
-            [f"docker-credential-{helper}", "get"],
-            input=server.encode(),
+            [program, "get"],
+            input=(DOCKER_HUB if domain == DOCKER else domain).encode(),
             capture_output=True,
             timeout=HELPER_TIMEOUT_S,
             check=True,
+            start_new_session=True,
         )
         answer = json.loads(done.stdout)
         name, secret = str(answer["Username"]), str(answer["Secret"])
-    except (OSError, subprocess.SubprocessError, ValueError, KeyError, TypeError):
-        return None  # the helper has no credentials for this registry
-    return {"identitytoken": secret} if name == IS_TOKEN else {"username": name, "password": secret}
+    except subprocess.TimeoutExpired:
+        return {
+            _TROUBLE: f"{program} did not answer within {HELPER_TIMEOUT_S:g} s, and may wait to be unlocked"
+        }
+    except OSError as error:
+        return {_TROUBLE: f"{program} cannot be run ({error.strerror})"}
+    except (subprocess.SubprocessError, ValueError, KeyError, TypeError):
+        return {}  # the helper has no credentials for this registry
+    entry = {"identitytoken": secret} if name == IS_TOKEN else {"username": name, "password": secret}
+    return {"auths": {domain: entry}}
 
 
 def _decode(entry: Any) -> Credentials | None:

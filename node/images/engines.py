@@ -1,15 +1,17 @@
 """Takes images from the machine's own Docker, Podman and containerd, so that an image which `docker build` has just
 made runs without a push or a load.
 
-Docker and Podman speak the Engine API on a unix socket, of which two calls are enough:
+Docker and Podman speak the Engine API on a unix socket, of which three calls are enough:
 
+    GET /info                 its mirrors and proxies
     GET /images/NAME/json     what the name stands for now
     GET /images/NAME/get      the image as an archive
 
 `identify` is asked whenever a container is made. A socket that takes no connection is no engine. One that does is
 waited for, and if it stays silent the container does not start: an older image, or a stranger's of the same name,
-would run in place of what the user has built. Only an image that cannot run here is passed over: Docker with
-containerd's store may hold one without its layers, and `docker pull --platform` brings those of other processors.
+would run in place of what the user has built. The exception is an image that is here already, since a paused Docker
+Desktop must not stop the cluster. Only an image that cannot run here is passed over: Docker with containerd's
+store may hold one without its layers, and `docker pull --platform` brings those of other processors.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ import re
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -31,9 +33,12 @@ from urllib.parse import quote
 
 from node.images import disk, docker_context
 from node.images.containerd import SOCKET, Containerd
-from node.images.errors import EngineFailed, PullFailed, Unusable
+from node.images.docker_context import SWITCH
+from node.images.errors import EngineFailed, PullFailed, Unanswered, Unusable
 from node.images.reference import DOCKER
+from store.component import logs
 from store.component.blocking import in_thread
+from store.component.overload import stretched
 
 TIMEOUT_S = 60.0  # systemd starts Podman's service, and often Docker's, at the first connection
 # The longest silence during an export; a large archive is collected before it is sent.
@@ -45,7 +50,9 @@ MAX_ANSWER_BYTES = 1 << 20
 MAX_REASON_BYTES = 512
 CHUNK_BYTES = 1 << 20
 UNIX = "unix://"
-SWITCH = "BALSA_ENGINES"
+_SHORT_TIMEOUT_S = 10.0  # of a question about an image that is here already
+_INFO_TIMEOUT_S = 3.0
+_log = logs.get("images")
 _MISSING_BLOB = re.compile(r"content digest \S+ not found")  # containerd's words, which Docker passes on
 
 
@@ -73,13 +80,17 @@ class Finder:
         self._engines = engines
         self._asking = asyncio.Lock()
         self._passed_over: dict[tuple[str, Path], _PassedOver] = {}  # by reference and socket
+        self._open_since_s: list[float] = []  # of the questions that have no answer yet
 
-    async def take(self, reference: str, use: Callable[[str, Engine], Awaitable[None]]) -> bool:
+    async def take(
+        self, reference: str, use: Callable[[str, Engine], Awaitable[None]], is_here: bool = False
+    ) -> bool:
         """Call `use` with the image's ID and container engine, for each engine that has the image, until a call
         does not raise Unusable. Return whether one succeeded. Raises EngineFailed, and any other error of `use`.
+        If an image of this name `is_here`, an engine that does not answer is soon given up, with Unanswered.
         """
         for _ in self._engines:
-            found, engine = await self.find(reference)
+            found, engine = await (self._find_soon if is_here else self.find)(reference)
             if engine is None:
                 break
             try:
@@ -116,13 +127,35 @@ class Finder:
         async with self._asking:
             return await in_thread(partial(self._ask, reference))
 
+    async def _find_soon(self, reference: str) -> tuple[str, Engine | None]:
+        """Do as `find`, unless a question has been open for long. Then nobody waits until that one has ended."""
+        timeout_s, why = stretched(_SHORT_TIMEOUT_S), "an engine does not answer"
+        try:
+            while (left_s := timeout_s - self._silence_s()) > timeout_s / 100:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(left_s):
+                        return await self.find(reference)
+        except Unanswered as error:
+            why = str(error.__cause__)
+        _log.warning(
+            "the image that is here is used, though there may be a newer build", image=reference, why=why
+        )
+        raise Unanswered(why)
+
+    def _silence_s(self) -> float:
+        now_s = time.monotonic()
+        return now_s - min(self._open_since_s, default=now_s)
+
     def _ask(self, reference: str) -> tuple[str, Engine | None]:
+        self._open_since_s.append(began_s := time.monotonic())
         having = ((found, each) for each in self._engines if (found := self._usable_id(each, reference)))
         try:
             return next(having, ("", None))
         except EngineFailed as error:
-            advice = f"it may have this image, so repair or stop it, or start the cluster with {SWITCH}=off"
-            raise EngineFailed(f"{error}; {advice}") from None
+            advice = f"it may have this image, so resume or stop it, or start the cluster with {SWITCH}=off"
+            raise Unanswered(f"{error}; {advice}") from error
+        finally:
+            self._open_since_s.remove(began_s)
 
 
 class Docker:
@@ -161,6 +194,18 @@ class Docker:
             if disk.is_full(error):
                 raise PullFailed(f"cannot export the image to {target}: {error}") from error
             raise PullFailed(f"the engine at {self.path} does not give the image: {error}") from error
+
+    def info(self) -> Any:
+        """Return what the engine tells of its settings, or None if it does not answer soon."""
+        try:
+            with closing(_Connection(self.path, stretched(_INFO_TIMEOUT_S))) as connection:
+                connection.request("GET", "/info")
+                with connection.getresponse() as answer:
+                    return (
+                        json.loads(answer.read(MAX_ANSWER_BYTES)) if answer.status == HTTPStatus.OK else None
+                    )
+        except (OSError, http.client.HTTPException, _Absent, ValueError, RecursionError):
+            return None
 
     @contextmanager
     def _get(self, reference: str, what: str, timeout_s: float) -> Iterator[http.client.HTTPResponse]:
@@ -212,9 +257,14 @@ def at(path: Path) -> Engine:
     return Containerd(path) if path.name == SOCKET.name else Docker(path)
 
 
+def info(engines: Sequence[Engine]) -> Any:
+    """Return the answer to `GET /info` of the first engine that gives one, or None."""
+    return next(filter(None, (each.info() for each in engines if isinstance(each, Docker))), None)
+
+
 def of_machine(environment: Mapping[str, Any] = os.environ) -> Sequence[Engine]:
     """Return the engine that `docker` talks to, then those at the usual sockets. None of them need exist."""
-    return () if environment.get(SWITCH) == "off" else _OfMachine(environment)
+    return () if docker_context.is_off(environment) else _OfMachine(environment)
 
 
 class _OfMachine(Sequence[Engine]):

@@ -3,7 +3,9 @@
 ImagesError
 ├── PullFailed            the image cannot be had
 │   ├── Unreachable       nobody answered: no name, no route, refused, or silent
-│   ├── EngineFailed      an engine of this machine is there, but does not say whether it has the image
+│   ├── Denied            the registry has refused the credentials, or their absence
+│   ├── EngineFailed      an engine of this machine is there, but does not give the image
+│   │   └── Unanswered    it does not even say whether it has the image
 │   ├── NotFound          there is no such image there
 │   └── Damaged           what came is not what its digest says, or is no image at all
 │       └── Unusable      an exported image lacks some of its blobs, or is for another processor
@@ -14,8 +16,14 @@ ImagesError
 
 from __future__ import annotations
 
+from store.component.redaction import redacted
 
-class ImagesError(Exception): ...
+
+class ImagesError(Exception):
+    """Its text is published in events and statuses, so it shows no credentials of the URLs that it quotes."""
+
+    def __str__(self) -> str:
+        return redacted(super().__str__())
 
 
 class PullFailed(ImagesError):
@@ -27,7 +35,13 @@ class PullFailed(ImagesError):
 class Unreachable(PullFailed): ...
 
 
+class Denied(PullFailed): ...
+
+
 class EngineFailed(PullFailed): ...
+
+
+class Unanswered(EngineFailed): ...
 
 
 class NotFound(PullFailed):

@@ -4,7 +4,8 @@
     containers/registries.conf, registries.conf.d/*.conf      podman's
 
 Balsa's own `certs.d` comes first, then containerd's and Docker's; podman's files are read where none of them knows
-the registry. A registry is asked by HTTPS, one on this machine's loopback by HTTP first.
+the registry, and Docker's settings where those do not either. A registry is asked by HTTPS, one on this machine's
+loopback by HTTP first.
 """
 
 from __future__ import annotations
@@ -12,17 +13,21 @@ from __future__ import annotations
 import ipaddress
 import os
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from node.images import docker_settings
+from node.images.docker_settings import Settings
 from node.images.errors import PullFailed
 from node.images.reference import DOCKER
 
 DOCKERS_SERVER = "registry-1.docker.io"
 DEFAULT = "_default"
 FILE = "hosts.toml"
+# kind's guide runs a registry under this name in Docker's network, and publishes its port on this machine.
+_PUBLISHED = {"kind-registry:5000": "localhost:5001"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,13 +42,14 @@ class Endpoint:
     headers: tuple[tuple[str, str], ...] = ()
     namespace: str = ""  # for a mirror, the registry that it stands for
     may_have_tls: bool = False  # no scheme was configured, so HTTPS is tried if HTTP fails
+    proxies: tuple[tuple[str, str], ...] = field(default=(), repr=False)  # Docker's, by the usual variables
 
     def with_tls(self) -> Endpoint:
         return replace(self, url=self.url.replace("http:", "https:", 1), may_have_tls=False)
 
     @property
     def host(self) -> str:
-        return urlsplit(self.url).netloc
+        return urlsplit(self.url).netloc.rpartition("@")[2]
 
     @property
     def is_local(self) -> bool:
@@ -61,16 +67,28 @@ def is_loopback(url: str) -> bool:
         return False
 
 
-def endpoints(domain: str, path: str, environment: Mapping[str, str] = os.environ) -> list[Endpoint]:
-    """Return a registry's mirrors and the registry itself, in the order in which they are tried. Raises PullFailed
-    for a configuration file that cannot be read.
+def endpoints(
+    domain: str, path: str, environment: Mapping[str, str] = os.environ, info: Any = None
+) -> list[Endpoint]:
+    """Return a registry's mirrors and the registry itself, in the order in which they are tried. `info` is what
+    Docker has told of itself. Raises PullFailed for a configuration file that cannot be read.
     """
+    docker, found = docker_settings.read(environment, info), _configured(domain, path, environment)
+    if [each.url for each in found] == [_server(domain, path).url]:
+        mirrors = (_mirror(each, path, environment) for each in docker.mirrors if domain == DOCKER)
+        found = [*_checked(mirrors, "Docker's registry-mirrors"), *found]
+        found = [_as_docker_trusts(each, docker, is_mirror=each is not found[-1]) for each in found]
+    return [replace(each, proxies=docker.proxies) for each in found]
+
+
+def _configured(domain: str, path: str, environment: Mapping[str, str]) -> list[Endpoint]:
     for directory in certificate_directories(environment):
         for name in (*_names(domain), DEFAULT):
             if _is_for_us(directory / name):
                 return _checked(_of_containerd(directory / name, domain, path), str(directory / name / FILE))
     found = _checked(_of_podman(domain, path, environment), "registries.conf")
-    return found or _checked([_server(domain, path)], domain)
+    mirrors = [_server(_PUBLISHED[domain], path)] if domain in _PUBLISHED else []
+    return found or _checked([*mirrors, _server(domain, path)], domain)
 
 
 def _checked(found: Iterable[Endpoint], source: str) -> list[Endpoint]:
@@ -79,6 +97,10 @@ def _checked(found: Iterable[Endpoint], source: str) -> list[Endpoint]:
         for each in listed:
             if not urlsplit(each.url).hostname or urlsplit(each.url).port == 0:
                 raise ValueError(f"{each.url!r} is not the address of a server")
+            if "@" in urlsplit(each.url)._replace(netloc="").geturl():
+                raise ValueError(
+                    "a URL has an @ after its host; percent-encode special characters of a password"
+                )
     except (AttributeError, IndexError, TypeError) as error:
         raise PullFailed(f"{source} is not valid: a setting has the wrong type ({error})") from error
     except ValueError as error:
@@ -168,6 +190,26 @@ def _headers(table: dict[str, Any]) -> Iterator[tuple[str, str]]:
         yield from ((name, str(each)) for each in ([values] if isinstance(values, str) else values))
 
 
+# ---- Docker
+
+
+def _mirror(url: str, path: str, environment: Mapping[str, str]) -> Endpoint:
+    """Build the endpoint of one of Docker's mirrors, with the certificates that are kept under its own name."""
+    made = _host(Path(), url, {}, path, "")
+    own = _configured(made.host, path, environment)[-1]
+    return replace(made, authorities=own.authorities, certificates=own.certificates)
+
+
+def _as_docker_trusts(endpoint: Endpoint, docker: Settings, is_mirror: bool) -> Endpoint:
+    if endpoint.is_local or not docker.is_insecure(endpoint.host):
+        return endpoint
+    return replace(endpoint, verifies=False) if is_mirror else _insecure(endpoint)
+
+
+def _insecure(endpoint: Endpoint) -> Endpoint:
+    return replace(endpoint, url=endpoint.url.replace("https:", "http:"), verifies=False, may_have_tls=True)
+
+
 # ---- podman
 
 
@@ -216,7 +258,7 @@ def _placed(settings: dict[str, Any], prefix: str, domain: str, path: str) -> En
     host, _, rest = name.partition("/")
     made = _server(host, rest)
     if settings.get("insecure"):
-        made = replace(made, url=made.url.replace("https:", "http:"), verifies=False, may_have_tls=True)
+        made = _insecure(made)
     tags = settings.get("pull-from-mirror", "all") != "digest-only"
     return replace(made, resolves=tags)
 

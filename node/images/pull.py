@@ -6,13 +6,12 @@ from __future__ import annotations
 import asyncio
 import fcntl
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from node.images import credentials as credentials_
-from node.images import hosts, manifest
+from node.images import engines, hosts, manifest
 from node.images.concurrency import all_or_none, locked
 from node.images.credentials import Credentials, Document
-from node.images.errors import Damaged, PullFailed
+from node.images.errors import Damaged, Denied, PullFailed
 from node.images.interface import UnpackedImage
 from node.images.manifest import Descriptor, Manifest
 from node.images.reference import repository, split
@@ -27,6 +26,28 @@ Report = Callable[[str, str, int, int], None]
 
 
 def _silent(_layer: str, _what: str, _bytes: int, _of: int) -> None: ...
+
+
+class _Logins:
+    """The credentials of one pull. A credential helper is asked once for each host, since it may hang."""
+
+    def __init__(self, secrets: Sequence[Document], asks_helpers: bool) -> None:
+        self.secrets = secrets
+        self._asks_helpers = asks_helpers
+        self._of_user: dict[str, list[Document]] = {}
+
+    async def matching(self, name: str) -> list[Credentials]:
+        """Return the credentials that match the repository `host/path`, the best first."""
+        domain = name.partition("/")[0]
+        if domain not in self._of_user:
+            self._of_user[domain] = await asyncio.to_thread(credentials_.of_user, domain, self._asks_helpers)
+        return credentials_.lookup([*self.secrets, *self._of_user[domain]], name)
+
+    async def best(self, name: str) -> Credentials | None:
+        return next(iter(await self.matching(name)), None)
+
+    def troubles(self, domain: str) -> list[str]:
+        return credentials_.troubles(self._of_user.get(domain, ()))
 
 
 class Puller:
@@ -53,31 +74,40 @@ class Puller:
         PullFailed or StoreError.
         """
         try:
-            domain, path, tag = split(reference)
-            endpoints = hosts.endpoints(domain, path)
-            known = await self._credentials(secrets, repository(reference))
-            tries: Sequence[Credentials | None] = known or [None]
-            of_pod = set(credentials_.lookup(secrets, repository(reference)))
-            failures = []
-            for each in tries:
-                registry = Registry(self._web, endpoints, each, reference, partial(self._best, secrets))
-                fingerprints = each.fingerprints if each is not None and each in of_pod else ("",)
-                try:
-                    return await self._pull(registry, reference, tag, report, fingerprints)
-                except PullFailed as error:
-                    failures.append(error)
-            raise failures[0]
+            return await self._pull_with_each(reference, _Logins(secrets, not self._web.is_offline), report)
         except PullFailed as error:
             raise type(error)(f'failed to pull and unpack image "{reference}": {error}') from error
 
-    async def _credentials(self, secrets: Sequence[Document], name: str) -> list[Credentials]:
-        """Return the credentials that match the repository `host/path`, the best first."""
-        domain = name.partition("/")[0]
-        users = await asyncio.to_thread(credentials_.of_user, domain, not self._web.is_offline)
-        return credentials_.lookup([*secrets, *users], name)
-
-    async def _best(self, secrets: Sequence[Document], name: str) -> Credentials | None:
-        return next(iter(await self._credentials(secrets, name)), None)
+    async def _pull_with_each(self, reference: str, logins: _Logins, report: Report) -> UnpackedImage:
+        """Try each of the matching credentials. If only the user's own match and are refused, try without: a
+        registry refuses an expired login for public images too. A pod's wrong Secret fails, as in Kubernetes."""
+        domain, path, tag = split(reference)
+        info = None if self._web.is_offline else await asyncio.to_thread(engines.info, engines.of_machine())
+        endpoints = hosts.endpoints(domain, path, info=info)
+        known = await logins.matching(repository(reference))
+        of_pod = set(credentials_.lookup(logins.secrets, repository(reference)))
+        tries: Sequence[Credentials | None] = known or [None]
+        failures = []
+        for each in tries:
+            registry = Registry(self._web, endpoints, each, reference, logins.best)
+            fingerprints = each.fingerprints if each is not None and each in of_pod else ("",)
+            try:
+                return await self._pull(registry, reference, tag, report, fingerprints)
+            except PullFailed as error:
+                failures.append(error)
+        if of_pod or not isinstance(failures[0], Denied):
+            raise failures[0]
+        remarks = logins.troubles(domain)
+        if known:
+            anonymous = Registry(self._web, endpoints, None, reference)
+            try:
+                return await self._pull(anonymous, reference, tag, report, ("",))
+            except PullFailed as error:
+                remarks.append(
+                    f"this machine's login for {domain} was refused and may have expired (`docker login {domain}` "
+                    f"renews it), and a pull without it failed too: {error}"
+                )
+        raise Denied("; ".join([str(failures[0]), *remarks]))
 
     async def _pull(
         self, registry: Registry, reference: str, tag: str, report: Report, fingerprints: Sequence[str]

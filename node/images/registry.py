@@ -17,7 +17,7 @@ from pathlib import Path
 import aiohttp
 
 from node.images import answers, disk
-from node.images.authentication import Authenticator, Keyring, no_keyring, origin
+from node.images.authentication import Authenticator, Keyring, kind_of, no_keyring, origin
 from node.images.credentials import Credentials
 from node.images.errors import Damaged, NotFound, PullFailed, Unreachable
 from node.images.hosts import DOCKERS_SERVER, Endpoint
@@ -134,7 +134,7 @@ class _Place:
         """
         async with await self._send("GET", path, {"Accept": ACCEPT}) as answer:
             if answer.status == status:
-                raise PullFailed(await answers.refusal(answer, "HEAD"))
+                raise kind_of(status)(await answers.refusal(answer, "HEAD"))
 
     async def document(self, path: str, limit_bytes: int) -> tuple[bytes, str]:
         async with await self.ask("GET", path, {"Accept": ACCEPT}) as answer:
@@ -192,7 +192,7 @@ class _Place:
         if answer.status == HTTPStatus.NOT_FOUND:
             raise NotFound(f"{what}: not found")
         if answer.status != HTTPStatus.OK:
-            raise PullFailed(await answers.refusal(answer, method))
+            raise kind_of(answer.status)(await answers.refusal(answer, method))
 
 
 class _Download:

@@ -10,12 +10,13 @@ import asyncio
 import errno
 import ipaddress
 import os
-import re
 import socket
 import ssl
 import string
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -43,7 +44,6 @@ _REFUSALS = {
     errno.ETIMEDOUT: "connect: connection timed out",
 }
 _NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")  # OpenSSL's, for "HTTP/"
-_PASSWORD = re.compile(r"(//[^/:@\s]*):[^/\s]*@")
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 Secrets = Callable[[str], Mapping[str, str]]  # the headers that only the server of a URL may see
 
@@ -115,20 +115,42 @@ class Web:
             if not is_same_server(first, url):
                 sent.pop("Authorization", None)
                 data = None
-        raise PullFailed(
-            f'failed to do request: {_verb(method)} "{_redacted(first)}": stopped after {MAX_REDIRECTS} redirects'
-        )
+        raise PullFailed(f"{_failed(method, first)}: stopped after {MAX_REDIRECTS} redirects")
 
     async def _ask(
         self, endpoint: Endpoint, method: str, url: str, headers: Mapping[str, str], data: Any
     ) -> aiohttp.ClientResponse:
-        parts = urlsplit(url)
-        what = f'failed to do request: {_verb(method)} "{_redacted(url)}"'
+        """Send one request. Docker's proxy is used where the environment names none. It may be stale, or meant
+        for containers, so the server is asked directly if that fails."""
+        through = partial(self._ask_through, endpoint, method, url, headers, data)
+        if self.is_offline or (dockers := _dockers_proxy(endpoint, url)) is None:
+            return await through(None if self.is_offline else proxy_of(url))
+        try:
+            return await through(dockers)
+        except PullFailed as error:
+            try:
+                return await through(None)
+            except PullFailed as direct:
+                if isinstance(error, Unreachable) and not isinstance(direct, Unreachable):
+                    raise
+            raise type(error)(
+                f"{error} (through the proxy of Docker's settings; HTTPS_PROXY overrides it)"
+            ) from None
+
+    async def _ask_through(
+        self,
+        endpoint: Endpoint,
+        method: str,
+        url: str,
+        headers: Mapping[str, str],
+        data: Any,
+        proxy: str | None,
+    ) -> aiohttp.ClientResponse:
+        parts, what = urlsplit(url), _failed(method, url)
         if parts.scheme not in ("http", "https"):
             raise PullFailed(f'{what}: unsupported protocol scheme "{parts.scheme}"')
         if self.is_offline and not is_loopback(url):
             raise Unreachable(f"{what}: BALSA_OFFLINE is set, and this is not an address of this machine")
-        proxy = None if self.is_offline else proxy_of(url)
         if proxy is not None and (why := _unusable(proxy)):
             raise PullFailed(f"{what}: proxyconnect tcp: {why}")
         tls = self._context(endpoint, url) if parts.scheme == "https" else True
@@ -150,14 +172,16 @@ class Web:
             raise _failure(what, url, proxy, error) from None
 
     def _context(self, endpoint: Endpoint, url: str) -> ssl.SSLContext:
-        """Return the TLS context for a URL. A registry's own settings apply only to its host; other hosts get the
-        defaults.
+        """Return the TLS context for a URL. A registry's authorities also count for its token server and the
+        targets of its redirects, as in Docker and containerd, since a proxy that inspects TLS signs for them all.
+        Its other settings apply only to its host.
         """
-        is_own = urlsplit(url).netloc == endpoint.host
-        key = (endpoint.verifies, endpoint.authorities, endpoint.certificates) if is_own else None
+        if urlsplit(url).netloc.rpartition("@")[2] != endpoint.host:
+            endpoint = replace(endpoint, verifies=True, certificates=())
+        key = (endpoint.verifies, endpoint.authorities, endpoint.certificates)
         if key not in self._contexts:
             try:
-                self._contexts[key] = _make_context(endpoint if is_own else None)
+                self._contexts[key] = _make_context(endpoint)
             except (OSError, ValueError) as error:
                 raise PullFailed(f"cannot use the certificates for {endpoint.host}: {error}") from error
         return self._contexts[key]
@@ -181,11 +205,6 @@ def _place(url: str) -> tuple[str, int]:
     return parts.hostname or "", parts.port or _DEFAULT_PORTS.get(parts.scheme, 80)
 
 
-def _redacted(text: str) -> str:
-    """Replace the password of each URL, as Go does."""
-    return _PASSWORD.sub(r"\1:***@", text)
-
-
 def _redirected(url: str, location: str) -> str:
     try:
         return urljoin(url, location)
@@ -198,12 +217,10 @@ def _as_written(url: str) -> URL:
     return URL(quote(url, safe=string.punctuation), encoded=True)
 
 
-def _make_context(endpoint: Endpoint | None) -> ssl.SSLContext:
+def _make_context(endpoint: Endpoint) -> ssl.SSLContext:
     made = ssl.create_default_context()
     # As in Go: any trusted certificate ends a chain, and a home-made authority need not follow every rule.
     made.verify_flags = made.verify_flags & ~ssl.VERIFY_X509_STRICT | ssl.VERIFY_X509_PARTIAL_CHAIN
-    if endpoint is None:
-        return made
     if not endpoint.verifies:
         made.check_hostname = False
         made.verify_mode = ssl.CERT_NONE
@@ -247,6 +264,15 @@ def proxy_of(url: str, environment: Mapping[str, str] = os.environ) -> str | Non
     if any(_is_excepted(url, each.strip().lower()) for each in excepted.split(",")):
         return None
     return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def _dockers_proxy(endpoint: Endpoint, url: str) -> str | None:
+    """Return the proxy that Docker has for a URL, unless the environment has one, or excepts the URL."""
+    if proxy_of(url, {**os.environ, "NO_PROXY": ","}):
+        return None
+    dockers = dict(endpoint.proxies)
+    excepted = (each.get(name, "") for each in (os.environ, dockers) for name in ("NO_PROXY", "no_proxy"))
+    return proxy_of(url, dockers | {"NO_PROXY": ",".join(excepted)})
 
 
 def _unusable(proxy: str) -> str:
@@ -307,7 +333,7 @@ def _failure(what: str, url: str, proxy: str | None, error: BaseException) -> Pu
         return PullFailed(f"{what}: net/http: timeout awaiting response headers")
     if isinstance(error, (aiohttp.ServerDisconnectedError, ConnectionResetError)):
         return PullFailed(f"{what}: EOF")
-    return PullFailed(f"{what}: {_redacted(str(error))}")
+    return PullFailed(f"{what}: {error}")
 
 
 def _of_handshake(error: OSError) -> str:
@@ -334,5 +360,5 @@ def _verdict(error: aiohttp.ClientConnectorCertificateError) -> str:
     return "certificate signed by unknown authority" if is_unknown else reason
 
 
-def _verb(method: str) -> str:
-    return method.capitalize()
+def _failed(method: str, url: str) -> str:
+    return f'failed to do request: {method.capitalize()} "{url}"'

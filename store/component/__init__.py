@@ -2,7 +2,7 @@
 
 It stands at the bottom because every other package uses it; it knows nothing of the store.
 
-the process      process, flags, logs, output (`-o`), exits, shortage, watchdog, faults, user_directories
+the process      process, flags, logs, redaction, output (`-o`), exits, shortage, watchdog, faults, user_directories
 health, metrics  health, serving, series, histogram
 the event loop   blocking, eager, deadlines, timeouts, overload, ticks, time_slices
 memory           collector, trimming, free_pages, dictionary (compression), scratch (files), memory (a cache)

@@ -20,7 +20,7 @@ from cluster.state import pod_rights, spec_file
 from cluster.state.images import decided_for_host
 from control_plane.api.machines import Server
 from node.images import uses
-from node.images.errors import ImagesError, InUse, Unreachable
+from node.images.errors import ImagesError, InUse, PullFailed, Unreachable
 from node.images.reference import normalise
 from node.images.store import LOADED, Store, directory
 from node.offline import is_offline
@@ -107,6 +107,10 @@ async def pull_image(store: Store, home: Home, reference: str) -> None:
         raise ClusterError(
             f"{error}; an image that is in a file can be loaded with `balsa image load`"
         ) from error
+    except PullFailed as error:
+        from cluster.why.images import remedy
+
+        raise ClusterError("; ".join(filter(None, (str(error), remedy(reference, str(error)))))) from error
     finally:
         await puller.close()
         bar.clear()

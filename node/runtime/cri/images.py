@@ -77,7 +77,9 @@ class Images:
             *await asyncio.to_thread(of_user, split(reference)[0], not is_offline()),
         ]
         problems = []
-        for each in lookup(documents, repository(reference)) or [Credentials()]:
+        # A registry refuses the user's expired login for public images too.
+        anonymous = [] if lookup(request.secrets, repository(reference)) else [Credentials()]
+        for each in (*lookup(documents, repository(reference)), *anonymous):
             fields = {"image": {"image": reference}, "auth": _auth(each)}
             try:
                 async with self._sources.pulling(reference) if self._sources else nullcontext():

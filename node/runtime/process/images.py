@@ -17,7 +17,7 @@ from pathlib import Path
 from node.images import hosts
 from node.images.client import PullClient
 from node.images.engines import Engine, Finder
-from node.images.errors import ImagesError, InUse, PullFailed, Unreachable
+from node.images.errors import ImagesError, InUse, PullFailed, Unanswered, Unreachable
 from node.images.interface import NOBODY, HeldImage, PullMode, PullRequest
 from node.images.reference import repository, split
 from node.images.store import BUILT, LOADED, PULLED, Name, Store
@@ -173,9 +173,12 @@ class ImageStore:
             if self._store.find(reference) is None and self._store.is_packed(known.id):
                 await self._restore(reference, known.id)
             return
+        is_here = self._held(reference) is not None
         try:
-            is_taken = await self._engines.take(reference, partial(self._take, reference, known))
+            is_taken = await self._engines.take(reference, partial(self._take, reference, known), is_here)
         except ImagesError as error:
+            if is_here and isinstance(error, Unanswered):
+                return
             raise _error(error) from error
         if not is_taken and self._engines.passed_over(reference) and self._held(reference, (BUILT,)):
             self._store.forget(reference)  # or an earlier build would run in its place

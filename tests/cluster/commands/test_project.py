@@ -351,6 +351,17 @@ def test_when_a_workload_is_rolled_out(kind, spec, status, expected):
     assert application.is_rolled_out(workload | {"status": {"observedGeneration": 2} | status}) == expected
 
 
+@pytest.mark.parametrize(
+    ("program", "saved"), [("docker", "docker.io/library/shop:latest"), ("podman", "id")]
+)
+def test_docker_saves_a_build_by_its_name_since_it_may_not_know_the_id(tmp_path, monkeypatch, program, saved):
+    monkeypatch.setattr(builds, "builder", lambda: program)
+    monkeypatch.setattr(tools, "run", lambda *words: commands.append(words))
+    commands = []
+    builds.save(builds.Build("shop", tmp_path), "id", tmp_path)
+    assert commands[0][-1] == saved
+
+
 def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, shop, monkeypatch):
     def run(_what, program, verb, *flags, **_):
         commands.append(" ".join([program, verb, *flags]))

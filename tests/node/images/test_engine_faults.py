@@ -7,10 +7,12 @@ import hashlib
 import json
 import os
 import socket
+import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from aiohttp import web
@@ -18,13 +20,15 @@ from aiohttp import web
 from node.images import containerd, engines
 from node.images.errors import EngineFailed, PullFailed, Unusable
 from node.images.interface import PullMode
-from node.images.store import Store
+from node.images.store import BUILT as OF_AN_ENGINE
+from node.images.store import PULLED, Store
 from node.runtime.cri.containerd.local_images import LocalImages
 from node.runtime.interface import ImageError
 from node.runtime.process.images import ImageStore
 from tests.node.images.build import Image, layer
 from tests.node.images.registry import Registry
 from tests.node.images.test_engines import CTR, FakeDocker, saved
+from tests.waiting import eventually
 
 NAME = "docker.io/library/shop:dev"
 
@@ -88,7 +92,41 @@ async def test_a_silent_engine_is_named_with_containerd_too(store: Store, silent
 
     images = LocalImages(store, [engines.at(Path(silent.getsockname()))], unused)
     with pytest.raises(ImageError, match="did not answer"):
-        await images.supply(NAME, unused)
+        await images.supply(NAME, AsyncMock(return_value=""))
+    assert await images.supply(NAME, AsyncMock(return_value="sha256:here"))
+
+
+@pytest.mark.parametrize("source", [PULLED, OF_AN_ENGINE])
+@pytest.mark.parametrize("how", ["silent", "503"])
+async def test_a_paused_engine_does_not_block_an_image_that_is_here(
+    tmp_path: Path, store: Store, monkeypatch: pytest.MonkeyPatch, source: str, how: str
+) -> None:
+    def identify(_: str) -> str:
+        asked.append(True)
+        if how == "503":
+            raise EngineFailed("Docker Desktop is manually paused")
+        resumed.wait()
+        return ""
+
+    asked, resumed, image_id = [], threading.Event(), "sha256:" + "a" * 64
+    monkeypatch.setattr(engines, "_SHORT_TIMEOUT_S", 0.02)
+    store.save(image_id, {}, [], 7)
+    store.name(NAME, image_id, source=source)
+    engine = SimpleNamespace(path=tmp_path, identify=identify)
+    images = ImageStore(tmp_path / "cluster", store, PullMode.AUTO, engines=[engine])
+    try:
+        await images.look("shop:dev")
+        await images.look("shop:dev")
+    finally:
+        resumed.set()
+    assert images.find("shop:dev").id == image_id
+
+    async def is_asked_again() -> bool:
+        before = len(asked)
+        await images.look("shop:dev")
+        return len(asked) > before
+
+    await eventually(is_asked_again)
 
 
 @pytest.mark.parametrize(

@@ -42,6 +42,13 @@ def test_without_configuration(tmp_path: Path, image: str, url: str) -> None:
     assert asked(tmp_path, image) == [url]
 
 
+def test_the_registry_of_kinds_guide_is_asked_at_its_published_port_first(tmp_path: Path) -> None:
+    assert asked(tmp_path, "kind-registry:5000/a") == [
+        "http://localhost:5001/v2/a",
+        "https://kind-registry:5000/v2/a",
+    ]
+
+
 def test_mirrors_as_containerd_has_them(tmp_path: Path) -> None:
     write(
         tmp_path,

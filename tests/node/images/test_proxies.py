@@ -105,7 +105,7 @@ async def test_a_proxy_that_cannot_be_used_is_not_quoted(monkeypatch, proxy, exp
 
 async def test_the_password_in_a_mirrors_url_is_not_shown():
     _, message = await failure(f"http://me:{PASSWORD}@127.0.0.1:{free_port()}/v2/")
-    assert '"http://me:***@127.0.0.1:' in message
+    assert '"http://***@127.0.0.1:' in message
 
 
 @pytest.mark.parametrize(

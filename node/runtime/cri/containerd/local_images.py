@@ -20,7 +20,7 @@ from node.images import manifest
 from node.images.archive import Archive, Found, image_id_of
 from node.images.concurrency import locked
 from node.images.engines import Engine, Finder
-from node.images.errors import EngineFailed, ImagesError
+from node.images.errors import EngineFailed, ImagesError, Unanswered
 from node.images.store import LOADED, Store
 from node.images.unpacker import Part
 from node.runtime.interface import ImageError, RuntimeError_
@@ -34,7 +34,7 @@ class LocalImages:
     ) -> None:
         """Set up the sources of local images. `load` imports an archive into containerd."""
         self._store = store
-        self._engines = Finder(engines)
+        self._engines, self._has_engines = Finder(engines), bool(engines)
         self._load = load
         self._ids: dict[str, tuple[str, str]] = {}  # by name: its id at the source, and in containerd
         self._giving = asyncio.Lock()
@@ -48,11 +48,27 @@ class LocalImages:
             if name is not None and name.source == LOADED:
                 await supply(name.id, None)
                 return True
-            return await self._engines.take(reference, supply)
+            return await self._take(reference, supply, present_id)
         except EngineFailed as error:
             raise ImageError("ErrImagePull", str(error)) from error
         except (ImagesError, OSError, RuntimeError_) as error:
             raise ImageError("ErrImagePull", f'failed to import image "{reference}": {error}') from error
+
+    async def _take(
+        self,
+        reference: str,
+        supply: Callable[[str, Engine], Awaitable[None]],
+        present_id: Callable[[], Awaitable[str]],
+    ) -> bool:
+        """Take the image from an engine. While that does not answer, an image that containerd has counts as the
+        engine's, so that no pull replaces it."""
+        is_here = self._has_engines and bool(await present_id())
+        try:
+            return await self._engines.take(reference, supply, is_here)
+        except Unanswered:
+            if not is_here:
+                raise
+            return True
 
     async def _supply(
         self, reference: str, present_id: Callable[[], Awaitable[str]], source_id: str, engine: Engine | None
