@@ -147,10 +147,9 @@ def _delete(home: Home, others: list[str]) -> None:
     """Delete the cluster's state on this machine, and print what remains. `others` names the control-plane machines
     that have the rest of the cluster.
     """
-    if home.role().is_server:
-        from cluster.machines import autostart
+    from cluster.machines import autostart
 
-        autostart.disable(home)
+    autostart.disable(home)
     _forget_contexts(home)
     rest = f"\nit still exists on {', '.join(others)}" if others else _left_in_etcd(home)
     left = [each for each in layout.remove(home) if each != home.set_aside.name]

@@ -6,7 +6,7 @@ import os
 import shlex
 import sys
 import time
-from argparse import ArgumentParser, ArgumentTypeError, Namespace
+from argparse import ArgumentParser, ArgumentTypeError, BooleanOptionalAction, Namespace
 from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
@@ -60,6 +60,11 @@ def arguments(parser: ArgumentParser) -> None:
         type=int,
         metavar="PID",
         help="stop and delete this new cluster when the process PID has ended, such as $$ in a script",
+    )
+    parser.add_argument(
+        "--autostart",
+        action=BooleanOptionalAction,
+        help="install a systemd unit that starts this cluster after a reboot, or remove it",
     )
     changing = parser.add_argument_group("changing an existing cluster")
     changing.add_argument(
@@ -136,6 +141,8 @@ def run(args: Namespace) -> int:
         return 0
     if args.store_only == ON and args.cluster_reset:
         raise ClusterError("--cluster-reset does not apply to a cluster made with --store-only")
+    if args.autostart and args.delete_after:
+        raise ClusterError("--autostart and --delete-after exclude each other")
     began, is_home_chosen = time.monotonic(), bool(os.environ.get(HOME_VARIABLE))
     # A test's cluster, a saved one and a lone store are independent of the project in this directory.
     is_apart = args.file or args.saved or args.delete_after or args.store_only == ON
@@ -170,6 +177,7 @@ def run(args: Namespace) -> int:
         from cluster.commands import join
 
         unfinished.check(home)
+        _set_autostart(home, args.autostart, "node")
         return join.up(home)
     request = start.with_saved(request, home, args.saved)
     if args.dry_run:
@@ -214,6 +222,7 @@ def run(args: Namespace) -> int:
         recovery.free_leases(home)
     if home.role().has_joined:
         _await_own_node(home, Progress(sys.stdout, began))
+    _set_autostart(home, args.autostart, "cluster")
     if spec_file.is_store_only(home):
         print(f"the store is ready after {time.monotonic() - began:.1f} s. Now type:")
         print(*(f"  {as_typed(each)}" for each in _STORE_ADVICE), sep="\n")
@@ -242,6 +251,18 @@ def _link_state(home: Home) -> None:
         )  # until it notices that its link is gone, it would write into the new cluster
         print(as_typed(f"an earlier cluster of this folder is kept in {each.root}; see `balsa ls`"))
     project_link.provide(home)
+
+
+def _set_autostart(home: Home, is_wanted: bool | None, what: str) -> None:
+    if is_wanted is None:
+        return
+    from cluster.machines import autostart
+
+    if is_wanted:
+        print(as_typed(autostart.enable(home, what)))
+    else:
+        autostart.disable(home)
+        print(f"the {what} does not start after a reboot")
 
 
 def _prepare_advice(home: Home) -> None:
@@ -306,7 +327,8 @@ def advice(home: Home) -> list[str]:
         return [*remarks, "# KUBECONFIG is a list, and cannot hold a path with a colon", _with_flag(home)]
     variables = {"KUBECONFIG": str(home.kubeconfig), **selection.variables(home)}
     assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
-    return [f"export {assignments}", *remarks, "kubectl get nodes"]
+    same = as_typed('# eval "$(balsa env)" exports the same, and the variables of etcdctl')
+    return [f"export {assignments}", *remarks, same, "kubectl get nodes"]
 
 
 def _with_flag(home: Home) -> str:

@@ -1,4 +1,4 @@
-"""The systemd unit that starts a joined machine's node after a reboot: the system's for root, else the user's."""
+"""The systemd unit that starts a cluster or a joined node at boot: the system's for root, else the user's."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ BY_HAND = "after a reboot, `balsa up` in this directory starts the node again"
 # `up` fails for a while if the machine has no address yet, and permanently once the cluster has removed it.
 UNIT = """\
 [Unit]
-Description=Balsa node
+Description=Balsa
 Wants=network-online.target
 After=network-online.target
 StartLimitIntervalSec=1h
@@ -29,6 +29,7 @@ StartLimitBurst=20
 Type=oneshot
 RemainAfterExit=yes
 Environment={environment}
+ExecCondition=/usr/bin/env test -d {directory}
 ExecStart={command} up
 ExecStop={command} down
 Restart=on-failure
@@ -39,11 +40,12 @@ WantedBy={target}
 """
 
 
-def enable(home: Home) -> str:
-    """Install a systemd unit that starts this machine's node after a reboot, if systemd runs, and return a
-    message that tells the user the outcome."""
+def enable(home: Home, what: str = "node") -> str:
+    """Install a systemd unit that starts this machine's node or cluster after a reboot, if systemd runs, and
+    return a message that tells the user the outcome."""
+    by_hand = BY_HAND.replace("node", what)
     if not scope.SYSTEMD_BOOTED.exists():
-        return f"this machine does not run systemd; {BY_HAND}"
+        return f"this machine does not run systemd; {by_hand}"
     path = _path(home)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -52,11 +54,11 @@ def enable(home: Home) -> str:
     except (OSError, subprocess.SubprocessError) as error:
         with suppress(OSError):
             path.unlink()
-        return f"no systemd unit could be installed ({error}); {BY_HAND}"
+        return f"no systemd unit could be installed ({error}); {by_hand}"
     when = (
         "at your login, or at a reboot after `loginctl enable-linger`" if os.geteuid() else "after a reboot"
     )
-    return f"{path} starts the node {when}"
+    return f"{path} starts the {what} {when}"
 
 
 def disable(home: Home) -> None:
@@ -74,9 +76,14 @@ def unit(home: Home, environment: Mapping[str, str]) -> str:
     command = ["/usr/bin/env", sys.executable, "-c", fork.BOOT, str(fork.SOURCE_ROOT)]
     return UNIT.format(
         environment=" ".join(_quoted(f"{name}={value}") for name, value in kept.items()),
-        command=" ".join(_quoted(each).replace("$", "$$") for each in command),
+        command=" ".join(map(_argument, command)),
+        directory=_argument(str(home.root)),  # where it has vanished, `up` would make a new cluster
         target="default.target" if os.geteuid() else "multi-user.target",
     )
+
+
+def _argument(word: str) -> str:
+    return _quoted(word).replace("$", "$$")
 
 
 def _quoted(word: str) -> str:

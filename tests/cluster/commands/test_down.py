@@ -50,9 +50,9 @@ def test_only_delete_deletes(home, unit, capsys):
     assert balsa(capsys, "down") == f"no cluster is running in {home.root}\n"
     assert "--force goes with --delete" in balsa(capsys, "down --force")
     assert balsa(capsys, "down --all") == "no cluster is running\n"
-    assert home.spec.exists()
+    assert (home.spec.exists(), unit.exists()) == (True, True)
     assert balsa(capsys, "down --delete --force").endswith(f"\ndeleted the cluster in {home.root}\n")
-    assert (home.root.exists(), unit.exists()) == (False, True)
+    assert (home.root.exists(), unit.exists()) == (False, False)
 
 
 def test_a_cluster_further_up_is_stopped_but_not_deleted(user, home, capsys, monkeypatch):

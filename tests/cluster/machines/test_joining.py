@@ -110,13 +110,19 @@ def test_a_path_stays_text_in_the_systemd_unit() -> None:
 def test_systemd_itself_executes_nothing_in_a_home_directory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(autostart.sys, "executable", "/root/.local/bin/python")
     lines = autostart.unit(Home(Path("/a")), {}).splitlines()
-    commands = [each.partition("=")[2].split()[:2] for each in lines if each.startswith("Exec")]
+    commands = [each.partition("=")[2].split()[:2] for each in lines if each.startswith("ExecSt")]
     assert commands == [['"/usr/bin/env"', '"/root/.local/bin/python"']] * 2
 
 
 def test_the_unit_waits_for_the_network_and_tries_again_within_a_bound() -> None:
     lines = set(autostart.unit(Home(Path("/a")), {}).splitlines())
     assert {"Wants=network-online.target", "Restart=on-failure", "StartLimitBurst=20"} <= lines
+
+
+def test_the_unit_makes_no_new_cluster_where_its_own_has_vanished() -> None:
+    assert (
+        'ExecCondition=/usr/bin/env test -d "/a $$b"' in autostart.unit(Home(Path("/a $b")), {}).splitlines()
+    )
 
 
 def test_the_unit_keeps_where_images_are_and_no_other_variable() -> None:
