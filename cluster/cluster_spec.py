@@ -12,6 +12,8 @@ from cluster.role import Role
 from control_plane.api import releases
 from control_plane.api.machines import Server
 
+PLACEHOLDER = "balsa.dev/placeholder"  # annotates the workloads without pods of a cluster of `balsa kind`
+
 
 class NetworkMode(StrEnum):
     AUTO = "auto"

@@ -96,7 +96,7 @@ def lines(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> It
     outcomes = _try_all(
         client, offered or [Offer(None, each) for each in known.published_endpoints()], wait_s
     )
-    yield from dict.fromkeys(_sentence(offer, each) for offer, each in outcomes.items())
+    yield from dict.fromkeys(_sentence(it.key, each, it.verdict.doubt) for it, each in outcomes.items())
     yield from urls.untried(len(offered))
     yield from (f"{Key.of(live)} {each}" for live in ingresses for each in known.diversions(live))
     yield from _dead_ports(known, offered) if offered else ()
@@ -166,10 +166,10 @@ def _obstacle(client: ClusterClient, offer: Offer) -> str:
     )
 
 
-def _sentence(offer: Offer, outcome: Outcome) -> str:
-    if (key := offer.key) is None and (urls.fails(outcome) or outcome.status == _NOT_FOUND):
+def _sentence(key: Key | None, outcome: Outcome, doubt: str = "") -> str:
+    if key is None and (urls.fails(outcome) or outcome.status == _NOT_FOUND):
         return f"port {outcome.endpoint.port} is published, but no application answers there yet"
-    return f"{key.name if key else 'the cluster'} {urls.described(outcome, offer.verdict.doubt).says}"
+    return f"{key.name if key else 'the cluster'} {urls.described(outcome, doubt).says}"
 
 
 def explanations(home: Home, keys: Sequence[Key]) -> Iterable[str]:

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from http import HTTPStatus
 
 from cluster.client import FAILURES, ClusterClient
+from cluster.cluster_spec import PLACEHOLDER
 from control_plane.api.meta import Object
 
-_MARK = "balsa.dev/placeholder"
 _WHY = "Balsa's nodes do this work themselves, so this needs no pods"
 _STORAGE, _SYSTEM = "local-path-storage", "kube-system"
 # The selectors and containers are named as in kind, so that the programs' own manifests can be applied over them.
@@ -49,6 +49,6 @@ def _workload(kind: str, name: str, labels: dict[str, str]) -> Object:
     if kind == "Deployment":
         spec["replicas"] = 0
     else:
-        pod["nodeSelector"] = {_MARK: "true"}
-    metadata = {"name": name, "labels": labels, "annotations": {_MARK: _WHY}}
+        pod["nodeSelector"] = {PLACEHOLDER: "true"}
+    metadata = {"name": name, "labels": labels, "annotations": {PLACEHOLDER: _WHY}}
     return {"apiVersion": "apps/v1", "kind": kind, "metadata": metadata, "spec": spec}

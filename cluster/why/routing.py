@@ -38,7 +38,7 @@ class Routing:
             self._ingresses[self._controller(each)].append(each)
 
     def verdict(self, ingress: Object, endpoint: Endpoint, holder: Object | None) -> Verdict:
-        """Judge one URL of an Ingress. `holder` is the pod to which its port leads, unless that is Balsa's
+        """Check one URL of an Ingress. `holder` is the pod to which its port leads, unless that is Balsa's
         controller."""
         route = self._route(ingress, endpoint.host, endpoint.path)
         if route is not None and not _is_of(route, ingress):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
+from cluster.cluster_spec import PLACEHOLDER
 from cluster.why import claims, pods, quotas, service_names
 from cluster.why.cause import Cause, grouped
 from cluster.why.world import World, age, has_ended, phase, plural, still_there
@@ -226,6 +227,8 @@ def _ordinal(name: str) -> int:
 def _daemon_set(world: World, obj: Object, about: str) -> Cause:
     status = obj.get("status") or {}
     wanted = status.get("desiredNumberScheduled", 0)
+    if wanted == 0 and (why := meta.annotations(obj).get(PLACEHOLDER)):
+        return Cause(about, "is a placeholder", (why,), healthy=True)
     if wanted == 0:
         step = "check spec.template.spec.nodeSelector, its affinity and tolerations against the nodes"
         return Cause(about, "matches no node", (f"of {plural(len(world.all('nodes')), 'node')}",), do=(step,))

@@ -42,6 +42,9 @@ EOF
 kubectl wait --for=jsonpath='{.status.phase}'=Succeeded pod/reader --timeout=120s >&2
 kubectl get pod reader -o jsonpath='{.spec.nodeName}{"\\n"}'
 kubectl logs reader
+kubectl -n local-path-storage wait --for=condition=Available deployment/local-path-provisioner --timeout=60s >&2
+kubectl -n kube-system rollout status daemonset/kube-proxy --timeout=60s >&2
+kubectl create ingress web --rule='/*=web:80' -o jsonpath='{.spec.ingressClassName}'
 kubectl get nodes -l node-role.kubernetes.io/control-plane -o name
 """
 

@@ -13,7 +13,7 @@ NETWORKING = "networking.k8s.io/v1"
 
 
 @pytest.fixture
-def said(sim, monkeypatch):
+def reported(sim, monkeypatch):
     """Create Ingresses of these classes, all with one path, and return what is said of them."""
     monkeypatch.setattr(application, "refusal", lambda *_: 0)
     monkeypatch.setattr(answers, "explanations", lambda *_: ())
@@ -34,8 +34,8 @@ def said(sim, monkeypatch):
     return lines
 
 
-def test_only_the_ingress_that_is_served_answers_and_a_dead_port_is_named(sim, said):
-    assert [each.partition(";")[0] for each in said(a="balsa", b="balsa", c="none")] == [
+def test_only_the_ingress_that_is_served_answers_and_a_dead_port_is_named(sim, reported):
+    assert [each.partition(";")[0] for each in reported(a="balsa", b="balsa", c="none")] == [
         "a answers at http://localhost:8080",
         "b does not answer at http://localhost:8080: that URL leads to ingress default/a",
         "port 9090 is published, but nothing listens at port 9090 of the node",

@@ -47,7 +47,7 @@ def test_a_script_of_kind_runs_and_other_commands_find_its_cluster(machine, monk
     assert machine.spec.kubernetes_version() == "1.33"
     assert "--default-ingress-class=off" in machine.processes["controller-manager-1"].argv
     assert machine.get("apps/v1/deployments", "local-path-provisioner", "local-path-storage")
-    assert machine.get("apps/v1/daemonsets", "kube-proxy", "kube-system")
+    assert "is a placeholder" in in_new_shell(machine, "why ds/kube-proxy -n kube-system")
     names = ["shop-worker", "shop-control-plane", "shop-worker2"]
     assert in_new_shell(machine, "kind get nodes -n shop").split() == names
     assert [ROLE in machine.get("nodes", each)["metadata"].get("labels", {}) for each in names] == [

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.state import spec_file
-from cluster.why import fetch, ingresses, probe, urls
+from cluster.why import fetch, images, ingresses, probe, urls
 from cluster.why.world import Process, World
 from control_plane.api import ingress_classes, ingress_status
 from control_plane.api.meta import Object
@@ -46,7 +46,7 @@ def world(of_all: list[Object], pods: Any = (), classes: Any = (NGINX,)) -> Worl
 
 
 @pytest.fixture
-def said(monkeypatch):
+def reported(monkeypatch):
     """Return what `balsa why` says of the last Ingress's URLs, at which something always answers."""
     monkeypatch.setattr(probe, "attempt", lambda endpoint: probe.Outcome(endpoint, 200))
     spec = spec_file.create(ports="8080:80")
@@ -82,15 +82,15 @@ CANARY = {"annotations": {f"{ingress_classes.NGINX_PREFIX}canary": "true"}}
         ),
     ],
 )
-def test_whose_answer_it_is(said, of_all, pods, text):
-    found = said(of_all, pods)
+def test_whose_answer_it_is(reported, of_all, pods, text):
+    found = reported(of_all, pods)
     assert text in found
     assert (ANSWERS in found, bool(found)) == (text.startswith(ANSWERS), bool(text))
 
 
-def test_without_a_default_class_an_ingress_is_ours_until_another_class_exists(said):
-    assert said([ingress("b", "")], [], []) == ANSWERS
-    assert said([ingress("b", "", at=[])], [], [NGINX]) == ""
+def test_without_a_default_class_an_ingress_is_ours_until_another_class_exists(reported):
+    assert reported([ingress("b", "")], [], []) == ANSWERS
+    assert reported([ingress("b", "", at=[])], [], [NGINX]) == ""
     cause = ingresses.explain(world([]), ingress("b", "", at=[]))
     assert (cause.healthy, '"ingressClassName":"nginx"' in cause.do[0]) == (False, True)
     assert ingresses.explain(world([]), ingress("b", "", at=THEIRS)).healthy
@@ -110,3 +110,13 @@ def test_a_node_port_is_not_at_the_address_of_a_node():
     service = obj("web", spec={"type": "NodePort"})
     (fact,) = urls.facts(World("default", {"nodes": [node]}, NOW_S), None, "services", service)
     assert "NodePorts at 127.0.0.1; only pods and `balsa net` reach a node's 172.30.0.2" in fact
+
+
+@pytest.mark.parametrize(
+    ("host", "is_named"), [("registry:5000", True), ("localhost:5000", False), ("a.b", False)]
+)
+def test_a_registry_under_the_name_of_a_container_gets_its_replacement(host, is_named):
+    cause = images.explain(
+        world([]), obj("a"), {"image": f"{host}/a"}, "ErrImagePull", "failed to do request"
+    )
+    assert ("its port on localhost" in cause.do[0]) == is_named
