@@ -2,7 +2,8 @@
 
 A command's module has `run(args) -> exit status` and, if it takes any, `arguments(parser)`. It is imported only
 when that command is typed. `parser` picks the command and reports errors, `suggestions` guesses what a wrong
-word meant, and `hints` spells suggested commands for the user's shell. `start` is what `up` and `run`
+word meant, `other_tools` translates those of minikube and k3d, and `hints` spells suggested commands for the
+user's shell. `start` is what `up` and `run`
 share, with `preflight` for the machine, `application` for what follows the manifests,
 and `project_file` for the balsa.yaml that `up` finds.
 `selection` and `implied` find the cluster that a user means, and `targets` the processes.

@@ -4,15 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-# What users of kind, k3d, minikube and Docker type, by its first words.
+# What users of kind, k3d, minikube and Docker type, by its first words. `other_tools` is asked first.
 ELSEWHERE = {
     ("create",): "balsa up",
-    ("start",): "balsa up",
-    ("cluster", "create"): "balsa up",
-    ("stop",): "balsa down",
     ("restart",): "balsa down && balsa up",
-    ("delete",): "balsa down --delete",
-    ("cluster", "delete"): "balsa down --delete",
     ("list",): "balsa ls",
     ("get", "clusters"): "balsa ls",
     ("cluster", "list"): "balsa ls",
@@ -21,8 +16,6 @@ ELSEWHERE = {
     ("load",): "balsa image load",
     ("images",): "balsa image ls",
     ("benchmark",): "balsa bench",
-    ("cluster", "start"): "balsa up",
-    ("cluster", "stop"): "balsa down",
     ("profile",): "balsa ls",
     ("unpause",): "balsa resume",
     ("mount",): "balsa up --mounts PATH:NODE_PATH",

@@ -8,5 +8,5 @@ the event loop   blocking, eager, deadlines, timeouts, overload, ticks, time_sli
 memory           collector, trimming, free_pages, dictionary (compression), scratch (files), memory (a cache)
 sockets          data_protocol, tls_layer, frames (of channels), unix_sockets, network_namespace
 HTTP             http_syntax, http_parser, http_connection, answers, http2_frames
-formats          protobuf, durations, alarms, format_number (of stored files)
+formats          protobuf, durations, alarms, manual (its paths in messages), format_number (of stored files)
 """

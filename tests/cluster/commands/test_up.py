@@ -30,6 +30,7 @@ def test_a_start_and_a_stop(sim):
           ✓ registry at localhost:5001   1.5 s
         the cluster is ready after 1.5 s. Now type:
           export KUBECONFIG=HOME/kubeconfig
+          # eval "$(balsa env)" exports the same, and the variables of etcdctl
           kubectl get nodes
     """)
     assert sim.processes["apiserver-1"].argv[-1].startswith("--listen-fd=")
@@ -43,6 +44,7 @@ def test_a_start_and_a_stop(sim):
           ✓ registry at localhost:5001   0.2 s
         the cluster is ready after 0.2 s. Now type:
           export KUBECONFIG=HOME/kubeconfig
+          # eval "$(balsa env)" exports the same, and the variables of etcdctl
           kubectl get nodes
     """)
     assert sim.balsa("down") == "stopped the cluster in HOME\n"
@@ -71,6 +73,7 @@ def test_what_a_start_adds_to_its_advice(sim, monkeypatch):
         "the cluster is ready after 1.5 s. Now type:\n"
         "  export KUBECONFIG=HOME/kubeconfig BALSA_HOME='' BALSA_NAME=shop\n"
         "  # kubectl is 1.20: it is old\n"
+        '  # eval "$(balsa --name shop env)" exports the same, and the variables of etcdctl\n'
         "  kubectl get nodes\n"
         "other machines reach it at 192.0.2.1:6443; `balsa --name shop token` lets them join\n"
         "BALSA_OFFLINE is set: images are pulled from registries on this machine only; containers "
@@ -184,6 +187,7 @@ def test_one_crashing_process_of_two_is_a_warning(sim):
           ! scheduler-2 does not start: KeyError: 'x'
         the cluster is ready after 1.5 s. Now type:
           export KUBECONFIG=HOME/kubeconfig
+          # eval "$(balsa env)" exports the same, and the variables of etcdctl
           kubectl get nodes
     """)
 
