@@ -43,7 +43,7 @@ from node.runtime.interface import (
     Streams,
     UpdateError,
 )
-from node.runtime.process import limits, spec, streaming, volumes
+from node.runtime.process import limits, spec, streaming, volume_owners, volumes
 from node.runtime.process.events import Events
 from node.runtime.process.exec_output import ExecOutput
 from node.runtime.process.images import ImageStore
@@ -210,6 +210,7 @@ class ProcessRuntime:
         )
         image_ref = image.digest or image.id or image.reference
         user = ContainerUser(launch["uid"], launch["gid"], tuple(launch["groups"]))
+        await volume_owners.follow(config.mounts, user, self._host.isolation.ids)
         record = ContainerRecord(
             container_id, sandbox_id, config, time.time_ns(), image_ref, image.config, user
         )
