@@ -3,6 +3,9 @@ does.
 
 A checkout changes with every `git pull`, while its version number stays. So the code is known by a digest of its
 files. Sizes and times of modification are quicker to read, and decide alone when they are unchanged.
+
+A process whose Python installation was removed or replaced can import and start nothing more, and counts as other
+code too.
 """
 
 from __future__ import annotations
@@ -10,10 +13,11 @@ from __future__ import annotations
 import hashlib
 import io
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TypedDict
+from typing import NotRequired, TypedDict
 
 ROOT = Path(__file__).resolve().parents[1]
 _PACKAGES = ("certs", "store", "control_plane", "node", "cluster")
@@ -23,17 +27,38 @@ _DIGEST_BYTES = 8
 class Identity(TypedDict):
     digest: str  # a hash of the files' names and contents
     stamp: str  # a hash of their paths, sizes and modification times
+    needs: NotRequired[
+        dict[str, str]
+    ]  # the interpreter and the directories of imports, with their real paths
 
 
 def identify(root: Path = ROOT) -> Identity:
     """Return a stamp and a digest that identify Balsa's source code as it is on the disk now."""
-    return {"stamp": _stamp(root), "digest": _digest(root)}
+    import sysconfig  # only a supervisor needs this
+
+    needed = (
+        sys.executable,
+        sysconfig.get_path("stdlib") + "/os.py",
+        sysconfig.get_path("purelib"),
+        str(root),
+    )
+    needs = {each: os.path.realpath(each) for each in needed if Path(each).exists()}
+    return {"stamp": _stamp(root), "digest": _digest(root), "needs": needs}
 
 
 def is_same(known: Identity | None, root: Path = ROOT) -> bool:
     """Tell whether Balsa's source code on the disk is the code that `known` identifies. `known` is None for a
     release that recorded no identity, which counts as different."""
-    return known is not None and (known["stamp"] == _stamp(root) or known["digest"] == _digest(root))
+    if known is None or any(_is_gone(*each) for each in known.get("needs", {}).items()):
+        return False
+    return known["stamp"] == _stamp(root) or known["digest"] == _digest(root)
+
+
+def _is_gone(path: str, real: str) -> bool:
+    try:
+        return os.path.realpath(path, strict=True) != real
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
 
 
 def _stamp(root: Path) -> str:

@@ -36,6 +36,20 @@ def test_a_later_format_is_refused():
         record.decode(FORMAT_1.replace(b'"format": 1', b'"format": 2'))
 
 
+@pytest.mark.parametrize("change", ["deleted", "replaced"])
+def test_a_process_that_has_lost_its_python_runs_other_code(tmp_path, monkeypatch, change):
+    (python := tmp_path / "python").symlink_to(__file__)
+    monkeypatch.setattr("sys.executable", str(python))
+    known = source.identify(tmp_path)
+    assert source.is_same(known, tmp_path)
+    python.unlink()
+    if change == "replaced":
+        python.symlink_to(tmp_path)
+    assert not source.is_same(known, tmp_path)
+    del known["needs"]  # as an earlier release has it
+    assert source.is_same(known, tmp_path)
+
+
 def test_code_is_known_by_its_contents(tmp_path):
     module = tmp_path / "a" / "node" / "agent" / "__init__.py"
     module.parent.mkdir(parents=True)
