@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from cluster import control
 from cluster.cluster_spec import ClusterSpec, NetworkMode
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError
-from cluster.home import Home
-from cluster.host import description, needs, obstacles
+from cluster.home import HOME_VARIABLE, Home
+from cluster.host import description, needs, obstacles, overlaps
 from cluster.lifecycle.progress import Progress
+from cluster.state import project_link
 from cluster.supervisor import network
 from cluster.wording import some
 from control_plane.api.meta import Object
@@ -32,10 +34,13 @@ _MADE_WITHOUT = (
 _STILL_RUNS = "The running cluster keeps its namespaces until it stops."
 
 
-def check(home: Home, stored: ClusterSpec | None, awaited: Sequence[Object], progress: Progress) -> None:
+def check(
+    home: Home, stored: ClusterSpec | None, chosen: Mapping[str, Any], awaited: Sequence[Object], progress: Progress
+) -> None:
     """Warn of each obstacle. Raises ClusterError if one of the workloads that `up` would wait for cannot run."""
     try:
         host = description.describe()
+        _warn(_of_noexec(home), progress)
     except (ClusterError, OSError):  # a machine that is short of something; the start says of what
         return
     found = obstacles.find(host)
@@ -51,9 +56,22 @@ def check(home: Home, stored: ClusterSpec | None, awaited: Sequence[Object], pro
             raise ClusterError(
                 f"nothing was changed, since {some(unmet)}; --wait=0s starts the cluster all the same"
             )
-    elif stored is not None and stored.network == NetworkMode.AUTO and not host.without_network:
+    elif stored is None:  # only a new cluster can have other ranges
+        ranges = {key: chosen[key] for key in ("cluster_cidr", "service_cidr") if key in chosen}
+        _warn(overlaps.warnings(host.routes, ClusterSpec(**ranges)), progress)
+    elif stored.network == NetworkMode.AUTO and not host.without_network:
         # `up` adapts any other cluster by itself.
         _warn(_MADE_WITHOUT if stored.listen and network.has_loopback_ranges(stored) else (), progress)
+
+
+def _of_noexec(home: Home) -> Sequence[str]:
+    """Say what a `noexec` mount keeps from running. An image's programs run from an overlay, and so do."""
+    if not project_link.is_noexec(home.root):
+        return ()
+    return (
+        f"programs in volumes cannot run: {home.root} is on a file system that is mounted noexec.",
+        f"A cluster in another place can run them: set ${HOME_VARIABLE} to a directory there.",
+    )
 
 
 def _runs_in_namespaces(home: Home) -> bool:

@@ -42,7 +42,6 @@ def kept():
 
 def test_a_project_holds_only_a_link_and_deletion_leaves_nothing(sim, monkeypatch):
     monkeypatch.delenv("BALSA_HOME")
-    assert "exit 1" in sim.balsa(f"up {TINY} --service-cidr 10.244.0.0/16")
     assert "the cluster is ready" in sim.balsa(f"up {TINY}")
     directory, back = kept()
     assert (Path(".balsa").readlink(), back.readlink()) == (directory, sim.directory / ".balsa")
@@ -167,10 +166,11 @@ def test_the_state_stays_in_the_project_where_it_is_better_off(new, tmp_path, mo
     assert not os.path.lexists(new.root)
 
 
-def test_a_project_that_is_noexec_too_gets_the_link(new, monkeypatch):
+def test_a_project_that_is_noexec_too_gets_the_link_and_a_warning(sim, monkeypatch):
+    monkeypatch.delenv("BALSA_HOME")
     monkeypatch.setattr(project_link, "is_noexec", lambda _: True)
-    project_link.provide(new)
-    assert new.root.is_symlink()
+    assert "! programs in volumes cannot run: HOME is on" in sim.balsa(f"up {TINY}")
+    assert sim.home.root.is_symlink()
 
 
 @pytest.mark.parametrize("is_worktree", [False, True])
