@@ -51,7 +51,8 @@ _BaseDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 
 class BadYaml(yaml.YAMLError):
-    """YAML cannot be read. The message is one line that begins with the position: `line 3, column 5: ...`."""
+    """YAML cannot be read. The message is one line that begins with the position: `line 3, column 5: ...`. It
+    quotes no value, since that may be a password."""
 
 
 def decode(raw: bytes | str) -> str:
@@ -166,7 +167,7 @@ class Loader(_Base):  # type: ignore[misc]
         """Return the value of the YAML anchor that an alias refers to, and count its nodes against MAX_NODES.
         Aliases expand in JSON, so a few lines could stand for gigabytes."""
         if event.anchor not in self._anchors:
-            raise _refusal(event, f"unknown anchor '{event.anchor}' referenced")
+            raise _refusal(event, "unknown anchor referenced; quote a value that begins with *")
         value, nodes = self._anchors[event.anchor]
         self._nodes += nodes
         if self._nodes > MAX_NODES:
@@ -194,7 +195,7 @@ class _SettingsLoader(Loader):
     def _scalar(self, event: Any) -> Any:
         text: str = event.value
         if _REPLACEMENT in text:
-            raise _refusal(event, f"{text!r} is not UTF-8; save the file in that encoding")
+            raise _refusal(event, "this value is not UTF-8; save the file in that encoding")
         return None if event.tag is None and event.implicit[0] and resolve(text) is None else text
 
     def _set_again(self, event: Any, name: str, is_merge: bool) -> None:
@@ -227,7 +228,7 @@ def _documents(loader: type[Loader], text: str, lines_before: int = 0) -> Iterat
         place = f"line {lines_before + mark.line + 1}, column {mark.column + 1}: " if mark else ""
         near = "\n".join(text.split("\n")[max(mark.line - 1, 0) : mark.line + 1]) if mark else ""
         hint = next((f"; {advice}" for slip, advice in _SLIPS if re.search(slip, near, re.MULTILINE)), "")
-        raise BadYaml(f"{place}{error.problem}{context}{hint}") from error
+        raise BadYaml(f"{place}{error.problem}{context}{hint}") from None
     except yaml.reader.ReaderError as error:
         line = lines_before + text.count("\n", 0, max(text.find(chr(error.character)), 0)) + 1
         raise BadYaml(f"line {line}: {error.reason} (U+{error.character:04X})") from error
@@ -274,7 +275,7 @@ def _scalar(event: Any) -> Any:
         value = resolve(text)
         is_integer = type(value) is int and _INT.fullmatch(text.replace("_", ""))
         if not (is_integer if kind == "int" else type(value) in _TYPES[kind]):
-            raise _refusal(event, f"cannot decode `{text}` as a !!{kind}")
+            raise _refusal(event, f"cannot decode this value as a !!{kind}")
     else:
         return _binary(event) if kind == "binary" else text
     if isinstance(value, float) and not math.isfinite(value):

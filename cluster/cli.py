@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from cluster import surroundings
 from cluster.errors import EXIT_INTERRUPTED, ClusterError
+from store.component.redaction import redacted
 
 COLLECT_AFTER = 100_000  # new objects between garbage collections; imports make many, and no garbage
 # These need only POSIX: `balsa envtest`, and the components that it runs.
@@ -24,6 +25,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     gc.set_threshold(COLLECT_AFTER)
     if argv is None:
         surroundings.settle()
+        sys.excepthook = _print_traceback
     try:
         if argv is None and not _STARTING.isdisjoint(sys.argv[1:]):
             from cluster import dataclass_cache
@@ -37,6 +39,13 @@ def main(argv: Sequence[str] | None = None) -> int:
 
         parser.complain(str(error))
         return 1
+
+
+def _print_traceback(_kind: object, error: BaseException, _traceback: object) -> None:
+    """Print the traceback of a bug without the credentials of URLs, since people paste it into reports."""
+    import traceback
+
+    print(redacted("".join(traceback.format_exception(error))), end="", file=sys.stderr)
 
 
 def _run(words: list[str]) -> int:

@@ -17,6 +17,8 @@ ClusterError               one line for the user, who can do something about it
 
 from __future__ import annotations
 
+from store.component.redaction import redacted
+
 EXIT_INTERRUPTED = 130
 NO_API = "needs the Kubernetes API, and this cluster was made with --store-only"
 NO_OWN_STORE = "this cluster runs on an existing etcd, whose members Balsa neither starts nor disturbs"
@@ -27,7 +29,11 @@ REMOVED_SERVER = (
 
 
 class ClusterError(Exception):
-    """The base of this package's errors. Its text is the whole message: what is wrong and what to do."""
+    """The base of this package's errors. Its text is the whole message: what is wrong and what to do. It shows no
+    credentials of the URLs that it quotes."""
+
+    def __str__(self) -> str:
+        return redacted(super().__str__())
 
 
 class AlreadyRunning(ClusterError): ...

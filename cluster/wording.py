@@ -1,5 +1,7 @@
 """Wording that several commands share. Pure."""
 
+from store.component.redaction import redacted
+
 _MAX_LINE_CHARS = 400
 _MAX_NAMED = 5
 
@@ -24,7 +26,7 @@ def some(names: list[str]) -> str:
 def brief(text: str) -> str:
     """Cut the middle out of every long line. Errors name their object first and their reason last."""
     half = _MAX_LINE_CHARS // 2
-    lines = text.split("\n")
+    lines = redacted(text).split("\n")  # half of a URL could not be recognised later
     return "\n".join(
         each if len(each) <= _MAX_LINE_CHARS else f"{each[:half]} … {each[-half:]}" for each in lines
     )

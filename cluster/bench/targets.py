@@ -132,14 +132,20 @@ def etcd(endpoints: Sequence[str], cacert: str = "", cert: str = "", key: str = 
 
 
 def _url(address: str, scheme: str) -> str:
+    """Complete an address to a URL, without a user and a password: they are not sent, and reports name it."""
     url = address if "://" in address else f"{scheme}://{address}"
     try:
         parts = urlsplit(url)
-        if parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
-            return url
+        if (
+            parts.scheme in ("http", "https")
+            and parts.hostname
+            and parts.port != 0
+            and "@" not in url.partition(parts.netloc)[2]
+        ):
+            return url.replace(parts.netloc, parts.netloc.rpartition("@")[2], 1)
     except ValueError:
         pass
-    raise BadUsage(f"{address!r} is no address such as https://127.0.0.1:2379")
+    raise BadUsage(f"{url if '@' in url else address!r} is no address such as https://127.0.0.1:2379")
 
 
 def _with_credentials(config: KubeConfig, directory: Path) -> KubeConfig:
@@ -156,6 +162,8 @@ def _with_credentials(config: KubeConfig, directory: Path) -> KubeConfig:
             key_data=status.get("clientKeyData", "").encode(),
         )
     except (OSError, subprocess.SubprocessError, ValueError, KeyError, TypeError, AttributeError) as error:
+        if isinstance(error, subprocess.CalledProcessError | subprocess.TimeoutExpired):
+            error.cmd = error.cmd[0]  # an argument may be a client's secret
         raise ClusterError(f"the credential plugin of the kubeconfig has failed: {error}") from error
 
 

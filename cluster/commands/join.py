@@ -252,6 +252,8 @@ def _host_name() -> str:
 
 
 def _server(text: str) -> tuple[str, int]:
+    if "@" in text:
+        raise ArgumentTypeError("it takes no user and no password, but --token")
     try:
         address, _, port = settings.by_key()["listen"].parse(text.removeprefix("https://")).partition(":")
     except ValueError as error:

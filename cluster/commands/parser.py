@@ -19,6 +19,8 @@ from cluster.home import HOME_VARIABLE, NAME_VARIABLE, Home, checked_name
 from cluster.lifecycle.progress import error_line
 from cluster.state import catalog, git, project_link
 from store.component import shortage
+from store.component.flags import RedactingParser
+from store.component.redaction import redacted
 
 DISTRIBUTIONS = ("balsa-cluster", "balsa")
 # These replace or end the running cluster, or are not about it.
@@ -40,7 +42,7 @@ def run(words: list[str]) -> int:
     """Parse a command line of `balsa`, run its subcommand or component, print any error, and return the exit
     status; see `cluster.cli`."""
     if advice := other_tools.advice(words):
-        print(f"balsa: error: that is a command of minikube or k3d; {as_typed(advice)}", file=sys.stderr)
+        print(f"balsa: error: there is no such command; {as_typed(advice)}", file=sys.stderr)
         sys.exit(2)
     if words and (words[0] in COMPONENTS or words[0] in AT_FIRST_USE):
         env.lead_to_own_store(words)
@@ -125,7 +127,7 @@ def _warn_of_other_code(command: str) -> None:
 
 def complain(text: str) -> None:
     """Print an error message to standard error, as the line `balsa: …`."""
-    print(error_line(sys.stderr, as_typed(text)), file=sys.stderr)
+    print(error_line(sys.stderr, as_typed(redacted(text))), file=sys.stderr)
 
 
 def _other_clusters() -> str:
@@ -159,7 +161,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
     """Build the argument parser of `balsa`, and return it with its subcommands' parsers by name. Only the
     subcommand that `words` name gets its arguments."""
     meant = next((word for word in words if not word.startswith("-")), "")
-    parser = argparse.ArgumentParser(
+    parser: argparse.ArgumentParser = RedactingParser(
         prog="balsa",
         usage="balsa [--name NAME] COMMAND [flags]",
         description=_overview(),

@@ -17,6 +17,7 @@ from cluster.lifecycle import tools
 from control_plane.api import meta
 from node.images.errors import InvalidName
 from node.images.reference import normalise
+from store.component.redaction import secret_values
 
 _BUILDERS = ("docker", "podman")
 _ASK_TIMEOUT_S = 60.0
@@ -31,9 +32,9 @@ def build(wanted: Build, scratch: Path) -> str:
     flags += [f"--target={wanted.target}"] if wanted.target else []
     flags += [f"--build-arg={each}" for each in wanted.args]
     flags += ["--load"] if _needs_load(builder()) else []
-    tools.run(
-        str(wanted), builder(), "build", *flags, str(wanted.context.absolute()), timeout_s=_BUILD_TIMEOUT_S
-    )
+    flags.append(str(wanted.context.absolute()))
+    hidden = secret_values(dict(each.partition("=")[::2] for each in wanted.args))  # a failed step is quoted
+    tools.run(str(wanted), builder(), "build", *flags, timeout_s=_BUILD_TIMEOUT_S, hidden=hidden)
     return (scratch / "id").read_text().strip()
 
 

@@ -15,8 +15,9 @@ from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.lifecycle import tools
 from cluster.lifecycle.objects import BUILT_IN_GROUPS, Key, Objects, Refusal
-from cluster.wording import brief
+from cluster.wording import brief, some
 from control_plane.api import meta
+from store.component.redaction import redacted, secret_values
 
 SUFFIXES = (".yaml", ".yml", ".json")  # as kubectl reads them from a directory
 FIRST = ("Namespace", "CustomResourceDefinition")
@@ -123,8 +124,16 @@ def _objects(document: Any, file: Path) -> Iterator[dict[str, Any]]:
             yield document | {"metadata": own}
         case _:
             raise ClusterError(
-                f"{file}: an object needs apiVersion, kind and metadata.name: {str(document)[:100]}"
+                f"{file}: an object needs apiVersion, kind and metadata.name: {_outline(document)}"
             )
+
+
+def _outline(document: Any) -> str:
+    """Describe a document without its values, which may be those of a Secret."""
+    if not isinstance(document, dict):
+        return "one document is no mapping"
+    what = document["kind"] if isinstance(document.get("kind"), str) else "document"
+    return f"one {what} has the keys {some(list(document))}" if document else "one document has no keys"
 
 
 def apply(ask: ClusterClient, manifests: Iterable[Manifest], waiting: Callable[[str], None]) -> None:
@@ -138,8 +147,11 @@ def delete(ask: ClusterClient, manifests: Sequence[Manifest], waiting: Callable[
 
 
 def refused(manifest: Manifest, error: Refusal) -> ClusterError:
-    """Make the error that tells the user which manifest was refused."""
-    return ClusterError(f"the cluster runs, but refused {manifest}: {error}")
+    """Make the error that tells the user which manifest was refused, without the values of a Secret."""
+    content = manifest.content
+    hidden = [content.get("data"), content.get("stringData")] if content["kind"] == "Secret" else []
+    why = redacted(str(error), secret_values(hidden, is_secret=True))
+    return ClusterError(f"the cluster runs, but refused {manifest}: {why}")
 
 
 def _send_all(send: Callable[[dict[str, Any]], object], manifests: Iterable[Manifest]) -> None:
@@ -147,4 +159,4 @@ def _send_all(send: Callable[[dict[str, Any]], object], manifests: Iterable[Mani
         try:
             send(each.content)
         except Refusal as error:
-            raise refused(each, error) from error
+            raise refused(each, error) from None

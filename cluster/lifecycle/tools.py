@@ -11,14 +11,18 @@ import subprocess
 import tarfile
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
+import yaml
+
+from certs import yaml_text
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.home import DEFAULT_NAME, Home
 from cluster.wording import brief
+from store.component.redaction import redacted, secret_values
 
 KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _TIMEOUT_S = 600.0
@@ -53,7 +57,7 @@ def templated(chart: Chart) -> bytes:
     """Run `helm template` on a chart, and return the YAML that it would install, without its test hooks.
     Raises ClusterError."""
     with _chart_arguments(chart) as arguments:
-        return _OF_THE_REGISTRY.sub(b"", run(str(chart), "helm", "template", "--skip-tests", *arguments))
+        return _OF_THE_REGISTRY.sub(b"", _helm(chart, "template", "--skip-tests", *arguments))
 
 
 def install(home: Home, chart: Chart, flags: Iterable[str] = (), inherited: Iterable[int] = ()) -> bytes:
@@ -67,7 +71,18 @@ def install(home: Home, chart: Chart, flags: Iterable[str] = (), inherited: Iter
         f"--kubeconfig={home.admin}",
     )
     with _chart_arguments(chart) as arguments:
-        return run(str(chart), "helm", "upgrade", *usual, *flags, *arguments, inherited=inherited)
+        return _helm(chart, "upgrade", *usual, *flags, *arguments, inherited=inherited)
+
+
+def _helm(chart: Chart, *arguments: str, inherited: Iterable[int] = ()) -> bytes:
+    return run(str(chart), "helm", *arguments, inherited=inherited, hidden=_passwords(chart))
+
+
+def _passwords(chart: Chart) -> Iterator[str]:
+    """Yield those of a chart's values whose keys tell of a secret. Helm's errors may quote any value."""
+    for each in chart.values:
+        with suppress(ClusterError, yaml.YAMLError):
+            yield from secret_values(list(yaml_text.load_all(_values(each))))
 
 
 def digest(chart: Chart) -> str:
@@ -157,10 +172,16 @@ def _values(given: Path | str) -> bytes:
 
 
 def run(
-    what: str, program: str, *arguments: str, timeout_s: float = _TIMEOUT_S, inherited: Iterable[int] = ()
+    what: str,
+    program: str,
+    *arguments: str,
+    timeout_s: float = _TIMEOUT_S,
+    inherited: Iterable[int] = (),
+    hidden: Iterable[str] = (),
 ) -> bytes:
     """Run one of the user's programs, such as helm or docker, and return its standard output. It inherits the
-    descriptors `inherited`, and `what` names the task in error messages. Raises ClusterError."""
+    descriptors `inherited`, and `what` names the task in error messages, which mask the `hidden` values. Raises
+    ClusterError."""
     _require(what, program)
     # These would send helm to another server or context than its kubeconfig has.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELM_KUBE")}
@@ -172,7 +193,7 @@ def run(
     except subprocess.TimeoutExpired:
         raise ClusterError(f"{program} has not finished {what} within {timeout_s:.0f} s") from None
     if done.returncode:
-        why = brief(done.stderr.decode(errors="replace").strip())[-_MAX_ERROR_CHARS:]
+        why = brief(redacted(done.stderr.decode(errors="replace").strip(), hidden))[-_MAX_ERROR_CHARS:]
         raise ClusterError(f"{program} fails for {what}: {why}")
     return done.stdout
 

@@ -21,13 +21,11 @@ from control_plane.apiserver.storage import prefix
 @dataclass(frozen=True, kw_only=True)
 class EtcdServers(Field):
     def parse(self, text: str) -> str:
+        if "@" in text:
+            raise ValueError("a user and a password belong in --etcd-user and --etcd-password-file")
         urls = [each.strip().removesuffix("/") for each in text.split(",")]
         for url, parts in zip(urls, map(urlsplit, urls), strict=True):
-            if (
-                url not in (f"http://{parts.netloc}", f"https://{parts.netloc}")
-                or not parts.port
-                or "@" in url
-            ):
+            if url not in (f"http://{parts.netloc}", f"https://{parts.netloc}") or not parts.port:
                 raise ValueError(f"{url!r} is no URL such as https://e1:2379")
         return ",".join(dict.fromkeys(urls))
 

@@ -27,6 +27,7 @@ from node.images.engines import Engine
 from node.images.errors import ImagesError, PullFailed
 from node.images.pull import Puller
 from node.images.store import Store
+from store.component.redaction import redacted
 
 MAX_LINE_BYTES = 8 << 20  # secrets may be large
 
@@ -83,8 +84,9 @@ async def outcome(request: dict[str, Any], puller: Puller, store: Store) -> dict
         return {"error": str(error), "kind": type(error).__name__}
     except Exception as error:
         if not isinstance(error, OSError):  # an OSError may be a full disk; anything else is a bug
-            traceback.print_exc()
-        return {"error": f'failed to pull and unpack image "{name}": {error}', "kind": PullFailed.__name__}
+            print(redacted(traceback.format_exc()), end="", file=sys.stderr)
+        why = redacted(f'failed to pull and unpack image "{name}": {error}')
+        return {"error": why, "kind": PullFailed.__name__}
     return {}
 
 

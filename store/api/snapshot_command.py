@@ -25,6 +25,7 @@ from store.api import credentials, etcd_restore, flags, recovery, snapshot_file
 from store.api.etcd_buckets import EtcdView
 from store.api.machine import StoreMachine
 from store.api.snapshot_file import BadSnapshot
+from store.component.flags import RedactingParser
 from store.component.process import FatalError
 from store.mvcc.snapshot import Damaged
 from store.raft.disk import OsDisk
@@ -61,7 +62,7 @@ def main(argv: list[str]) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="balsa store snapshot", description=_TEXT)
+    parser = RedactingParser(prog="balsa store snapshot", description=_TEXT)
     commands = parser.add_subparsers(required=True)
     save = commands.add_parser("save", help="save the state of a member to a file")
     save.add_argument("file", type=Path, help="path of the snapshot")

@@ -19,6 +19,7 @@ from certs.errors import CertsError
 from store.api import credentials
 from store.client import MemberInfo, StatusResponse, StoreClient, StoreError
 from store.component import alarms, output
+from store.component.flags import RedactingParser
 from store.component.overload import stretched
 from store.component.process import FatalError
 
@@ -44,7 +45,7 @@ def main(argv: list[str]) -> int:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="balsa store status", description=_TEXT)
+    parser = RedactingParser(prog="balsa store status", description=_TEXT)
     credentials.add_flags(parser)
     parser.add_argument("--no-cluster", action="store_true", help="ask only the members in --endpoints")
     output.add_flag(parser, "table")

@@ -9,12 +9,13 @@ import contextlib
 import json
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 import yaml
 
 from certs import yaml_text
 from store.component import durations
+from store.component.redaction import redacted
 
 
 class _Formatter(argparse.ArgumentDefaultsHelpFormatter):
@@ -26,7 +27,14 @@ class _Formatter(argparse.ArgumentDefaultsHelpFormatter):
         return super()._get_help_string(action)
 
 
-class Parser(argparse.ArgumentParser):
+class RedactingParser(argparse.ArgumentParser):
+    """An ArgumentParser whose errors show no credentials of the URLs that they quote."""
+
+    def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
+        super().exit(status, message and redacted(message))
+
+
+class Parser(RedactingParser):
     """An ArgumentParser with `--config FILE`, and booleans that take `--flag`, `--flag=false`."""
 
     def __init__(self, prog: str, description: str, *, config_flag: str = "--config") -> None:

@@ -3,7 +3,7 @@
     2026-11-20T16:57:03.214Z INFO store.raft became leader term=4 index=1812
 
 One line per record on stderr; `--log-format=json` writes objects instead. Values are quoted where they need
-it, so that a line can be read by a person and split by a program.
+it, so that a line can be read by a person and split by a program. The credentials of URLs are masked.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Any, TextIO
 import orjson
 
 from store.component import manual
+from store.component.redaction import redacted
 
 DEBUG_VERBOSITY = 4
 
@@ -72,6 +73,9 @@ class _Handler(logging.StreamHandler):  # type: ignore[type-arg]  # generic only
     def __init__(self, stream: TextIO) -> None:
         super().__init__(stream)
         self._failures = 0
+
+    def format(self, record: logging.LogRecord) -> str:
+        return redacted(super().format(record))
 
     def emit(self, record: logging.LogRecord) -> None:
         before = self._failures

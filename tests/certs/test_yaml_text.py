@@ -234,7 +234,7 @@ def test_only_strings_that_would_be_misread_are_quoted() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "end"), [("[a", r"\(while parsing a flow sequence\)$"), ("*a", "referenced$")]
+    ("text", "end"), [("[a", r"\(while parsing a flow sequence\)$"), ("*a", "begins with \\*$")]
 )
 def test_an_error_says_what_was_being_read_if_that_is_known(text: str, end: str) -> None:
     with pytest.raises(BadYaml, match=end):

@@ -31,6 +31,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.report import files
 from cluster.state import spec_file
 from store.component import output
+from store.component.redaction import redacted
 
 WARM_UP_SHARE, MAX_WARM_UP_S = 0.2, 2.0
 PROGRESS_INTERVAL_S, LOG_INTERVAL_S = 0.2, 20.0  # on a terminal, and elsewhere
@@ -239,4 +240,4 @@ def _command_line() -> str:
         word.partition(":")[0] if "--user" in (before, word.partition("=")[0]) else word
         for before, word in zip(["", *words], words, strict=False)
     )
-    return shlex.join(["balsa", *hidden])
+    return shlex.join(["balsa", *map(redacted, hidden)])
