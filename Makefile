@@ -1,7 +1,7 @@
 # `make help` lists the targets. Everything is installed into .venv, and nothing outside this directory.
 
-PYTHON ?= $(shell for each in python3.14 python3.13 python3.12 python3.11 python3; do \
-	"$$each" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$each"; break; }; done)
+PYTHON ?= $(shell for each in python3.15 python3.14 python3.13 python3.12 python3.11 python3; do \
+	"$$each" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))' 2>/dev/null && { echo "$$each"; break; }; done)
 BIN := .venv/bin
 WORKERS ?= $(shell cores=$$(nproc 2>/dev/null || echo 1); [ $$cores -lt 4 ] && echo $$cores || echo 4)
 ARGS ?=
@@ -24,20 +24,30 @@ SHOW := awk -v moves="$$(test -t 2 && echo 1)" ' \
 INSTALL = { $(BIN)/python -m pip install --disable-pip-version-check --progress-bar off $(2) --editable $(1) 2>&1; \
 	echo "exit $$?"; } | $(SHOW)
 
+# Debian and Ubuntu have ensurepip and the headers in packages of their own, one for each version of Python.
+VERSIONED = $$($(PYTHON) -c 'import sys; print("python%d.%d" % sys.version_info[:2])')
+WITHOUT_VENV = { $(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || printf '%s\n' \
+	"$(PYTHON) cannot make a virtual environment. On Debian and Ubuntu, type:" \
+	"  sudo apt-get install -y $(VERSIONED)-venv && make $(MAKECMDGOALS)" >&2; exit 1; }
+WITHOUT_EXTENSION = set -- control_plane/api/native/*.so; test -e "$$1" || \
+	echo "note: Balsa runs without its optional C extension; $(BIN)/balsa doctor says what to type for it"
+
 # .venv/.unfinished is there while something is installed. What was interrupted is begun again, and so is what belongs to
 # another place since the directory was moved or copied.
 $(shell test -e .venv/.unfinished || test ! -e .venv/.run || grep -qsF "$$(pwd -P)/.venv/" .venv/bin/balsa \
 	|| touch .venv/.unfinished; test ! -e .venv/.unfinished || rm -f .venv/.run .venv/.dev)
 
 .venv/.run: pyproject.toml $(wildcard control_plane/api/native/*.[ch])
-	@test -n "$(PYTHON)" || { echo "Balsa needs Python 3.11 or newer; none was found on the PATH. With uv, type:" \
-		'uv python install 3.13 && make $(MAKECMDGOALS) PYTHON=$$(uv python find 3.13)' >&2; exit 1; }
+	@test -n "$(PYTHON)" || { printf '%s\n' "Balsa needs Python 3.11 to 3.15, and none is on the PATH. uv fetches one; type:" \
+		$(if $(shell command -v uv),,'  curl -LsSf https://astral.sh/uv/install.sh | sh && export PATH="$$HOME/.local/bin:$$PATH"') \
+		'  uv python install 3.13 && make $(MAKECMDGOALS) PYTHON="$$(uv python find 3.13)"' >&2; exit 1; }
 	@echo "installing into .venv: this takes about a minute"
 	@if [ -e .venv/.unfinished ] || ! $(BIN)/python -m pip --version >/dev/null 2>&1; then \
-		rm -rf .venv && mkdir .venv && touch .venv/.unfinished && $(PYTHON) -m venv .venv; fi
+		rm -rf .venv && mkdir .venv && touch .venv/.unfinished && $(PYTHON) -m venv .venv >/dev/null || $(WITHOUT_VENV); fi
 	@touch .venv/.unfinished
 	@$(BIN)/python -m pip uninstall --yes balsa >/dev/null 2>&1; rm -rf balsa.egg-info  # how it was called before
 	@$(call INSTALL,.)
+	@$(WITHOUT_EXTENSION)
 	@rm .venv/.unfinished && touch $@
 
 # Tests import few of the tools' files, and compiling all of them takes longer than the rest of their installation.

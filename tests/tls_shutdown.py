@@ -39,8 +39,10 @@ def _has_no_owner(protocol: object) -> bool:
     return isinstance(protocol, TlsLayer) and (protocol._is_closing or not protocol._has_opened)
 
 
-async def _accept_unless_closed(loop, factory, connection, extra, tls=None, server=None, *rest) -> None:
+async def _accept_unless_closed(
+    loop, factory, connection, extra, tls=None, server=None, *rest, **named
+) -> None:
     if server is not None and not server.sockets:
         connection.close()
     else:
-        await _accept(loop, factory, connection, extra, tls, server, *rest)
+        await _accept(loop, factory, connection, extra, tls, server, *rest, **named)

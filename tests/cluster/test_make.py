@@ -23,7 +23,9 @@ TIMEOUT_S = 60.0
 PYTHON = """#!/bin/sh
 echo "$*" >> {log}
 case "$*" in
-"-m venv .venv") mkdir -p .venv/bin && cp "$0" .venv/bin/python ;;
+"-c import ensurepip"*) test ! -e without-venv ;;
+"-c import sys; print"*) echo python3.12 ;;
+"-m venv .venv") test ! -e without-venv && mkdir -p .venv/bin && cp "$0" .venv/bin/python ;;
 "-m pip --version") test -e .venv/pip || test ! -e .venv/without-pip ;;
 "-m pip install"*)
     if test -e {broken}; then echo "ERROR: no space left"; exit 3; fi
@@ -105,6 +107,15 @@ def test_why_an_installation_fails_is_shown(checkout: Checkout) -> None:
     assert "ERROR: no space left" in done.stdout
     checkout.broken.unlink()
     assert checkout.make("up").returncode == 0
+
+
+def test_what_to_type_without_venv_or_python(checkout: Checkout) -> None:
+    (checkout.directory / "without-venv").touch()
+    assert "  sudo apt-get install -y python3.12-venv && make up\n" in checkout.make("up").stderr
+    checkout.python = ""
+    assert (
+        '  uv python install 3.13 && make up PYTHON="$(uv python find 3.13)"\n' in checkout.make("up").stderr
+    )
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """What `balsa doctor` says of cgroups, logging out and kubectl. Nothing is tried on this machine."""
 
+import re
 import subprocess
 from types import SimpleNamespace
 
@@ -114,11 +115,25 @@ def test_kubectl(monkeypatch, minor, how, but):
     assert kubectl_version.kubectl() == Finding("kubectl", how, but)
 
 
+@pytest.mark.parametrize(
+    ("machine", "program", "pattern"),
+    [
+        ((("manjaro", "arch"), "x86_64", False), "curl", "sudo pacman -S --needed kubectl"),
+        ((("ubuntu",), "aarch64", False), "wget", r"wget -O \S+ \S+/linux/arm64/kubectl && sudo install .*"),
+        ((("fedora",), "x86_64", True), "curl", r"curl -fLo \S+ \S+/linux/amd64/kubectl && install .*"),
+    ],
+)
+def test_the_command_that_installs_kubectl(monkeypatch, machine, program, pattern):
+    monkeypatch.setattr(kubectl_version.shutil, "which", lambda name: name == program)
+    assert re.fullmatch(pattern, kubectl_version._installation(*machine))
+
+
 def test_the_command_succeeds_whatever_it_finds(sim, monkeypatch):
+    monkeypatch.setattr(kubectl_version, "_installation", lambda *_: "this")
     monkeypatch.setenv("PATH", str(sim.directory))
     monkeypatch.setattr(checks, "examine", lambda _: [Finding("disk", "free"), kubectl_version.kubectl()])
     assert sim.balsa("doctor") == text("""
         ✓ disk      free
         ! kubectl   is not installed
-                    to install it, see https://kubernetes.io/docs/tasks/tools/
+                    to install it, type: this
     """)

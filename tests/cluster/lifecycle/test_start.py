@@ -207,9 +207,7 @@ def test_a_first_start_that_was_killed_is_gone_on_with(balsa: Balsa) -> None:
 def test_without_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     lines = up_command.advice(Home(tmp_path))
-    assert (
-        lines[1] == "# kubectl is not installed: to install it, see https://kubernetes.io/docs/tasks/tools/"
-    )
+    assert lines[1].startswith("# kubectl is not installed: to install it, type: ")
 
 
 # ---- the look of it
