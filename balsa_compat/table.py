@@ -226,6 +226,9 @@ NAMES = {
         "DEFAULT_NAMESPACE": "balsa_compat.constants",
         "run": "cluster.commands.logs",
     },
+    "cluster.saved.objects": dict.fromkeys(
+        ("WITH_PATHS", "OF_RANGES", "MAX_OBJECT_BYTES", "Place", "moved"), "cluster.state.relocation"
+    ),
     "cluster.state.instances": {
         "POLL_INTERVAL_S": "balsa_compat.constants",
         "stop": "cluster.lifecycle.power",

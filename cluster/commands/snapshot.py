@@ -17,6 +17,7 @@ import re
 import sys
 import time
 from argparse import ArgumentParser, Namespace
+from contextlib import suppress
 from io import BufferedReader
 from typing import cast
 
@@ -25,6 +26,7 @@ import orjson
 from certs import durability
 from certs.files import write_atomic
 from cluster import health
+from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
 from cluster.errors import ClusterError, StateDamaged
 from cluster.home import Home
@@ -99,11 +101,27 @@ def run_snapshot(args: Namespace) -> int:
     return 0
 
 
+def _check_addresses(state: State, spec: ClusterSpec, name: str) -> None:
+    """Raise ClusterError if a snapshot's Services have the addresses of a network that the cluster has left."""
+    from cluster.state import relocation  # this is slow to import
+
+    key = relocation.SERVICES + b"default/kubernetes"
+    with suppress(relocation.Unreadable, KeyError):
+        if (
+            then := relocation.decoded(key, state.values[key])["spec"]["clusterIP"]
+        ) != spec.service_address():
+            raise ClusterError(
+                f"the snapshot {name} has Services at addresses such as {then}, and the cluster has moved to "
+                f"{spec.service_cidr} since; nothing was changed"
+            )
+
+
 def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
     if args.name != _BEFORE:
         _checked(args.name.removesuffix("~"))
     state = _load(home, args.name)
+    _check_addresses(state, spec, args.name)
     health.require(home)  # check only once, since a restore pauses the API servers itself
     # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
     keeps = args.name != _BEFORE and not unfinished_restore.warning(home)

@@ -6,7 +6,7 @@ from cluster.client.store_access import StoreAccess
 from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.lifecycle.store_move import PAGE, TIMEOUT_S
-from cluster.saved import objects
+from cluster.state import relocation
 from store.client import StoreClient, StoreError
 from store.client.types import prefix_end
 
@@ -16,15 +16,15 @@ _Changes = dict[bytes, bytes | None]  # None deletes a key
 async def plan(access: StoreAccess, before: ClusterSpec, after: ClusterSpec) -> _Changes:
     """Read the objects with addresses of the cluster's ranges, and return what changes. Raises ClusterError."""
     values: dict[bytes, bytes] = {}
-    old, new = (objects.Place("", each.service_cidr, each.cluster_cidr) for each in (before, after))
+    old, new = (relocation.Place("", each.service_cidr, each.cluster_cidr) for each in (before, after))
     try:
         async with access.client(TIMEOUT_S) as client:
-            for prefix in (objects.SERVICES, objects.NODES, *objects.OF_RANGES):
+            for prefix in (relocation.SERVICES, relocation.NODES, *relocation.OF_RANGES):
                 values |= await _read(client, prefix)
-        moved = objects.moved(values, old, new)
+        moved = relocation.moved(values, old, new)
     except StoreError as error:
         raise ClusterError(f"its store cannot be read: {error}") from error
-    except objects.Unreadable as error:
+    except relocation.Unreadable as error:
         raise ClusterError(f"{error} is encrypted, or cannot be read") from error
     return {key: moved.get(key) for key, value in values.items() if moved.get(key) != value}
 

@@ -21,7 +21,7 @@ from cluster.lifecycle.progress import Progress
 from cluster.saved import file, objects
 from cluster.saved.file import Image, Part, SavedCluster
 from cluster.saved.save import RANGES, saved_settings
-from cluster.state import layout, pod_rights
+from cluster.state import layout, pod_rights, relocation
 from control_plane.apiserver.storage import migration
 from node.images import archive, disk, unpack, unpacker
 from node.images.concurrency import all_or_none, locked
@@ -161,11 +161,11 @@ def _write_store(saved: SavedCluster, home: Home, spec: ClusterSpec) -> None:
     from store.api import etcd_restore, snapshot_command  # these slow imports overlap the unpacking
     from store.raft.membership import Membership
 
-    old = objects.Place(saved.index.home, *(saved.index.ranges.get(key, "") for key in RANGES))
-    new = objects.Place(str(home.root), spec.service_cidr, spec.cluster_cidr)
+    old = relocation.Place(saved.index.home, *(saved.index.ranges.get(key, "") for key in RANGES))
+    new = relocation.Place(str(home.root), spec.service_cidr, spec.cluster_cidr)
     try:
-        values = objects.moved(objects.loadable(saved.objects()), old, new)
-    except objects.Unreadable as error:
+        values = relocation.moved(objects.loadable(saved.objects()), old, new)
+    except relocation.Unreadable as error:
         raise file.BadFile(
             f"{saved.path}: the new cluster cannot have {error}; nothing was changed"
         ) from error

@@ -10,13 +10,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Set
-from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from cluster.saved import checks
 from cluster.snapshots import plan
-from cluster.state import joined
+from cluster.state.relocation import NODES, SERVICES, Unreadable, decoded
 from control_plane.api import load_balancers, machines, meta
 from control_plane.api.meta import Object
 from control_plane.api.support import storage
@@ -27,23 +25,15 @@ LEFT_OUT = re.compile(
     rb"[^/]+/kube-root-ca\.crt|kube-system/extension-apiserver-authentication"
     rb"|kube-public/(cluster-info|local-registry-hosting))$)"
 )
-SECRETS, SERVICES = b"/registry/secrets/", b"/registry/services/specs/"
-NODES, _VOLUMES = b"/registry/minions/", b"/registry/persistentvolumes/"
-WITH_PATHS = (_VOLUMES, b"/registry/volumeattachments/", NODES)
+SECRETS, _VOLUMES = b"/registry/secrets/", b"/registry/persistentvolumes/"
 _NAMED_AFTER_NODES = (NODES, b"/registry/csinodes/")
 _BOUND_TO_NODES = (b"/registry/resourceslices/", b"/registry/volumeattachments/")
 _SIGNING_REQUESTS = b"/registry/certificatesigningrequests/"
 _OWN_SIGNERS = ("kubernetes.io/", machines.SIGNER)  # the new CA would sign what the old cluster has approved
-OF_RANGES = (b"/registry/ipaddresses/", b"/registry/servicecidrs/kubernetes")
 TOKEN, BOOTSTRAP_TOKEN = "kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token"
 SLICE_MANAGER = ("endpointslice.kubernetes.io/managed-by", "endpointslice-controller.k8s.io")
-MAX_OBJECT_BYTES = 4 << 20
 
 Values = Mapping[bytes, bytes]
-
-
-class Unreadable(ValueError):
-    """A value is encrypted, or no valid object."""
 
 
 def portable(values: Values) -> dict[bytes, bytes]:
@@ -151,16 +141,6 @@ def _portable(key: bytes, obj: Object) -> Object | None:
     return obj
 
 
-def decoded(key: bytes, value: bytes) -> Object:
-    """Decode a stored object. Raises Unreadable."""
-    try:
-        if key.startswith(plan.ROOT) and len(value) <= MAX_OBJECT_BYTES:
-            return codec.decode_stored(value, 0)
-    except (codec.Undecodable, AttributeError, TypeError):
-        pass
-    raise Unreadable(key.decode(errors="replace"))
-
-
 def images(values: Values) -> set[str]:
     """Collect the names of images in pods, in their templates and in custom resources."""
     having = (decoded(key, value) for key, value in values.items() if b'"image"' in value)
@@ -178,58 +158,3 @@ def _images(value: Any) -> Iterator[str]:
 
 def secrets(values: Values) -> int:
     return sum(key.startswith(SECRETS) for key in values)
-
-
-@dataclass(frozen=True, slots=True)
-class Place:
-    """What differs between two clusters with the same objects."""
-
-    home: str
-    service_cidr: str
-    cluster_cidr: str
-
-
-def moved(values: Values, old: Place, new: Place) -> dict[bytes, bytes]:
-    """Rewrite a saved cluster's stored objects for a cluster with another state directory or other address
-    ranges. Raises Unreadable."""
-    found = {}
-    for key, value in values.items():
-        if old.service_cidr != new.service_cidr and key.startswith(OF_RANGES):
-            continue  # the API server makes them again
-        obj = decoded(key, value)
-        try:
-            changed = _moved(key, obj, old, new)
-        except (AttributeError, KeyError, TypeError, ValueError, IndexError) as error:
-            raise Unreadable(key.decode(errors="replace")) from error
-        found[key] = value if changed is obj else codec.encode(changed)
-    return found
-
-
-def _moved(key: bytes, obj: Object, old: Place, new: Place) -> Object:
-    if key.startswith(WITH_PATHS):
-        obj = _with_paths(obj, f"{old.home}/", f"{new.home}/")
-    if key.startswith(NODES) and old.cluster_cidr != new.cluster_cidr:
-        obj["spec"] = {name: value for name, value in obj["spec"].items() if not name.startswith("podCIDR")}
-    if key.startswith(SERVICES) and old.service_cidr != new.service_cidr and obj["spec"].get("clusterIPs"):
-        addresses = [_address(each, old.service_cidr, new.service_cidr) for each in obj["spec"]["clusterIPs"]]
-        return {**obj, "spec": {**obj["spec"], "clusterIP": addresses[0], "clusterIPs": addresses}}
-    return obj
-
-
-def _with_paths(value: Any, old: str, new: str) -> Any:
-    if isinstance(value, dict):
-        return {key: _with_paths(each, old, new) for key, each in value.items()}
-    if isinstance(value, list):
-        return [_with_paths(each, old, new) for each in value]
-    if not isinstance(value, str) or not value.startswith(old):
-        return value
-    # A joined machine may have its state at the same path as the first one, and does not move with it.
-    return value if value.startswith(f"{old}nodes/{joined.DIRECTORY}/") else new + value.removeprefix(old)
-
-
-def _address(text: str, old: str, new: str) -> str:
-    """Translate an IPv4 address in the CIDR `old` to the one with the same offset in `new`; any other text is
-    returned unchanged. Raises IndexError if `new` is too small."""
-    if "." not in text or IPv4Address(text) not in IPv4Network(old):
-        return text
-    return str(IPv4Network(new)[int(IPv4Address(text)) - int(IPv4Network(old).network_address)])

@@ -27,7 +27,7 @@ from cluster.saved import file, freeze, objects
 from cluster.saved.file import Image, ImageName, Index, Part
 from cluster.settings.kinds import Setting
 from cluster.snapshots.restore import State, States, with_states
-from cluster.state import pod_rights
+from cluster.state import pod_rights, relocation
 from node.images import pack
 from node.images.errors import InvalidName
 from node.images.layers import EMPTY
@@ -147,7 +147,7 @@ def _open_draft(draft: Path) -> int:
 def _portable(state: State) -> dict[bytes, bytes]:
     try:
         return objects.portable(state.values)
-    except objects.Unreadable as error:
+    except relocation.Unreadable as error:
         raise ClusterError(
             f"{error} is encrypted at rest or no object, and a saved cluster has no keys; nothing was saved"
         ) from error

@@ -15,6 +15,7 @@ ports        free ports and listening sockets on the loopback interface
 instances    which machines of the local cloud are stopped or deleted
 images       which images run this machine's programs
 pod_rights   work on files that belong to the users of pods
+relocation   what stored objects become in another directory, or with other address ranges
 intents      what a command was about to do, in case it is killed
 trial        what is needed to roll back shared settings that are on trial
 unfinished_restore  the mark of a `balsa restore` that was interrupted

@@ -17,9 +17,9 @@ from cluster.lifecycle import crash_loop, settings_trial, shared, up
 from cluster.lifecycle.objects import _GONE_TIMEOUT_S, WAIT_S
 from cluster.log_view import lines, remote
 from cluster.past import journals
-from cluster.saved import file, load, objects
+from cluster.saved import file, load
 from cluster.snapshots import restore
-from cluster.state import shared_settings
+from cluster.state import relocation, shared_settings
 from cluster.supervisor import log_rotation, restarts, watchdog
 from cluster.sweep import faults, injection, programs
 from cluster.why import probe, urls
@@ -58,7 +58,7 @@ PROMISED = {
     "URLs on the dashboard": [applications._MAX_URLS, links._FRESH_S, links._MAX_AT_ONCE, links._MAX_KNOWN],
     "a saved cluster": [
         file.MAX_OBJECTS_BYTES,
-        objects.MAX_OBJECT_BYTES,
+        relocation.MAX_OBJECT_BYTES,
         load.MAX_VOLUME_BYTES,
         file.MAX_INDEX_BYTES,
     ],
@@ -102,7 +102,7 @@ NESTED = {
     ],
     "an object in a saved cluster": [
         MAX_REQUEST_BYTES,
-        objects.MAX_OBJECT_BYTES,
+        relocation.MAX_OBJECT_BYTES,
         file._MAX_ENTRY_BYTES,
         file.MAX_OBJECTS_BYTES,
     ],

@@ -11,6 +11,7 @@ The shim owns what must survive the agent: the processes, their logs and their e
 the runtime   runtime, sandbox (a pod in memory), records (on disk), events, `rubbish` (background deletion)
 the shim      shim/, shim_client
 launch spec   spec, with identity (user), limits (cgroups), mounts, volumes, etc_files, isolation and seccomp/
+volume_owners the owners of files in local volumes, when a node gains users
 images        images, set_images, known_images, decisions, image_files
 exec, attach  streaming, exec_output, pumps
 """

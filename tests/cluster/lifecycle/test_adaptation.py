@@ -8,6 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.cluster_spec import ClusterSpec
+from cluster.commands import snapshot
 from cluster.errors import ClusterError
 from cluster.lifecycle import adaptation, readdress, store_move
 from cluster.state import intents
@@ -107,6 +109,16 @@ def test_an_interrupted_change_is_finished_even_if_the_machine_has_changed_back(
     sim.has_namespaces = True
     assert "finishing the interrupted change" in sim.balsa("up")
     assert (addresses(store), intents.Readdress.read(sim.home)) == ({"10.96.1.7"}, None)
+
+
+def test_a_snapshot_with_the_earlier_addresses_is_refused():
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {}, "spec": {"clusterIP": "10.96.0.1"}}
+    state = SimpleNamespace(
+        values={b"/registry/services/specs/default/kubernetes": json.dumps(service).encode()}
+    )
+    snapshot._check_addresses(state, ClusterSpec(), "clean")
+    with pytest.raises(ClusterError, match=r"has moved to 127\.70\.0\.0/16"):
+        snapshot._check_addresses(state, ClusterSpec(service_cidr="127.70.0.0/16"), "clean")
 
 
 def test_a_cluster_with_encrypted_services_still_starts(sim, store):

@@ -5,7 +5,8 @@ import json
 import pytest
 
 from cluster.saved import objects
-from cluster.saved.objects import Place
+from cluster.state import relocation
+from cluster.state.relocation import Place
 from control_plane.api import machines
 from tests import builders
 
@@ -40,16 +41,16 @@ def test_pods_start_again_unless_they_have_ended():
 
 
 def test_an_encrypted_object_is_refused():
-    with pytest.raises(objects.Unreadable, match="secrets/a/b"):
+    with pytest.raises(relocation.Unreadable, match="secrets/a/b"):
         objects.portable({b"/registry/secrets/a/b": b"k8s:enc:aescbc:v1:key:..."})
 
 
 def test_an_object_beyond_the_limit_is_refused():
     value = b'{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"},"data":{"a":"%s"}}' % (b"x" * 100)
-    largest = value.replace(b"x", b"x" * (1 + objects.MAX_OBJECT_BYTES - len(value)), 1)
-    assert objects.decoded(b"/registry/configmaps/a/b", largest)["metadata"]["name"] == "b"
-    with pytest.raises(objects.Unreadable):
-        objects.decoded(b"/registry/configmaps/a/b", largest.replace(b"x", b"xx", 1))
+    largest = value.replace(b"x", b"x" * (1 + relocation.MAX_OBJECT_BYTES - len(value)), 1)
+    assert relocation.decoded(b"/registry/configmaps/a/b", largest)["metadata"]["name"] == "b"
+    with pytest.raises(relocation.Unreadable):
+        relocation.decoded(b"/registry/configmaps/a/b", largest.replace(b"x", b"xx", 1))
 
 
 def test_images_are_found_in_templates_volumes_and_custom_resources():
@@ -67,23 +68,25 @@ def test_images_are_found_in_templates_volumes_and_custom_resources():
 def test_services_move_into_another_range():
     old, new = Place("/a", "10.96.0.0/16", "10.244.0.0/16"), Place("/b", "127.70.0.0/16", "127.134.0.0/16")
     values = {
-        objects.SERVICES + b"a/web": stored(spec={"clusterIP": "10.96.3.4", "clusterIPs": ["10.96.3.4"]}),
-        objects.SERVICES + b"a/headless": stored(spec={"clusterIP": "None", "clusterIPs": ["None"]}),
-        objects.SERVICES + b"a/external": stored(spec={"externalName": "example.com"}),
-        objects.SERVICES + b"a/other": stored(spec={"clusterIP": "10.97.0.1", "clusterIPs": ["10.97.0.1"]}),
-        objects.NODES + b"node-1": stored(spec={"podCIDR": "10.244.1.0/24", "providerID": "x"}),
+        relocation.SERVICES + b"a/web": stored(spec={"clusterIP": "10.96.3.4", "clusterIPs": ["10.96.3.4"]}),
+        relocation.SERVICES + b"a/headless": stored(spec={"clusterIP": "None", "clusterIPs": ["None"]}),
+        relocation.SERVICES + b"a/external": stored(spec={"externalName": "example.com"}),
+        relocation.SERVICES + b"a/other": stored(
+            spec={"clusterIP": "10.97.0.1", "clusterIPs": ["10.97.0.1"]}
+        ),
+        relocation.NODES + b"node-1": stored(spec={"podCIDR": "10.244.1.0/24", "providerID": "x"}),
         b"/registry/ipaddresses/10.96.3.4": stored(spec={}),
     }
-    assert [json.loads(each)["spec"] for each in objects.moved(values, old, new).values()] == [
+    assert [json.loads(each)["spec"] for each in relocation.moved(values, old, new).values()] == [
         {"clusterIP": "127.70.3.4", "clusterIPs": ["127.70.3.4"]},
         {"clusterIP": "None", "clusterIPs": ["None"]},
         {"externalName": "example.com"},
         {"clusterIP": "10.97.0.1", "clusterIPs": ["10.97.0.1"]},
         {"providerID": "x"},
     ]
-    same = objects.moved(values, old, old)
-    assert json.loads(same.pop(objects.NODES + b"node-1"))["spec"]["podCIDR"] == "10.244.1.0/24"
-    assert same == {key: value for key, value in values.items() if not key.startswith(objects.NODES)}
+    same = relocation.moved(values, old, old)
+    assert json.loads(same.pop(relocation.NODES + b"node-1"))["spec"]["podCIDR"] == "10.244.1.0/24"
+    assert same == {key: value for key, value in values.items() if not key.startswith(relocation.NODES)}
 
 
 def pod(name="p", node="node-1", metadata=(), phase="Running", **spec):
@@ -140,7 +143,7 @@ def test_the_volumes_of_joined_machines_are_named_and_keep_their_paths():
     assert objects.volumes_on(objects.joined_machines(WITH_A_MACHINE), WITH_A_MACHINE) == ["a/data-1 on m2"]
     path = "/a/nodes/node-joined/local-volumes/1"
     values = {b"/registry/persistentvolumes/1": stored(spec={"hostPath": {"path": path}})}
-    (moved,) = objects.moved(values, Place("/a", "", ""), Place("/b", "", "")).values()
+    (moved,) = relocation.moved(values, Place("/a", "", ""), Place("/b", "", "")).values()
     assert json.loads(moved)["spec"]["hostPath"]["path"] == path
 
 
@@ -166,7 +169,7 @@ def test_the_volumes_of_joined_machines_are_named_and_keep_their_paths():
     ],
 )
 def test_an_object_that_no_api_server_would_store_is_refused(key, value, reason):
-    with pytest.raises(objects.Unreadable, match=reason):
+    with pytest.raises(relocation.Unreadable, match=reason):
         objects.loadable({b"/registry/" + key.encode(): value})
 
 
@@ -185,7 +188,7 @@ def test_a_custom_resource_is_saved_as_it_is_whatever_it_looks_like():
     }
     assert own.items() <= objects.portable(WITH_A_MACHINE | own).items()
     own[b"/registry/shop.example/shops/without-a-spec"] = stored()
-    assert objects.moved(own, OLD, NEW) == own
+    assert relocation.moved(own, OLD, NEW) == own
     assert (objects.joined_machines(own), objects.volumes_on({"m2"}, own), objects.disks(own)) == (
         set(),
         [],
@@ -243,11 +246,11 @@ def test_a_loaded_object_gets_its_defaults_and_is_otherwise_kept_byte_for_byte()
 
 
 def test_no_key_outside_the_registry_is_an_object():
-    with pytest.raises(objects.Unreadable):
+    with pytest.raises(relocation.Unreadable):
         objects.portable({b"/elsewhere": stored()})
 
 
 def test_paths_into_the_state_directory_move_with_it():
     key, paths = b"/registry/persistentvolumes/1", ["/a/data", "/a-2/data", 7]
-    (moved,) = objects.moved({key: stored(spec={"paths": paths})}, OLD, NEW).values()
+    (moved,) = relocation.moved({key: stored(spec={"paths": paths})}, OLD, NEW).values()
     assert json.loads(moved)["spec"]["paths"] == ["/b/data", *paths[1:]]

@@ -9,8 +9,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from cluster.cluster_spec import ClusterSpec
 from cluster.home import Home, clusters_directory
-from cluster.state import catalog, git, layout, project, project_link
+from cluster.state import catalog, git, kubeconfigs, layout, project, project_link
 from tests.cluster.commands.test_project import TINY
 from tests.cluster.state.test_layout import stopped_cluster
 
@@ -65,7 +66,7 @@ def test_a_moved_folder_keeps_its_cluster(sim, shop):
 
 
 @pytest.mark.parametrize(
-    ("command", "said"),
+    ("command", "expected"),
     [
         ("down", "is a copy of the link to the cluster of TMP/my shop"),
         ("up --dry-run", "is a copy of the link"),
@@ -73,9 +74,9 @@ def test_a_moved_folder_keeps_its_cluster(sim, shop):
         (f"up {TINY}", "using balsa.yaml\nthe link HOME was copied from TMP/my shop"),
     ],
 )
-def test_a_copied_folder_does_not_share_the_cluster(sim, shop, command, said):
+def test_a_copied_folder_does_not_share_the_cluster(sim, shop, command, expected):
     os.chdir(shutil.copytree(shop.root.parent, sim.directory / "copy", symlinks=True))
-    assert said in sim.balsa(command)
+    assert expected in sim.balsa(command)
     assert (layout.holds_cluster(shop), shop.is_running(), project_link.original(shop)) == (True, False, None)
 
 
@@ -114,6 +115,20 @@ def test_a_link_from_a_repository_deletes_no_other_cluster(sim, shop, target):
     Path(".balsa").symlink_to(other.root)
     assert "is a link to another cluster, and nothing was deleted" in sim.balsa("down --delete")
     assert layout.holds_cluster(other)
+
+
+@pytest.mark.parametrize(("variable", "value"), [("BALSA_HOME", "../clusters/mine"), ("BALSA_NAME", "mine")])
+def test_a_link_that_the_user_names_is_followed(sim, shop, monkeypatch, variable, value):
+    other = Home(shutil.copytree(shop.root, sim.directory / "other" / ".balsa"))
+    Home.named("mine").root.symlink_to(other.root)
+    monkeypatch.setenv(variable, value)
+    sim.balsa("down --delete")
+    assert not layout.holds_cluster(other)
+
+
+def test_only_a_deletion_removes_a_dangling_link(sim, shop):
+    shutil.rmtree(shop.root.readlink())
+    assert (sim.balsa("down").startswith("no cluster is running"), shop.root.is_symlink()) == (True, True)
 
 
 @pytest.mark.parametrize(
@@ -186,3 +201,78 @@ def test_git_is_told_once_to_ignore_the_link(new, tmp_path, is_worktree):
     git.hide(new)
     git.hide(new)
     assert (tmp_path / ".git/info/exclude").read_text().splitlines().count(".balsa") == 1
+
+
+def test_another_users_repository_is_left_alone(new, tmp_path, monkeypatch):
+    (tmp_path / ".git").mkdir()
+    (tmp_path / ".git" / "HEAD").touch()
+    project_link.provide(new)
+    monkeypatch.setattr(os, "geteuid", Mock(return_value=os.geteuid() + 1))
+    git.hide(new)
+    assert not (tmp_path / ".git" / "info").exists()
+
+
+def test_a_context_is_named_after_the_project_also_by_its_directory(new, tmp_path):
+    project_link.provide(new)
+    (tmp_path / "mine").symlink_to(new.root)
+    homes = (new, Home(new.root.readlink()), Home(tmp_path / "mine"))
+    names = [kubeconfigs.context_name(each, ClusterSpec(token="0123")) for each in homes]
+    assert names == ["balsa-shop-0123", "balsa-shop-0123", "balsa-mine-0123"]
+
+
+def test_a_copy_has_no_rights_to_the_directory(new, tmp_path):
+    project_link.provide(new)
+    project_link.check_original(new)
+    copy = Home(shutil.copytree(new.root.parent, tmp_path / "copy", symlinks=True) / ".balsa")
+    project_link.remove_if_empty(copy)
+    assert new.root.is_dir()
+
+
+@pytest.mark.parametrize("case", ["by its directory", "unclaimed", "dangling"])
+def test_an_empty_directory_goes_with_its_link(new, case):
+    project_link.provide(new)
+    directory, back = kept()
+    if case == "unclaimed":
+        back.unlink()
+    if case == "dangling":
+        directory.rmdir()
+    project_link.remove_if_empty(Home(directory) if case == "by its directory" else new)
+    assert (directory.exists(), new.root.is_symlink()) == (False, case == "dangling")
+
+
+def test_only_real_directories_with_an_id_are_orphans(new, tmp_path):
+    (folder := clusters_directory() / ".projects").mkdir(parents=True)
+    (folder / "mine").mkdir()
+    (folder / "0123456789ab").symlink_to(tmp_path / "shop")
+    assert project_link.orphans() == []
+
+
+@pytest.mark.parametrize("target", [".projects/0123456789ab", "TMP/other/0123456789ab"])
+def test_a_repository_cannot_bring_a_link_back(new, tmp_path, monkeypatch, target):
+    monkeypatch.chdir(new.root.parent)
+    (directory := Path(target.replace("TMP", str(tmp_path)))).mkdir(parents=True)
+    Path(f"{directory}.place").symlink_to(tmp_path)
+    new.root.symlink_to(directory)
+    assert project_link.directory_of(new) is None
+    assert Path(target).is_relative_to(".projects") or project_link.anchor(new) == directory
+
+
+def test_a_link_of_the_user_at_the_earlier_place_does_not_make_a_moved_folder_a_copy(new, tmp_path):
+    project_link.provide(new)
+    moved = Home(new.root.parent.rename(tmp_path / "moved") / ".balsa")
+    new.root.parent.mkdir()
+    new.root.symlink_to(moved.root)
+    assert project_link.original(moved) is None
+
+
+def test_a_cluster_whose_place_cannot_be_recorded_keeps_its_link(new, monkeypatch):
+    project_link.provide(new)
+    kept()[1].unlink()
+    monkeypatch.setattr(os, "symlink", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    project_link.provide(new)
+    assert new.root.is_dir()
+
+
+def test_a_plain_directory_is_no_link_to_another_cluster(new):
+    new.root.mkdir()
+    assert not project_link.leads_to_other_cluster(new)
