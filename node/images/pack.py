@@ -21,6 +21,8 @@ from node.images.packed import FAST
 from node.images.stream import CHUNK_BYTES
 from node.images.tree import OPAQUE, WHITEOUT
 
+_HOSTS_LABEL = "security.selinux"  # where SELinux runs, every file has one, which means nothing elsewhere
+
 
 def pack(directory: Path, target: BinaryIO, *, is_layer: bool, report: Callable[[int], None]) -> str:
     """Write a directory to `target` as a zstd-compressed tar archive, and return its diff ID. In a layer, the marks
@@ -66,7 +68,7 @@ def _add(archive: tarfile.TarFile, path: Path, name: Path, mark: str) -> None:
 
 def _attributes(path: Path) -> dict[str, str]:
     try:
-        names = os.listxattr(path, follow_symlinks=False)
+        names = [each for each in os.listxattr(path, follow_symlinks=False) if each != _HOSTS_LABEL]
         values = [os.getxattr(path, each, follow_symlinks=False) for each in names]
     except OSError:  # the file system has no extended attributes
         return {}

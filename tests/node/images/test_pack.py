@@ -45,3 +45,11 @@ def test_a_volume_keeps_its_links_and_follows_none(tmp_path):
         ("c", tarfile.SYMTYPE, "/etc"),
         ("d", tarfile.FIFOTYPE, ""),
     ]
+
+
+def test_the_selinux_labels_of_this_machine_stay_here(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "listxattr", lambda *_, **__: ["security.selinux", "user.mine"])
+    monkeypatch.setattr(os, "getxattr", lambda *_, **__: b"value")
+    assert [each for each in repacked(tmp_path, is_layer=False)["."].pax_headers if "xattr" in each] == [
+        "SCHILY.xattr.user.mine"
+    ]

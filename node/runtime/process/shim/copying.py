@@ -43,7 +43,10 @@ def _copy_attributes(source: str, target: str) -> None:
     if is_link:
         return
     os.chmod(target, stat.S_IMODE(status.st_mode))
-    with contextlib.suppress(OSError):  # a file system without them, or some that only root may set
+    with contextlib.suppress(OSError):  # a file system without them
         for name in os.listxattr(source):
-            os.setxattr(target, name, os.getxattr(source, name))
+            with contextlib.suppress(
+                OSError
+            ):  # one that we may not set, such as SELinux's label
+                os.setxattr(target, name, os.getxattr(source, name))
     os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))
