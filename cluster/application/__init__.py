@@ -6,5 +6,6 @@ applying     apply manifests, and replace the objects that cannot be changed
 releases     install and upgrade Helm's releases; `helm` runs that program
 pruning      delete what a file no longer has
 losses       what a deletion would take with it; nothing that holds data goes without the user's consent
+hindered     which workloads this machine keeps from running
 answers      which URLs answer, and why the others do not
 """

@@ -12,7 +12,7 @@ from contextlib import suppress
 from urllib.parse import quote
 
 from cluster import settings
-from cluster.application import answers
+from cluster.application import answers, hindered
 from cluster.client import FAILURES, ClusterClient
 from cluster.cluster_spec import ClusterSpec
 from cluster.commands.hints import as_typed
@@ -50,8 +50,8 @@ _ENDS = {"Completed": _READY} | dict.fromkeys(
 def wait(
     client: ClusterClient, home: Home, objects: Sequence[Object], limit_s: float, progress: Progress
 ) -> None:
-    """Wait until workloads are rolled out and Ingresses served. Raises ClusterError when the time is up or a Job
-    has failed, after printing the causes."""
+    """Wait until workloads are rolled out and Ingresses served. Raises ClusterError when the time is up, a Job
+    has failed or this machine keeps pods from running, after printing the causes."""
     workloads = [each for each in objects if _WORKLOADS.get(each["kind"]) == each["apiVersion"]]
     held = [
         each
@@ -61,7 +61,7 @@ def wait(
     if held:
         progress.warn(f"not waited for, because paused or suspended: {some(list(map(_name, held)))}")
     pending = [*workloads, *_own_ingresses(client, objects)]
-    deadline = time.monotonic() + limit_s
+    deadline, watch = time.monotonic() + limit_s, hindered.Watch(client)
     while states := [(each, state) for each in pending if (state := _state(client, each)) != _READY]:
         pending = [each for each, _ in states]
         if failed := [each for each, state in states if state == _FAILED]:
@@ -69,6 +69,9 @@ def wait(
             raise ClusterError(
                 f"the cluster runs, but {names} failed; `balsa up` runs a Job again once it is changed or deleted"
             )
+        if stopped := watch.hindered(pending, time.monotonic()):
+            names = _explain(home, stopped, progress)
+            raise ClusterError(f"the cluster runs, but this machine keeps {names} from running")
         if time.monotonic() >= deadline:
             names = _explain(home, pending, progress)
             raise ClusterError(f"the cluster runs, but after {limit_s:g} s these are not ready: {names}")

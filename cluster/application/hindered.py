@@ -1,0 +1,92 @@
+"""Finds the workloads whose pods this machine keeps from running, so that `balsa up` does not wait for them.
+
+A pod's status may be older than the remedy, and its backoff may last minutes. So the pods that are hindered when
+the wait begins are replaced, and only later failures count.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from urllib.parse import quote
+
+from cluster.client import FAILURES, ClusterClient
+from control_plane.api import meta, selectors
+from control_plane.api.meta import Object
+from node.runtime.process.shim import one_user
+
+_OF_THIS_MACHINE = (
+    "pods are not isolated from the host",
+    "overlays cannot be mounted",
+    "proxyconnect tcp",
+    "Proxy Authentication Required",
+    "certificate signed by unknown authority",
+    one_user.WHY,
+    one_user.WHY_NO_OWNER,
+)
+_INTERVAL_S = 1.0
+_REPLACE_THEIR_PODS = ("Deployment", "StatefulSet", "DaemonSet")  # a Job would count a deleted pod as failed
+
+
+class Watch:
+    def __init__(self, client: ClusterClient) -> None:
+        self._client = client
+        self._looked_at: float | None = None
+        self._suspects: list[Object] = []
+
+    def hindered(self, workloads: Sequence[Object], now: float) -> list[Object]:
+        """Return the workloads whose unready pods were all hindered twice in a row. In between, the pod of a newer
+        template has had time to appear."""
+        if self._looked_at is not None and now - self._looked_at < _INTERVAL_S:
+            return []
+        unready = [(each, _unready_pods(self._client, each)) for each in workloads]
+        is_first, self._looked_at = self._looked_at is None, now
+        if is_first:
+            self._delete([pod for _, pods in unready for pod in pods if _is_hindered(pod)])
+            return []
+        earlier = self._suspects
+        self._suspects = [each for each, pods in unready if pods and all(map(_is_hindered, pods))]
+        return [each for each in self._suspects if each in earlier]
+
+    def _delete(self, pods: Sequence[Object]) -> None:
+        for each in pods:
+            path = f"{_pods_path(each)}/{quote(meta.name_of(each))}"
+            with suppress(*FAILURES):  # one that stays is explained later
+                self._client.change("DELETE", path, {"preconditions": {"uid": meta.uid_of(each)}})
+
+
+def _unready_pods(client: ClusterClient, workload: Object) -> list[Object]:
+    if workload["kind"] not in _REPLACE_THEIR_PODS:
+        return []
+    selector = str(selectors.from_set(meta.nested(workload, "spec", "selector", "matchLabels")))
+    found, _ = client.api(f"{_pods_path(workload)}?labelSelector={quote(selector)}")
+    return [
+        each
+        for each in (found or {}).get("items", ())
+        if any(_is_part(owner, workload) for owner in each["metadata"].get("ownerReferences") or ())
+        and not each["metadata"].get("deletionTimestamp")
+        and not meta.condition_is_true(each, "Ready")
+    ]
+
+
+def _is_part(owner: Object, workload: Object) -> bool:
+    """Tell whether a pod's owner is the workload or its ReplicaSet. A selector may match other pods too."""
+    name = owner["name"].rpartition("-")[0] if owner["kind"] == "ReplicaSet" else owner["name"]
+    return bool(name == meta.name_of(workload))
+
+
+def _is_hindered(pod: Object) -> bool:
+    status = pod.get("status") or {}
+    containers = (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
+    return any(words in _failure(each) for each in containers for words in _OF_THIS_MACHINE)
+
+
+def _failure(container: Object) -> str:
+    """Return the message of a container that does not run; in a crash loop, that of its last end."""
+    waiting = meta.nested(container, "state", "waiting") or {}
+    state = "lastState" if waiting.get("reason") == "CrashLoopBackOff" else "state"
+    return str((meta.nested(container, state, "terminated") or waiting).get("message", ""))
+
+
+def _pods_path(obj: Object) -> str:
+    return f"/api/v1/namespaces/{quote(obj['metadata'].get('namespace') or 'default', safe='')}/pods"
