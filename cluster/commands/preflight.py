@@ -35,7 +35,11 @@ _STILL_RUNS = "The running cluster keeps its namespaces until it stops."
 
 
 def check(
-    home: Home, stored: ClusterSpec | None, chosen: Mapping[str, Any], awaited: Sequence[Object], progress: Progress
+    home: Home,
+    stored: ClusterSpec | None,
+    chosen: Mapping[str, Any],
+    awaited: Sequence[Object],
+    progress: Progress,
 ) -> None:
     """Warn of each obstacle. Raises ClusterError if one of the workloads that `up` would wait for cannot run."""
     try:

@@ -149,7 +149,13 @@ def start(
     )
     stored = _stored(home)
     if wish.chosen.get(settings.STORE_ONLY.key) != ON and not (stored and stored.is_store_only):
-        preflight.check(home, stored, contents.objects if wait_s else (), progress)
+        preflight.check(
+            home,
+            stored,
+            {**wish.preferred_ranges, **wish.chosen},
+            contents.objects if wait_s else (),
+            progress,
+        )
     rebuilt: set[str] = set()
     if described.images or described.builds or has_objects:
         from cluster.commands.image import wanted

@@ -22,6 +22,7 @@ from cluster.commands.hints import as_typed, home_assignment
 from cluster.components import COMPONENTS, plan
 from cluster.errors import ClusterError, Waiting
 from cluster.home import HOME_VARIABLE, Home
+from cluster.host import firewalls
 from cluster.lifecycle import changes, unfinished, up
 from cluster.lifecycle.changes import ChangeRequest
 from cluster.lifecycle.progress import Progress
@@ -232,6 +233,8 @@ def run(args: Namespace) -> int:
         print(f"  {line}")
     if (spec := spec_file.load(home)) is not None and spec.listen:
         print(as_typed(f"other machines reach it at {spec.listen}; `balsa token` lets them join"))
+        if of_firewall := firewalls.remark(spec.listen.rpartition(":")[2]):
+            print(of_firewall)
     if of_images := images.situation(home):
         print(as_typed(of_images))
     for each in _taken_ports(home, spec, is_copy=args.saved is not None):

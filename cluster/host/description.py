@@ -5,11 +5,14 @@ from __future__ import annotations
 import os
 import platform
 import shutil
+import socket
 import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
+from typing import NamedTuple
 
 from cluster.supervisor import fork
 from node import subordinate_ids
@@ -18,7 +21,13 @@ from node.runtime.process.isolation import Isolation
 from node.runtime.process.shim.probe import probe
 
 _OF_CONTAINERS = ("/.dockerenv", "/run/.containerenv")
+_ROUTES = Path("/proc/net/route")
 _APPARMOR_4 = Path("/etc/apparmor.d/abi/4.0")  # the first that has the rule `userns`
+
+
+class Route(NamedTuple):
+    network: IPv4Network
+    interface: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +45,7 @@ class Host:
     lacking_ids: tuple[str, str] | None = None  # the user without subordinate IDs, and a range that is free
     has_apparmor_4: bool = False
     uid: int = 1000
+    routes: tuple[Route, ...] = ()
 
 
 def describe() -> Host:
@@ -54,6 +64,7 @@ def describe() -> Host:
         lacking_ids=None if is_root else subordinate_ids.lacking(),
         has_apparmor_4=_APPARMOR_4.exists(),
         uid=os.geteuid(),
+        routes=routes(),
     )
 
 
@@ -62,6 +73,18 @@ def distributions() -> tuple[str, ...]:
     with suppress(OSError):
         release = platform.freedesktop_os_release()
         return (release["ID"], *release.get("ID_LIKE", "").split())
+    return ()
+
+
+def routes() -> tuple[Route, ...]:
+    """Read the IPv4 routes of the main table."""
+
+    def address(text: str) -> IPv4Address:
+        return IPv4Address(socket.ntohl(int(text, 16)))
+
+    with suppress(OSError, ValueError):
+        rows = [each.split() for each in _ROUTES.read_text(errors="replace").splitlines()[1:]]
+        return tuple(Route(IPv4Network(f"{address(row[1])}/{address(row[7])}"), row[0]) for row in rows)
     return ()
 
 

@@ -165,7 +165,9 @@ def _id_helpers(family: str) -> Change:
         return Change("install newuidmap and newgidmap", [install], [])
     # apt keeps a package that is marked so while another one, such as Podman, needs it.
     release = Command(["apt-mark", "auto", "uidmap"])
-    return Change("install newuidmap and newgidmap", [Command(["apt-get", "update"]), install], [release])
+    # One source that is out of order fails the update, and keeps nothing from being installed.
+    update = Command(["sh", "-c", "apt-get update || true"])
+    return Change("install newuidmap and newgidmap", [update, install], [release])
 
 
 def _subordinate_ids(user: str, span: str) -> Change:

@@ -30,7 +30,6 @@ from node import subordinate_ids
 from node.images import engines
 from node.images.store import Store, directory
 from node.network import fabric
-from node.network.fabric import RESTRICTIONS
 from node.offline import is_offline
 from node.proxy import nftables
 from node.runtime.process.isolation import Isolation
@@ -38,11 +37,11 @@ from node.runtime.process.shim.probe import probe
 
 LOOPBACK = "127.0.0.1"
 FIRST_PORT_SETTING = "net.ipv4.ip_unprivileged_port_start"
-FIRST_PORT = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
+SYSCTLS = Path("/proc/sys")
+FIRST_PORT = SYSCTLS / FIRST_PORT_SETTING.replace(".", "/")
 LOW_DISK_FRACTION = 0.01  # where the nodes of a cluster begin to evict (EVICTION_HARD in components/node.py)
 CONNECT_TIMEOUT_S = 5.0
 DOCKER_SOCKET = Path("/var/run/docker.sock")
-SYSCTLS = Path("/proc/sys")
 LOAD_NFTABLES = "sudo modprobe -a nf_tables nft_{chain_nat,ct,fib_inet,masq,nat,numgen,reject_inet,tproxy}"
 
 
@@ -93,17 +92,11 @@ def _network() -> Finding:
 
 
 def _namespace_remedies() -> tuple[str, ...]:
-    settings = [
-        f"{name}={allowing}"
-        for name, (forbidding, allowing) in RESTRICTIONS.items()
-        if (file := SYSCTLS / name.replace(".", "/")).exists() and file.read_text().strip() == forbidding
-    ]
-    if settings:
-        return remedy(
-            f"sudo sysctl {' '.join(settings)}"
-        ), "`balsa doctor --fix` makes a change that lasts, and a narrower one where it can"
+    host = description.describe()
+    if host.restrictions and not host.is_container:
+        return (remedy("balsa doctor --fix"),)
     in_container = "in a container, start that with docker run --privileged"
-    return (remedy(in_container if os.geteuid() == 0 else f"{AS_ROOT}; {in_container}"),)
+    return (remedy(in_container if host.is_root or host.is_container else f"{AS_ROOT}; {in_container}"),)
 
 
 def _services() -> Iterator[Finding]:

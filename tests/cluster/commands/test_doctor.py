@@ -66,17 +66,6 @@ def test_without_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "POD_IP" in found.but[2]
 
 
-def test_ubuntus_restriction_comes_with_its_command(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    (tmp_path / "kernel").mkdir()
-    (tmp_path / "kernel/apparmor_restrict_unprivileged_userns").write_text("1\n")
-    (tmp_path / "kernel/unprivileged_userns_clone").write_text("1\n")
-    monkeypatch.setattr(doctor, "SYSCTLS", tmp_path)
-    monkeypatch.setattr(doctor.fabric, "capabilities", lambda: Capabilities(Mode.NONE, ()))
-    monkeypatch.setattr(doctor, "probe", lambda _: {"isolated": False, "reason": "no"})
-    for found in (doctor._network(), doctor._isolation()):
-        assert "to change that: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0" in found.but
-
-
 def test_without_overlays(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = {"isolated": True, "user_namespace": True, "without_overlays": "Operation not permitted"}
     monkeypatch.setattr(doctor, "probe", lambda _: answer)

@@ -10,6 +10,7 @@ import pytest
 
 from cluster.commands.doctor import checks
 from cluster.home import Home
+from cluster.host.description import Host
 from cluster.supervisor.network import HOW
 
 GIB = 2**30
@@ -29,6 +30,7 @@ def examine(tmp_path: Path, monkeypatch):
             "fabric.without_way_out": "",
             "fabric.problem_inside": "",
             "refusal": 0,
+            "description.describe": Host(),
             "fork.call_in_child": {"isolated": True},
             "os.geteuid": 1000,
             "subordinate_ids.run_inside": "",
@@ -45,7 +47,6 @@ def examine(tmp_path: Path, monkeypatch):
             for name, value in (usual | answers).items():
                 patch.setattr(f"{checks.__name__}.{name}", lambda *_, value=value: value)
             patch.setattr(checks, "FIRST_PORT", Given(read_text=lambda: "1024\n"))
-            patch.setattr(checks, "SYSCTLS", tmp_path)
             return {
                 each.what: each
                 for each in checks.examine(Home(tmp_path / "missing"))
@@ -73,7 +74,7 @@ def test_a_machine_that_allows_everything(examine, tmp_path: Path) -> None:
             'sudo "$(command -v balsa)" up; in a container',
         ),
         (
-            {"fabric.capabilities": allowing(False), "os.geteuid": 0},
+            {"fabric.capabilities": allowing(False), "description.describe": Host(is_root=True)},
             "network",
             "to change that: in a container",
         ),
@@ -107,9 +108,10 @@ def test_one_thing_is_missing(examine, answers: dict, what: str, words: str) -> 
     assert words in "\n".join(found.lines())
 
 
-def test_the_setting_that_forbids_user_namespaces_is_named(examine, tmp_path: Path) -> None:
-    for name, value in (("user/max_user_namespaces", "0\n"), ("kernel/unprivileged_userns_clone", "1\n")):
-        (tmp_path / name).parent.mkdir()
-        (tmp_path / name).write_text(value)
-    lines = examine({"fabric.capabilities": allowing(False)})["network"].but
-    assert lines[-2] == "to change that: sudo sysctl user.max_user_namespaces=15000"
+@pytest.mark.parametrize(("is_container", "words"), [(False, "balsa doctor --fix"), (True, "in a container")])
+def test_a_setting_that_forbids_user_namespaces_is_fixed_only_outside_a_container(
+    examine, is_container, words
+):
+    host = Host(restrictions={"user.max_user_namespaces": "0"}, is_container=is_container)
+    lines = examine({"fabric.capabilities": allowing(False), "description.describe": host})["network"].but
+    assert lines[-1].startswith(f"to change that: {words}")

@@ -3,12 +3,13 @@
 import io
 import json
 import shutil
+from ipaddress import IPv4Network
 from pathlib import Path
 
 import pytest
 
 from cluster.commands.doctor import fix
-from cluster.host.description import Host
+from cluster.host.description import Host, Route
 from tests import builders
 from tests.cluster.commands.test_project import TINY
 from tests.cluster.host.test_obstacles import LAUNCHER, PROFILE, UBUNTU, commands
@@ -53,6 +54,14 @@ def test_up_names_the_obstacles_first_and_still_starts(ubuntu):
         "    `balsa doctor --fix` shows what has to change, and asks before it calls sudo.",
     ]
     assert ubuntu.home.is_running()
+
+
+def test_an_overlap_is_named_when_the_cluster_is_made_and_can_still_be_avoided(sim):
+    sim.host = Host(routes=(Route(IPv4Network("10.244.0.0/20"), "wlan0"),))
+    assert "pods cannot reach 10.244.0.0/20 on wlan0" in sim.balsa(f"up {TINY}")
+    assert "wlan0" not in sim.balsa("up")
+    sim.balsa("down --delete")
+    assert "wlan0" not in sim.balsa(f"up {TINY} --cluster-cidr 10.255.0.0/16")
 
 
 def test_a_store_alone_needs_none_of_that(ubuntu):

@@ -2,6 +2,8 @@
 
 import os
 import platform
+import sys
+from ipaddress import IPv4Network
 
 import pytest
 
@@ -37,3 +39,14 @@ def test_root_needs_neither_user_namespaces_nor_subordinate_ids(machine, monkeyp
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     host = description.describe()
     assert (host.restrictions, host.has_id_helpers, host.lacking_ids) == ({}, True, None)
+
+
+def test_routes_are_read_in_the_kernels_byte_order(tmp_path, monkeypatch):
+    address, mask = (
+        f"{int.from_bytes(each, sys.byteorder):08X}" for each in (b"\n\xf4\3\0", b"\xff\xff\xff\0")
+    )
+    (table := tmp_path / "route").write_text(
+        f"Iface Destination\neth0 {address} 00000000 1 0 0 0 {mask} 0 0 0\n"
+    )
+    monkeypatch.setattr(description, "_ROUTES", table)
+    assert description.routes() == ((IPv4Network("10.244.3.0/24"), "eth0"),)

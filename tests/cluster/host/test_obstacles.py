@@ -1,11 +1,13 @@
 """What is said of each kind of machine, and which commands remedy it."""
 
 from dataclasses import replace
+from ipaddress import IPv4Network
 
 import pytest
 
-from cluster.host import changes, needs, obstacles
-from cluster.host.description import Host
+from cluster.cluster_spec import ClusterSpec
+from cluster.host import changes, needs, obstacles, overlaps
+from cluster.host.description import Host, Route
 from node.network.fabric import APPARMOR_RESTRICTION
 from tests import builders
 
@@ -61,7 +63,7 @@ def test_ubuntu_gets_a_profile_for_one_users_launcher_and_not_the_sysctl():
         f"chmod 500 {LAUNCHER}",
         f"tee {PROFILE}",
         f"apparmor_parser --replace {PROFILE}",
-        "apt-get update",
+        "sh -c apt-get update || true",
         "apt-get install -y uidmap",
     ]
     written = obstacles.find(UBUNTU)[0].change.do[3].text
@@ -102,6 +104,26 @@ def test_each_distribution_has_its_own_package_which_is_never_removed(distributi
 def test_undoing_subordinate_ids_deletes_only_their_own_line():
     (found,) = obstacles.find(Host(lacking_ids=("corp/ann", "100000-165535")))
     assert found.change.undo[0].words[:3] == ["sed", "-i", "/^corp.ann:100000:65536$/d"]
+
+
+@pytest.mark.parametrize(
+    ("networks", "hidden", "flags"),
+    [
+        ("0.0.0.0/0 0.0.0.0/1 192.168.1.0/24 172.17.0.0/16", [], ""),
+        ("10.244.3.0/24 10.255.0.0/24", ["10.244.3.0/24"], "--cluster-cidr 10.254.0.0/16"),
+        (
+            "10.0.0.0/8",
+            ["10.244.0.0/16", "10.96.0.0/16"],
+            "--cluster-cidr 172.31.0.0/16 --service-cidr 172.29.0.0/16",
+        ),
+        ("172.30.0.0/16", ["172.30.0.0/24"], ""),
+        ("10.0.0.0/8 172.16.0.0/12 198.0.0.0/8", ["10.244.0.0/16", "10.96.0.0/16", "172.30.0.0/24"], ""),
+    ],
+)
+def test_a_network_with_the_clusters_addresses_is_named_with_free_ranges(networks, hidden, flags):
+    lines = overlaps.warnings([Route(IPv4Network(each), "tun0") for each in networks.split()], ClusterSpec())
+    assert [each.split()[3] for each in lines if each.startswith("pods")] == hidden
+    assert "".join(each.split("`")[1] for each in lines if "`" in each) == flags
 
 
 def web(volume="configMap", **container):

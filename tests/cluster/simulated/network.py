@@ -14,7 +14,7 @@ import pytest
 
 from cluster.errors import PortTaken
 from cluster.faults.cable import Cable
-from cluster.host import description
+from cluster.host import description, firewalls
 from cluster.host.description import Host
 from cluster.state import ports
 from cluster.supervisor import network
@@ -62,6 +62,7 @@ class Network:
             return dataclasses.replace(self.host, without_namespaces=refused, without_network=refused)
 
         patch.setattr(description, "describe", describe)
+        patch.setattr(firewalls, "remark", lambda _: "")
         patch.setattr(ports, "check_free", check_free)
         patch.setattr(ports, "check_outside", lambda _, port: check_free(port, "other machines"))
         patch.setattr(ports, "listen", listen)
