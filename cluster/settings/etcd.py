@@ -22,7 +22,9 @@ from control_plane.apiserver.storage import prefix
 class EtcdServers(Field):
     def parse(self, text: str) -> str:
         if "@" in text:
-            raise ValueError("a user and a password belong in --etcd-user and --etcd-password-file")
+            raise ValueError(
+                "there is no place for a login in the URL; use --etcd-user and --etcd-password-file"
+            )
         urls = [each.strip().removesuffix("/") for each in text.split(",")]
         for url, parts in zip(urls, map(urlsplit, urls), strict=True):
             if url not in (f"http://{parts.netloc}", f"https://{parts.netloc}") or not parts.port:

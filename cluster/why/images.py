@@ -26,7 +26,7 @@ _LOGIN = (
 )
 _CERTIFICATE = "put the CA of the registry, or of a proxy that inspects TLS, into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
 _PROXY = (
-    "export HTTPS_PROXY=http://[USER:PASSWORD@]HOST:PORT with special characters percent-encoded, "
+    "export HTTPS_PROXY=HOST:PORT, or USER:PASSWORD@HOST:PORT with the password percent-encoded, "
     "and start the cluster again: balsa down && balsa up"
 )
 _CONTAINER_NAME = re.compile(r"(?!localhost:)[\w-]+:\d+/")  # such a host resolves only in a network of Docker
