@@ -85,6 +85,7 @@ def _explain(home: Home, objects: Sequence[Object], progress: Progress) -> str:
     """Print what `balsa why` says of these objects, and return their names."""
     progress.clear()
     _print(answers.explanations(home, list(map(Key.of, objects))))
+    sys.stdout.flush()  # the error follows, on the other stream
     return some(list(map(_name, objects)))
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from cluster import control, health
 from cluster.client import ClusterClient
-from cluster.cluster_spec import ClusterSpec, IpFamily
+from cluster.cluster_spec import ClusterSpec, IpFamily, NetworkMode
 from cluster.commands import targets
 from cluster.commands.hints import as_typed
 from cluster.components import COMPONENTS, ingress_controller
@@ -247,6 +247,12 @@ def _print_summary(
 ) -> None:
     reason = f" ({status['network_reason']})" if status["network_reason"] else ""
     print(f"\nnetwork: {status['network']}{reason}{_families(status, spec)}")
+    if (
+        status["network"] == NetworkMode.LOOPBACK
+        and spec.network == NetworkMode.AUTO
+        and not spec.is_store_only
+    ):
+        print(as_typed("pods have no namespaces of their own; `balsa doctor --fix && balsa up` changes that"))
     for each in status.get("by_load", ()):
         used = each["processors_used"]
         print(

@@ -26,6 +26,7 @@ OF_THE_MACHINE = re.compile(
 )
 OF_THE_POD = re.compile(r'exec: "|working directory|seccomp profile|Not a directory|Is a directory')
 OF_A_RUNTIME_CLASS = re.compile("runtimeclass|no runtime for")
+_ONE_USER = "pods run as one user"  # in the message of a program that needs subordinate UIDs
 NEVER_RAN = "StartError"
 FORCE = "--force --grace-period=0"
 GRACE_SLACK_S = 10.0
@@ -241,6 +242,9 @@ def _crashing(world: World, pod: Object, container: Object) -> Cause:
     if probe and world.events(pod, "Killing"):
         facts.append(f"it was killed because a probe failed: {probe}")
     steps = [_log_step(pod, name, last, " --previous")]
+    shares_loopback = str(pod["status"].get("podIP")).startswith("127.")
+    if _ONE_USER in last.get("message", "") or (shares_loopback and _of_this_machine(world, container)):
+        steps.insert(0, "let this machine run such images: balsa doctor --fix && balsa up")
     if last.get("reason") == "OOMKilled":
         limit = f"resources.limits.memory of the container {name}"
         steps.insert(0, f"increase {limit}, or make the container use less memory")

@@ -140,7 +140,7 @@ def test_without_namespaces_pods_share_the_loopback_interface(sim):
         "exit 1\n"
     )
     sim.up(f"{SMALL} --nodes 1 --listen 192.0.2.1")
-    assert "network: loopback (not root; no user namespaces)\n" in sim.balsa("status")
+    assert "network: loopback (not root; no user namespaces)\npods have no namespaces" in sim.balsa("status")
     assert sim.processes.names() == ["apiserver-1", "node-1", "store-1"]
     assert sim.processes["node-1"].argv[-1] == "--network=loopback"
     assert "--advertise-address=127.0.0.1" in sim.processes["apiserver-1"].argv
@@ -152,6 +152,7 @@ def test_without_namespaces_pods_share_the_loopback_interface(sim):
 def test_loopback_can_be_asked_for(sim):
     sim.up(f"{TINY} --network loopback")
     assert "network: loopback (asked for)\n" in sim.balsa("status")
+    assert "doctor" not in sim.balsa("status")
 
 
 def test_a_component_that_cannot_start_leaves_no_cluster(sim):

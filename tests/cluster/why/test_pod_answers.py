@@ -1,5 +1,6 @@
 """The whole answer about a pod, in each state that it can be in."""
 
+from node.runtime.process.shim import one_user
 from tests.cluster.why.build import (
     CLAIMED,
     ago,
@@ -341,3 +342,11 @@ NEW = {"status": {"phase": "Pending"}}
 )
 def test_a_pod_that_is_set_up(case):
     about(case)
+
+
+def test_a_program_that_needs_subordinate_uids_is_sent_to_the_doctor():
+    def steps(message):
+        return answer(why("pod/p", pods=[pod(**crashing(ended(1, message=message)))])).partition("→ ")[2]
+
+    assert steps(one_user.WHY).startswith("let this machine run such images: balsa doctor --fix")
+    assert "doctor" not in steps("any other cause")
