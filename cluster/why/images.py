@@ -24,7 +24,9 @@ _LOGIN = (
     "create a secret of the type docker-registry and name it in the pod's imagePullSecrets, or use `docker login` "
     "on this machine"
 )
-_CERTIFICATE = "put the CA of the registry, or of a proxy that inspects TLS, into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
+_CERTIFICATE = (
+    "put the CA of the registry, or of an inspecting proxy, into ~/.config/balsa/certs.d/REGISTRY/ca.crt"
+)
 _PROXY = (
     "export HTTPS_PROXY=HOST:PORT, or USER:PASSWORD@HOST:PORT with the password percent-encoded, "
     "and start the cluster again: balsa down && balsa up"

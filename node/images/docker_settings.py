@@ -46,8 +46,8 @@ def read(environment: Mapping[str, str], info: Any = None) -> Settings:
         return Settings()
     daemon = next(filter(None, map(docker_context.document, _daemon_files(environment))), None)
     client = docker_context.document(docker_context.directory(environment) / "config.json")
-    told = _at(info, "RegistryConfig")
-    indexes = _at(told, "IndexConfigs")
+    reported = _at(info, "RegistryConfig")
+    indexes = _at(reported, "IndexConfigs")
     insecure = [name for name in _texts(indexes) if _at(indexes, name, "Secure") is False]
     proxies = (
         _proxies(_at(daemon, "proxies"), "http-proxy", "https-proxy", "no-proxy")
@@ -55,8 +55,12 @@ def read(environment: Mapping[str, str], info: Any = None) -> Settings:
         or _proxies(_at(client, "proxies", "default"), "httpProxy", "httpsProxy", "noProxy")
     )
     return Settings(
-        _texts(_at(daemon, "registry-mirrors")) or _texts(_at(told, "Mirrors")),
-        (*_texts(_at(daemon, "insecure-registries")), *insecure, *_texts(_at(told, "InsecureRegistryCIDRs"))),
+        _texts(_at(daemon, "registry-mirrors")) or _texts(_at(reported, "Mirrors")),
+        (
+            *_texts(_at(daemon, "insecure-registries")),
+            *insecure,
+            *_texts(_at(reported, "InsecureRegistryCIDRs")),
+        ),
         proxies,
     )
 

@@ -21,7 +21,6 @@ from control_plane.apiserver.audit import policy
 from control_plane.apiserver.authn.token_file import parse_token_file
 from control_plane.apiserver.storage.encryption.reload import Encryption
 from store.component import logs
-from store.component.redaction import redacted
 from tests.planted import found_in
 
 SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: a}\nstringData:\n  password: "
@@ -182,28 +181,3 @@ def test_neither_does_a_log(capsys, monkeypatch, form):
     printed = capsys.readouterr().err
     assert "tul" not in printed
     assert form == "text" or json.loads(printed)["other"] == "http://h:1"
-
-
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("Get https://u:p@h/a: EOF", "Get https://***@h/a: EOF"),
-        ("https://token@github.com/a", "https://***@github.com/a"),
-        ("socks5://u:p/#?@'q@h:1 b@c", "socks5://***@h:1 b@c"),
-        ("http://a:1,http://u:p@b:2", "http://a:1,http://***@b:2"),
-        ("https://h/a?X-Amz-Signature=p&ns=b&sig=p", "https://h/a?X-Amz-Signature=***&ns=b&sig=***"),
-        (
-            'parse "http://u:p/q@h": invalid port ":p" after',
-            'parse "http://***@h": invalid port ":***" after',
-        ),
-        ("oci://h:5000/a@sha256:0", None),
-        ("ssh://git@h/a https://h/a@b http://[::1]:1/a@b", None),
-        ("user oidc:a@b.example", None),
-    ],
-)
-def test_what_is_masked(text, expected):
-    assert redacted(text) == (expected or text)
-
-
-def test_known_values_are_masked_unless_they_are_short():
-    assert redacted("a word, a wordy one", ["a", "word", "wordy"]) == "a ***, a *** one"

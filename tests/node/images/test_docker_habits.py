@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 from aiohttp import web as server_side
 
+from cluster.why.images import remedy
 from node.images import credentials, docker_settings, engines, hosts, web
 from node.images.errors import Denied, PullFailed, Unreachable
 from node.images.hosts import Endpoint
+from store.component.redaction import redacted
 from tests.node.images.build import Image
 from tests.node.images.test_proxies import URL, server
 from tests.ports import free_port
@@ -36,7 +38,7 @@ def write(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("files", "told", "domain", "urls"),
+    ("files", "reported", "domain", "urls"),
     [
         ({DAEMON: {"registry-mirrors": ["https://m.test/"]}}, {}, "docker.io", [MIRROR, HUB]),
         ({".config/docker/daemon.json": {"registry-mirrors": ["m.test"]}}, {}, "docker.io", [MIRROR, HUB]),
@@ -58,10 +60,10 @@ def write(tmp_path, monkeypatch):
         ({DAEMON: {"registry-mirrors": "m.test", "proxies": 7}, CLIENT: "["}, [], "docker.io", [HUB]),
     ],
 )
-def test_dockers_mirrors_and_insecure_registries(write, files, told, domain, urls):
+def test_dockers_mirrors_and_insecure_registries(write, files, reported, domain, urls):
     for name, content in files.items():
         write(name, content)
-    assert [each.url for each in hosts.endpoints(domain, "a", info={"RegistryConfig": told})] == urls
+    assert [each.url for each in hosts.endpoints(domain, "a", info={"RegistryConfig": reported})] == urls
 
 
 def test_a_mirror_has_its_own_certificates_until_engines_are_off(write, monkeypatch):
@@ -73,23 +75,23 @@ def test_a_mirror_has_its_own_certificates_until_engines_are_off(write, monkeypa
 
 
 @pytest.mark.parametrize(
-    ("daemon", "told", "variables", "expected"),
+    ("daemon", "reported", "variables", "expected"),
     [
-        ({"https-proxy": "http://daemon"}, "http://told", {}, "http://daemon"),
-        ({}, "http://told", {}, "http://told"),
-        ({}, "http://xxxxx:xxxxx@told", {}, "http://client"),
+        ({"https-proxy": "http://daemon"}, "http://reported", {}, "http://daemon"),
+        ({}, "http://reported", {}, "http://reported"),
+        ({}, "http://xxxxx:xxxxx@reported", {}, "http://client"),
         ({}, "http.docker.internal:3128", {}, "http://client"),
         ({"https-proxy": "http://daemon", "no-proxy": ".example"}, "", {}, None),
         ({}, "", {"no_proxy": "registry.example"}, None),
         ({}, "", {"HTTPS_PROXY": "http://own"}, None),
     ],
 )
-def test_which_of_dockers_proxies_is_used(write, monkeypatch, daemon, told, variables, expected):
+def test_which_of_dockers_proxies_is_used(write, monkeypatch, daemon, reported, variables, expected):
     write(DAEMON, {"proxies": daemon})
     write(CLIENT, {"proxies": {"default": {"httpsProxy": "http://client"}}})
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    (endpoint,) = hosts.endpoints("registry.example", "a", info={"HttpsProxy": told})
+    (endpoint,) = hosts.endpoints("registry.example", "a", info={"HttpsProxy": reported})
     assert web._dockers_proxy(endpoint, URL) == expected
 
 
@@ -114,14 +116,14 @@ async def test_the_registry_is_asked_directly_when_dockers_proxy_fails(write, mo
 
 async def test_the_first_engine_that_answers_tells_its_settings(tmp_path):
     async def info(_):
-        return server_side.json_response({"HttpsProxy": "told"})
+        return server_side.json_response({"HttpsProxy": "reported"})
 
     runner = server_side.ServerRunner(server_side.Server(info, access_log=None), shutdown_timeout=0)
     await runner.setup()
     await server_side.UnixSite(runner, str(tmp_path / "b")).start()
     found = await asyncio.to_thread(engines.info, [engines.at(tmp_path / each) for each in "ab"])
     await runner.cleanup()
-    assert found == {"HttpsProxy": "told"}
+    assert found == {"HttpsProxy": "reported"}
 
 
 @pytest.mark.parametrize("status", [400, 401, 403])
@@ -160,3 +162,16 @@ async def test_a_broken_credential_helper_is_named_only_where_it_matters(
     registry.password = "private"
     with pytest.raises(Denied, match=f"docker-credential-made-up {said}"):
         await puller.pull(name)
+
+
+async def test_the_remedy_for_an_inspecting_proxy_covers_the_token_server_too(write, monkeypatch):
+    advice = remedy("nginx", "x509: certificate signed by unknown authority")
+    authority = write(advice.rpartition(" ~/")[2], "")
+    monkeypatch.setattr(web, "_make_context", lambda endpoint: endpoint.authorities)
+    client, (endpoint,) = web.Web(is_offline=True), hosts.endpoints("docker.io", "a")
+    assert client._context(endpoint, "https://auth.docker.io/token") == (str(authority),)
+    await client.close()
+
+
+def test_the_remedy_for_a_proxys_login_is_not_taken_for_a_password():
+    assert "USER:PASSWORD@" in redacted(remedy("nginx", "Proxy Authentication Required"))
