@@ -66,6 +66,7 @@ class WatchHub:
         self._ranges = RangeIndex()  # groups that watch a range
         self._streams: dict[WatchStream, None] = {}
         self._gathered: dict[Spec, Batch] | None = None  # each group's events of an unfinished revision
+        self._compacted = store.compact_revision  # the last compaction that the watchers were told of
         self._late: dict[Spec, None] = {}  # groups that were formed after a part of that revision was matched
 
     def __len__(self) -> int:
@@ -154,8 +155,13 @@ class WatchHub:
     def notify(self, events: Sequence[Event]) -> None:
         """Send applied changes to the synced watchers. Call this once per batch of requests, with whole
         revisions."""
-        if not events or not self._groups:
-            return
+        if events and self._groups:
+            self._deliver(events)
+        if self._compacted != self._store.compact_revision:
+            self._compacted = self._store.compact_revision
+            self._pass_compaction()
+
+    def _deliver(self, events: Sequence[Event]) -> None:
         revision = events[-1].record.mod_revision
         for spec, wanted in self._match(events).items():
             batch = make_batch(wanted, spec.prev_kv)
@@ -303,6 +309,14 @@ class WatchHub:
         if stream.progress_wanted and not stream.unsynced:
             stream.progress_wanted = False
             stream.put(WatchResponse(BROADCAST_ID, self._store.revision))
+
+    def _pass_compaction(self) -> None:
+        """Send progress to the quiet watchers that want it, so that their clients resume after the compaction."""
+        for stream in self._streams:
+            for watcher in stream.watchers.values():
+                is_quiet = watcher.synced and watcher.next_revision <= self._compacted
+                if is_quiet and watcher.progress_notify and stream.has_room:
+                    stream.put(WatchResponse(watcher.id, self._store.revision))
 
     def notify_progress(self) -> None:
         """Send a progress notification to each watcher that wants them and got no events since the last call."""

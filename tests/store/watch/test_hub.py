@@ -385,3 +385,23 @@ def test_a_negative_revision_is_refused(bench: Bench) -> None:
 def test_an_empty_range_is_refused(bench: Bench, end: bytes) -> None:
     assert bench.hub.create(bench.stream, Spec(b"b", end), 0, False) is None
     assert [each.cancel_reason for each in bench.drain()] == ["mvcc: watcher range is empty"]
+
+
+def test_a_compaction_brings_progress_once_to_quiet_watchers_that_want_it(bench: Bench, monkeypatch) -> None:
+    for key, wants_progress in (b"quiet", True), (b"busy", True), (b"other", False):
+        bench.hub.create(bench.stream, Spec(key), 0, wants_progress)
+    bench.put(b"busy")
+    bench.drain()
+    bench.compact(2)
+    for _ in range(2):
+        bench.hub.notify([])
+    assert [(each.watch_id, each.revision) for each in bench.drain()] == [(0, 2)]
+    monkeypatch.setattr(stream_module, "MAX_OUTBOX_EVENTS", 1)
+    for key in b"busy", b"quiet":  # the second finds no room, and its watcher falls behind
+        bench.put(key)
+    bench.compact(3)
+    bench.hub.notify([])
+    assert told(bench.stream.take()) == ["+busy@3"]
+    bench.compact(4)
+    bench.hub.notify([])
+    assert [each.watch_id for each in bench.stream.take()] == [1]
