@@ -51,6 +51,13 @@ def now() -> float:
     return loop.time() if isinstance(loop, VirtualLoop) else _real_monotonic()
 
 
+def block(seconds: float) -> None:
+    """Let time pass while nothing runs in the virtual loop, as in a blocking call or a paused process."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, VirtualLoop)
+    loop._clock.now_s += seconds
+
+
 class _Selector(selectors.DefaultSelector):
     now_s = EPOCH_S
     threads = jumps = 0

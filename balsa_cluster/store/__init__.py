@@ -7,7 +7,9 @@
 What `__all__` names is the whole public API. docs/guides/store-client.md is its guide.
 
 connection  finding the store, and `connect`
-client      keys, transactions and watches
+link        which client serves a connection, after a fork and until its end
+client      keys and transactions
+changes     watches
 leases      leases, and the locks and elections that are built on them
 blocking    the same without asyncio
 messages    the types of requests and responses

@@ -4,73 +4,137 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import os
+import selectors
+import sys
 import threading
-from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
-from typing import TypeVar
+from collections.abc import Coroutine, Iterator, Sequence
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    contextmanager,
+    suppress,
+)
+from typing import Any, TypeVar, cast
 
+from balsa_cluster.store.changes import _Changes
 from balsa_cluster.store.client import TTL_S, Store
+from balsa_cluster.store.errors import StoreError
 from balsa_cluster.store.leases import Lock
+from balsa_cluster.store.link import _inherited
 from balsa_cluster.store.messages import Change, Compare, Entry, Lease, Operation, TxnResult
 
 _T = TypeVar("_T")
 
+_starting = threading.RLock()  # guards the fields of every `_Loop`; a signal handler may take it again
+os.register_at_fork(
+    before=_starting.acquire, after_in_parent=_starting.release, after_in_child=_starting.release
+)
 
-class _Loop:
-    """An event loop in a thread of its own."""
+
+class _Thread(threading.Thread):
+    """A thread that runs an event loop."""
 
     def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="balsa-store", daemon=True)
-        self._thread.start()
+        super().__init__(name="balsa-store", daemon=True)
+        self.pid = os.getpid()
+        # Unlike epoll, poll has no state in the kernel that a forked child would share.
+        self.loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+        self.start()
 
-    def run(self, work: Awaitable[_T]) -> _T:
-        """Run an awaitable on the background event loop, and block until it has a result. If the wait is
-        interrupted, as by Ctrl-C, the awaitable is cancelled and cleans up.
+    def run(self) -> None:
+        with asyncio.Runner(loop_factory=lambda: self.loop):  # it cleans up after the loop
+            self.loop.run_forever()
+
+    def stop(self) -> None:
+        if self.pid == os.getpid() and not sys.is_finalizing():
+            self.loop.call_soon_threadsafe(self.loop.stop)
+            self.join()
+
+
+class _Loop:
+    """An event loop that runs while a call or a block needs it. A forked child starts one of its own."""
+
+    def __init__(self) -> None:
+        self._thread: _Thread | None = None
+        self._users = 0
+
+    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+        """Run a coroutine on the background event loop, and block until it has a result. If the wait is
+        interrupted, as by Ctrl-C, the coroutine is cancelled and cleans up.
         """
+        if sys.is_finalizing():  # no other thread runs any more
+            work.close()
+            raise StoreError("the connection is closed: Python is exiting")
         has_ended = threading.Event()
+        tasks: list[asyncio.Task[_T]] = []
 
-        async def run() -> _T:
+        def start() -> None:
+            tasks.append(loop.create_task(work))
+            tasks[0].add_done_callback(lambda _: has_ended.set())
+
+        with self._running() as loop:
+            loop.call_soon_threadsafe(start)
             try:
-                return await work
-            finally:
-                has_ended.set()
-
-        future = asyncio.run_coroutine_threadsafe(run(), self._loop)
-        try:
-            return future.result()
-        finally:
-            if future.cancel():
+                has_ended.wait()
+            except BaseException:
+                loop.call_soon_threadsafe(lambda: tasks[0].cancel())
                 has_ended.wait(TTL_S)
+                raise
+        return tasks[0].result()
 
     @contextmanager
     def within(self, manager: AbstractAsyncContextManager[_T]) -> Iterator[_T]:
-        entered = self.run(manager.__aenter__())
+        with self._running():
+            stack = AsyncExitStack()
+            try:
+                yield self.run(stack.enter_async_context(manager))
+            except BaseException as error:
+                # A stand-in replaces the block's own error, since a KeyboardInterrupt raised in the loop would
+                # end the loop.
+                with suppress(StoreError):
+                    self.run(stack.__aexit__(_BlockFailed, _BlockFailed(repr(error)), None))
+                raise
+            self.run(stack.aclose())
+
+    @contextmanager
+    def _running(self) -> Iterator[asyncio.AbstractEventLoop]:
+        with _starting:
+            if self._thread is not None and self._thread.pid != os.getpid():
+                _inherited.append(self._thread)
+                self._thread = None
+            thread = self._thread = self._thread or _Thread()
+            self._users += 1
         try:
-            yield entered
-        except BaseException as error:
-            # A stand-in replaces the block's own error, since a KeyboardInterrupt raised in the loop would
-            # end the loop.
-            self.run(manager.__aexit__(_BlockFailed, _BlockFailed(repr(error)), None))
-            raise
-        self.run(manager.__aexit__(None, None, None))
+            yield thread.loop
+        finally:
+            self._leave()
 
-    def close(self) -> None:
-        self.run(self._cancel_all())
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        self._loop.close()
-
-    async def _cancel_all(self) -> None:
-        """Cancel the calls that other threads still wait for."""
-        others = asyncio.all_tasks() - {asyncio.current_task()}
-        for each in others:
-            each.cancel()
-        await asyncio.gather(*others, return_exceptions=True)
-        await self._loop.shutdown_default_executor()
+    def _leave(self) -> None:
+        with _starting:
+            self._users -= 1
+            if self._users or (thread := self._thread) is None:
+                return
+            self._thread = None
+        thread.stop()
 
 
 class _BlockFailed(Exception): ...
+
+
+class _BlockingChanges(Iterator[Change]):
+    """An iterator of a watch's changes that threads can share, and that stays usable after Ctrl-C."""
+
+    def __init__(self, changes: _Changes, loop: _Loop) -> None:
+        self._changes, self._loop = changes, loop
+
+    def __next__(self) -> Change:
+        while True:
+            with suppress(IndexError):
+                return self._changes.unread.popleft()
+            if not self._loop.run(self._changes.wait()):
+                raise StopIteration
 
 
 class BlockingStore:
@@ -104,7 +168,7 @@ class BlockingStore:
         self, key: str, *, prefix: bool = False, after: int | None = None
     ) -> Iterator[Iterator[Change]]:
         with self._loop.within(self._store.watch(key, prefix=prefix, after=after)) as changes:
-            yield self._iterate(changes)
+            yield _BlockingChanges(cast(_Changes, changes), self._loop)
 
     def lease(self, ttl_s: int = TTL_S) -> AbstractContextManager[Lease]:
         return self._loop.within(self._store.lease(ttl_s))
@@ -121,7 +185,3 @@ class BlockingStore:
 
     def leader(self, election: str) -> Entry | None:
         return self._loop.run(self._store.leader(election))
-
-    def _iterate(self, changes: AsyncIterator[Change]) -> Iterator[Change]:
-        while (change := self._loop.run(anext(changes, None))) is not None:
-            yield change

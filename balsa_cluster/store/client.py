@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import builtins
-from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 
 from balsa_cluster.store._library import client as library
-from balsa_cluster.store.errors import _translated
+from balsa_cluster.store.changes import _Changes
 from balsa_cluster.store.leases import Lock, _found, _holder, _leased, _locked
+from balsa_cluster.store.link import _Link
 from balsa_cluster.store.messages import (
     Change,
     Compare,
@@ -17,10 +17,10 @@ from balsa_cluster.store.messages import (
     Lease,
     Operation,
     TxnResult,
-    _change,
     _condition,
     _encoded,
     _entry,
+    _int64,
     _request,
     _span,
 )
@@ -31,30 +31,32 @@ TTL_S = 10
 class Store:
     """A connection to a store, from `async with connect()`. Reads are linearizable. Methods raise StoreError."""
 
-    def __init__(self, client: library.StoreClient) -> None:
-        self._client = client
+    def __init__(
+        self, client: library.StoreClient, reopen: Callable[[], library.StoreClient] | None = None
+    ) -> None:
+        self._link = _Link(client, reopen)
 
     async def get(self, key: str, *, revision: int = 0) -> Entry | None:
         """Return the key's entry, now or at an earlier revision, or None if it has none."""
-        with _translated():
-            found = await self._client.range(_encoded(key), revision=revision)
+        with self._link.call() as client:
+            found = await client.range(_encoded(key), revision=_int64(revision))
         return next(map(_entry, found.kvs), None)
 
     async def list(self, prefix: str = "", *, revision: int = 0, limit: int = 0) -> builtins.list[Entry]:
         """Return the entries whose keys begin with the prefix, in the order of their keys."""
-        with _translated():
-            found = await self._client.range(*_span(prefix, True), revision=revision, limit=limit)
+        with self._link.call() as client:
+            found = await client.range(*_span(prefix, True), revision=_int64(revision), limit=_int64(limit))
         return [*map(_entry, found.kvs)]
 
     async def put(self, key: str, value: str | bytes, *, lease: Lease | None = None) -> int:
         """Write a key, and return the revision of that write."""
-        with _translated():
-            return (await self._client.put(_encoded(key), _encoded(value), lease.id if lease else 0)).revision
+        with self._link.call() as client:
+            return (await client.put(_encoded(key), _encoded(value), lease.id if lease else 0)).revision
 
     async def delete(self, key: str, *, prefix: bool = False) -> int:
         """Delete a key, or all keys that begin with it, and return how many there were."""
-        with _translated():
-            return (await self._client.delete_range(*_span(key, prefix))).deleted
+        with self._link.call() as client:
+            return (await client.delete_range(*_span(key, prefix))).deleted
 
     async def txn(
         self,
@@ -66,8 +68,8 @@ class Store:
         one revision.
         """
         request = [*map(_condition, when)], [*map(_request, then)], [*map(_request, otherwise)]
-        with _translated():
-            answer = await self._client.txn(*request)
+        with self._link.call() as client:
+            answer = await client.txn(*request)
         return TxnResult(answer.succeeded, answer.revision, [*map(_entry, _found(answer))])
 
     @asynccontextmanager
@@ -77,51 +79,28 @@ class Store:
         """Yield an iterator of every change of a key or prefix after a revision, or else from now on. It
         misses and repeats nothing when members fail, and raises Compacted if the store no longer has a change
         that is due."""
-        watch = self._client.watch(*_span(key, prefix), start_revision=0 if after is None else after + 1)
-        async with aclosing(_Changes(watch)) as changes:
-            with _translated():
-                # A watch would wait for a member for ever, so a read, which times out, comes first.
-                await self._client.range(_span(key, prefix)[0], count_only=True)
-                await anext(watch)  # from here on the store keeps the changes for this watch
+        async with aclosing(_Changes(self._link, *_span(key, prefix), after)) as changes:
+            await changes.open()
             yield changes
 
     def lease(self, ttl_s: int = TTL_S) -> AbstractAsyncContextManager[Lease]:
         """Keep a lease alive while the block runs, and revoke it then. Raises LeaseLost at the block's end if the
         lease has not lasted."""
-        return _leased(self._client, ttl_s)
+        return _leased(self._link, ttl_s)
 
     def lock(
         self, name: str, *, ttl_s: int = TTL_S, timeout_s: float | None = None
     ) -> AbstractAsyncContextManager[Lock]:
         """Wait for a lock, first come first served, and hold it while the block runs. A holder that dies loses it
         after `ttl_s`. Raises TimeoutError, and LeaseLost as `lease` does."""
-        return _locked(self._client, name, b"", ttl_s, timeout_s)
+        return _locked(self._link, name, b"", ttl_s, timeout_s)
 
     def campaign(
         self, election: str, value: str | bytes, *, ttl_s: int = TTL_S, timeout_s: float | None = None
     ) -> AbstractAsyncContextManager[Lock]:
         """Win an election and lead while the block runs. It is a lock whose holder shows `value` to others."""
-        return _locked(self._client, election, value, ttl_s, timeout_s)
+        return _locked(self._link, election, value, ttl_s, timeout_s)
 
     async def leader(self, election: str) -> Entry | None:
         """Return the entry of an election's leader, whose value is that of its campaign, or None."""
-        return await _holder(self._client, election)
-
-
-class _Changes(AsyncIterator[Change]):
-    """An iterator of a watch's changes. Unlike a generator, it stays usable after a wait was cancelled, as by a
-    timeout.
-    """
-
-    def __init__(self, watch: library.Watch) -> None:
-        self._watch = watch
-        self._received: deque[Change] = deque()  # the unread changes of one response
-
-    async def __anext__(self) -> Change:
-        while not self._received:
-            with _translated():
-                self._received.extend(map(_change, (await anext(self._watch)).events))
-        return self._received.popleft()
-
-    async def aclose(self) -> None:
-        await self._watch.close()
+        return await _holder(self._link, election)

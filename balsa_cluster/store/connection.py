@@ -8,9 +8,11 @@ import shlex
 import ssl
 import subprocess
 import sys
+import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing
-from typing import Any
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from functools import partial
+from typing import Any, TypeVar
 
 from balsa_cluster.balsa import COMMAND, TIMEOUT_S
 from balsa_cluster.store._library import client as library
@@ -20,7 +22,11 @@ from balsa_cluster.store.client import Store
 from balsa_cluster.store.errors import StoreError, Unavailable
 
 _File = str | os.PathLike[str] | None
+_Stack = TypeVar("_Stack", ExitStack, AsyncExitStack)
 _PREFIX = "ETCDCTL_"
+# These are the open blocks, each with the thread or task that has opened it. No collection of garbage ends one.
+_blocks: list[tuple[Connection, object, ExitStack]] = []
+_async_blocks: list[tuple[Connection, object, AsyncExitStack]] = []
 
 
 def connect(
@@ -46,23 +52,33 @@ class Connection:
 
     def __init__(self, given: Mapping[str, str], timeout_s: float) -> None:
         self._given, self._timeout_s = given, timeout_s
-        self._stack, self._async_stack = ExitStack(), AsyncExitStack()
 
     async def __aenter__(self) -> Store:
-        return await self._async_stack.enter_async_context(self._opened())
+        store = await (stack := AsyncExitStack()).enter_async_context(self._opened())
+        _async_blocks.append((self, asyncio.current_task(), stack))
+        return store
 
     async def __aexit__(self, *_: Any) -> None:
-        await self._async_stack.aclose()
+        if stack := self._innermost(_async_blocks, asyncio.current_task()):
+            await stack.aclose()
 
     def __enter__(self) -> BlockingStore:
-        with ExitStack() as stack:
-            loop = stack.enter_context(closing(_Loop()))
-            store = stack.enter_context(loop.within(self._opened()))
-            self._stack = stack.pop_all()
+        loop, stack = _Loop(), ExitStack()
+        store = stack.enter_context(loop.within(self._opened()))
+        _blocks.append((self, threading.current_thread(), stack))
         return BlockingStore(store, loop)
 
     def __exit__(self, *_: Any) -> None:
-        self._stack.close()
+        if stack := self._innermost(_blocks, threading.current_thread()):
+            stack.close()
+
+    def _innermost(self, blocks: list[tuple[Connection, object, _Stack]], owner: object) -> _Stack | None:
+        """Remove and return the stack of the block that this owner has opened last, or else that anybody has."""
+        own = [each for each in blocks.copy() if each[0] is self]
+        if not (candidates := [each for each in own if each[1] is owner] or own):
+            return None
+        blocks.remove(candidates[-1])
+        return candidates[-1][2]
 
     @asynccontextmanager
     async def _opened(self) -> AsyncIterator[Store]:
@@ -70,8 +86,12 @@ class Connection:
         if "ENDPOINTS" not in settings:
             found = _of_variables(os.environ)
             settings = (found if "ENDPOINTS" in found else await asyncio.to_thread(_of_cluster)) | settings
-        async with _client(settings, self._timeout_s) as client:
-            yield Store(client)
+        make = partial(_client, settings, self._timeout_s)
+        store = Store(make(), make)
+        try:
+            yield store
+        finally:
+            await store._link.close()
 
 
 def _of_variables(variables: Mapping[str, str]) -> dict[str, str]:

@@ -5,7 +5,7 @@ StoreError             the store has refused the request, for the reason in the 
 ├── OutcomeUnknown     a write may have been applied, or may still be; read before you send it again
 ├── Compacted          the revision that was asked for is older than the store's history
 ├── Denied             the user or the certificate may not do this
-└── LeaseLost          the lease has ended, and with it its keys, its lock or its leadership
+└── LeaseLost          the lease has ended, or may have, and with it its keys, its lock or its leadership
 """
 
 from __future__ import annotations

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import operator
+import time
 from dataclasses import dataclass
 from typing import Literal
 
 from balsa_cluster.store._library import types
+from balsa_cluster.store.errors import StoreError
 
 Relation = Literal["=", "!=", "<", ">"]
+_POLL_S = 0.05  # between two looks at a lease from outside the event loop that renews it
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +49,13 @@ class Lease:
     async def lost(self) -> None:
         """Wait until the lease is lost."""
         await self._lost.wait()
+
+    def wait_lost(self, timeout_s: float | None = None) -> bool:
+        """Block this thread until the lease is lost, for at most `timeout_s`, and return whether it is."""
+        deadline = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
+        while not self.is_lost and (left_s := deadline - time.monotonic()) > 0:
+            time.sleep(min(left_s, _POLL_S))
+        return self.is_lost
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +147,13 @@ def _encoded(text: str | bytes) -> bytes:
     return text
 
 
+def _int64(number: int) -> int:
+    """Return a number that etcd's API can carry. Raises StoreError, and TypeError if it is no integer."""
+    if not -(2**63) <= (whole := operator.index(number)) < 2**63:
+        raise StoreError(f"{number} is out of range: the store's numbers have 64 bits")
+    return whole
+
+
 def _span(key: str, prefix: bool) -> tuple[bytes, bytes]:
     """Return etcd's `key` and `range_end` for one key or for a prefix. The empty prefix stands for all keys."""
     first = _encoded(key)
@@ -153,7 +172,8 @@ def _request(operation: Operation) -> types.Operation:
 
 
 def _condition(compare: Compare) -> types.Compare:
-    return types.Compare(_encoded(compare.key), compare.target, compare.relation, compare.operand)
+    operand = compare.operand if isinstance(compare.operand, bytes) else _int64(compare.operand)
+    return types.Compare(_encoded(compare.key), compare.target, compare.relation, operand)
 
 
 def _entry(found: types.KeyValue) -> Entry:

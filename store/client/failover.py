@@ -13,6 +13,8 @@ OutcomeUnknown. So Unavailable always means that nothing was applied.
 A store that serves other calls is busy and not gone, so the time of a named write counts from the last of those, up
 to the longest timeout. So does that of a read which has not reached a member yet.
 
+Time in which this process did not run, as in a blocking call or a pause, does not count against a repeated call.
+
 Overload must not multiply calls. A call has at most one attempt under way at each member; a member that serves
 other calls is not silent; and the time that counts as silence follows the time that answers take. When a call meets
 silence until its deadline, later calls get more time, and each attempt of a read in proportion.
@@ -42,6 +44,7 @@ _BACKOFF_GROWTH = 1.5
 BACKOFF_LIMIT_S = 0.2
 _DOWN_S = 0.01  # the wait for a member that is probably dead: its listening socket may have outlived it
 _POLL_S = 0.005  # the least wait: if this process was stalled, answers are waiting to be read
+_TICK_S, _STALL_S = 0.25, 0.5  # a waiting call looks at the clock this often; more lateness is a stall
 
 T = TypeVar("T")
 Attempt = Callable[[Endpoint, int, float, float], Awaitable[T]]
@@ -176,6 +179,7 @@ class _Race(Generic[T]):
         self._is_write = is_write
         self._began, self._timeout_s, self._attempt_s = began, timeout_s, attempt_s
         self._clock = asyncio.get_running_loop().time
+        self._awake_at = began
         self._open: dict[asyncio.Future[T], _Sent] = {}
         self._latest: _Sent | None = None  # the latest attempt, while it is unanswered
         self._attempts = 0
@@ -185,6 +189,7 @@ class _Race(Generic[T]):
 
     async def run(self, first: Awaitable[T], sent: _Sent) -> T:
         self._add(first, sent)
+        self._skip_stall(self._failover.silence.seconds)
         try:
             while self._open or self._clock() < self._deadline:
                 await self._wait()
@@ -229,12 +234,21 @@ class _Race(Generic[T]):
 
     async def _wait(self) -> None:
         now = self._clock()
-        wait_s = min(self._next_at(), self._deadline) - now
+        wait_s = min(min(self._next_at(), self._deadline) - now, _TICK_S)
         if not self._open:
             await asyncio.sleep(wait_s + TIMER_RESOLUTION_S if wait_s > 0 else 0)
         elif not any(each.done() for each in self._open):
-            timeout_s = max(wait_s, _POLL_S) if now < self._deadline else None  # attempts end by themselves
+            timeout_s = (
+                max(wait_s, _POLL_S) if now < self._deadline else _TICK_S
+            )  # attempts end by themselves
             await asyncio.wait(self._open, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        self._skip_stall(_TICK_S)
+
+    def _skip_stall(self, waited_s: float) -> None:
+        """Move the call's deadline by as long as this process was stalled in a wait of at most `waited_s`."""
+        before, self._awake_at = self._awake_at, self._clock()
+        if (late_s := self._awake_at - before - waited_s) > _STALL_S:
+            self._began += late_s
 
     def _send(self, now: float) -> None:
         if self._latest is not None:

@@ -8,6 +8,10 @@ doubled at the seam.
 The stream of a dead process ends at once; that of a paused or cut-off member is merely silent. So a silent
 watch follows the client's calls when they move to another member, and after `_CHECK_S` makes such a call itself.
 One that has heard nothing for `SILENCE_S` asks its member for a sign of life and moves on without one.
+
+The watch of a quiet key must keep up with the store's revision, or it could not resume after a compaction. Balsa's
+members send progress at each compaction, and are asked for it after `_PROGRESS_S`. What a stream has delivered is
+read before the watch leaves it.
 """
 
 from __future__ import annotations
@@ -37,6 +41,7 @@ from store.component.http_connection import Connection, ConnectionClosed, LineSt
 _FOLLOW_S = 0.2  # a stream that has delivered within this time stays at its member
 _CHECK_S = 1.0
 SILENCE_S = 2.0
+_PROGRESS_S = 5.0
 CREATE_TIMEOUT_S = 5.0
 RETRY_FIRST_S = 0.01
 RETRY_LIMIT_S = 1.0
@@ -204,6 +209,8 @@ class Watch:
         silent_s = now - max(stream.last_heard, self._last_heard())
         if self._stream is None:
             raise Unavailable("the client has moved to another member")
+        if self._progress_notify and now - stream.last_heard >= _PROGRESS_S:
+            await self.request_progress()
         if silent_s >= SILENCE_S:
             await self._probe()
         elif silent_s >= _CHECK_S:
@@ -281,7 +288,7 @@ class Watch:
             return
         if self._opening is not None and not self._opening.expired():
             self._opening.reschedule(now)
-        elif self._stream is not None and now >= self._stream.last_heard + _FOLLOW_S:
+        elif (stream := self._stream) and not stream.has_unread and now >= stream.last_heard + _FOLLOW_S:
             self._drop_stream()
 
     def _is_left_behind(self) -> bool:

@@ -236,6 +236,10 @@ class BodyStream:
     def last_heard(self) -> float:
         return self._connection.last_heard
 
+    @property
+    def has_unread(self) -> bool:
+        return bool(self._pieces)
+
     async def begun(self) -> Head:
         """Wait for the response's head. Raises ConnectionLost."""
         while self.head is None:

@@ -5,10 +5,11 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from balsa_cluster.store import LeaseLost, OutcomeUnknown, Put, connect
+from balsa_cluster.store import LeaseLost, OutcomeUnknown, Put, StoreError, connect
 from balsa_cluster.store._library import client as library
 from tests.balsa_cluster.store.test_client import files_of
 from tests.store.members import running_cluster
+from tests.virtual_time import block
 
 pytestmark = pytest.mark.usefixtures("in_process")
 
@@ -132,3 +133,79 @@ async def test_an_election(store):
         await asyncio.sleep(2)
     await asyncio.gather(*tasks)
     assert (leaders, await store.leader("boss")) == (["b", "a"], None)
+
+
+BLOCKS = {
+    "lease": lambda store: store.lease(ttl_s=30),
+    "lock": lambda store: store.lock("report", ttl_s=30),
+}
+
+
+@pytest.mark.parametrize("kind", BLOCKS)
+async def test_a_blocking_call_that_outlasts_the_ttl_loses_the_lease(store, kind):
+    with pytest.raises(LeaseLost, match="before its block"):  # noqa: PT012
+        async with BLOCKS[kind](store) as held:
+            lease = getattr(held, "lease", held)
+            block(29)
+            assert not lease.wait_lost(0)
+            block(2)
+            assert lease.is_lost
+
+
+@pytest.mark.parametrize("kind", BLOCKS)
+async def test_a_lease_that_is_revoked_between_two_renewals_is_noticed_at_the_end(cluster, store, kind):
+    with pytest.raises(LeaseLost, match="before its block"):
+        async with cluster.client() as administrator, BLOCKS[kind](store) as held:
+            await administrator.lease_revoke(getattr(held, "lease", held).id)
+
+
+async def test_a_block_does_not_end_well_without_a_member_that_confirms_it(cluster, store):
+    with pytest.raises(LeaseLost, match="no member"):
+        async with store.lock("report", ttl_s=60):
+            await cluster.members[0].kill()
+
+
+@pytest.mark.parametrize(("watches", "told_within_s"), [(1, 1), (0, 11)])
+async def test_a_holder_is_told_when_its_key_is_deleted(cluster, tls, monkeypatch, watches, told_within_s):
+    monkeypatch.setattr("balsa_cluster.store.link._MAX_WATCHED_LOCKS", watches)
+    async with connect(cluster.urls, **files_of(tls)) as store:
+        with pytest.raises(LeaseLost):  # noqa: PT012
+            async with store.lock("report", ttl_s=30) as lock:
+                lose_answers(monkeypatch, "txn", [library.Unavailable])
+                await asyncio.sleep(1)
+                assert not lock.lease.is_lost
+                await store.delete(lock.key)
+                await asyncio.wait_for(lock.lease.lost(), told_within_s)
+
+
+@pytest.mark.parametrize(("grant_s", "lasts_s"), [(2, 7), (8, 9)])
+async def test_the_ttl_counts_from_before_the_request(store, monkeypatch, grant_s, lasts_s):
+    grant = library.StoreClient.lease_grant
+
+    async def slow(*arguments):
+        return (await asyncio.gather(grant(*arguments), asyncio.sleep(grant_s)))[0]
+
+    monkeypatch.setattr(library.StoreClient, "lease_grant", slow)
+    with pytest.raises(LeaseLost):  # noqa: PT012
+        async with store.lease(ttl_s=9) as lease:
+            block(lasts_s - 0.5)
+            assert not lease.is_lost
+            block(1)
+
+
+async def test_a_waiter_gives_up_in_time_while_the_store_is_unavailable(store, monkeypatch):
+    lose_answers(monkeypatch, "txn", [None, *[library.Unavailable] * 20])
+    with pytest.raises(TimeoutError, match="not free within 1 s"):
+        await take(store, 1)
+
+
+async def test_the_end_of_the_connection_ends_its_holders_and_waiters(cluster, tls):
+    with pytest.raises(LeaseLost):  # noqa: PT012
+        async with AsyncExitStack() as later:
+            async with connect(cluster.urls, **files_of(tls)) as store:
+                lock = await later.enter_async_context(store.lock("report"))
+                waiter = asyncio.create_task(take(store))
+                await asyncio.sleep(1)
+            assert lock.lease.is_lost
+            with pytest.raises(StoreError):
+                await waiter

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import time
 
 import pytest
 
 from store.client.errors import LeaseNotFound, Unavailable
-from store.client.lease import LeaseKeeper
+from store.client.lease import LeaseKeeper, now
 
 GONE, DOWN, SILENT = LeaseNotFound("gone"), Unavailable("down"), None
 
@@ -40,3 +41,20 @@ async def test_renewals(ttl_s, answers, asked_at, lost_at) -> None:
     await keeper.lost.wait()
     assert [*times, loop.time() - began] == pytest.approx([*asked_at, lost_at], abs=0.001)
     await keeper.close()
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_a_lease_is_lost_after_a_sleep_of_this_machine_and_stays_so(monkeypatch) -> None:
+    clocks = {time.CLOCK_BOOTTIME: 0.0, time.CLOCK_MONOTONIC: 0.0}
+    monkeypatch.setattr(time, "clock_gettime", clocks.get)
+    keeper = LeaseKeeper(lambda _: asyncio.sleep(1, 9), 7, 9)
+    await asyncio.sleep(3.5)  # the second renewal is under way
+    clocks[time.CLOCK_BOOTTIME] += 6
+    assert keeper.is_lost
+    await asyncio.wait_for(keeper.lost.wait(), 1)
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_the_clock_of_a_system_that_cannot_tell_of_sleep(monkeypatch) -> None:
+    monkeypatch.delattr(time, "CLOCK_BOOTTIME")
+    assert now() == time.monotonic()

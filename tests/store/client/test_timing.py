@@ -13,6 +13,7 @@ from store.client.channel import Channel, Overdue
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
 from store.component import overload
 from tests.tables import awaited
+from tests.virtual_time import block
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -206,3 +207,11 @@ async def test_one_silent_member_raises_the_timeout_only_by_the_machines_load(
     store = Store(SILENT, SILENT)
     await store.call("brief")
     assert store.failover.timeout_s == timeout_s
+
+
+@pytest.mark.parametrize(("stall_s", "ends_s"), [(0.4, 7), (60, 67)])
+async def test_a_stall_of_this_process_does_not_count_against_a_call(stall_s: float, ends_s: float) -> None:
+    call = asyncio.create_task(Store(NO_LEADER).call("read"))
+    await asyncio.sleep(1)
+    block(stall_s)
+    assert (await call)[1] == pytest.approx(ends_s, abs=0.5)

@@ -286,3 +286,23 @@ async def test_a_watch_that_was_not_read_yet_begins_where_the_calls_have_gone() 
         it.move()
         await asyncio.sleep(0.1)
     assert (first.asked, second.times_s(WATCH)) == ([], [0])
+
+
+@pytest.mark.parametrize("wants_progress", [True, False])
+async def test_a_quiet_watch_asks_for_progress(wants_progress: bool) -> None:
+    async with watching(member := Member(server=b"balsa"), progress_notify=wants_progress):
+        await asyncio.sleep(4)
+        assert b"progress_request" not in member.received
+        await asyncio.sleep(2)
+        assert (b"progress_request" in member.received) is wants_progress
+
+
+async def test_what_a_stream_has_delivered_is_read_before_the_watch_leaves_it() -> None:
+    async with watching(first := Member(), Member()) as it:
+        unread = it.client.watch(b"k")
+        await anext(unread)
+        for each in first.streams:
+            each.write(line(result=events(8)))
+        await asyncio.sleep(0.5)
+        it.move()
+        assert shown(await asyncio.wait_for(anext(unread), 1)) == "8"
