@@ -4,6 +4,7 @@
 header_block, hpack_decoder   the headers of a call, and their HPACK decoding
 connection  the server's side of an HTTP/2 connection, bytes in and events out     (pure)
 events, sender, keepalive   its events, its flow-controlled output, and its limit on pings
+compression   expands messages that come with gzip                             (pure)
 protobuf    the wire format of messages                                            (pure)
 requests, responses   etcd's messages: field numbers of what comes and what goes   (pure)
 server      the asyncio protocol: one task per `call`

@@ -69,6 +69,7 @@ class _Connection(Protocol):
     peer_name: str
 
     def consumed(self, stream_id: int, size_bytes: int) -> None: ...
+    def expanded(self, message: bytes, encoding: bytes, limit_bytes: int) -> bytes: ...
     def send_headers(self, stream_id: int, block: bytes) -> None: ...
     def send(self, stream_id: int, data: bytes) -> int: ...
     def end(self, stream_id: int, trailers: bytes) -> None: ...
@@ -134,8 +135,6 @@ class Call:
             if self._ended and buffer:
                 raise MessageError("unexpected EOF")
             return None
-        if buffer[0]:
-            raise _Unsupported("grpc: Decompressor is not installed for grpc-encoding")
         size = int.from_bytes(buffer[1:PREFIX_BYTES], "big")
         if size > self._max_bytes:
             raise MessageTooLarge(size, self._max_bytes)
@@ -144,9 +143,13 @@ class Call:
             if self._ended:
                 raise MessageError("unexpected EOF")
             return None
-        message = bytes(buffer[PREFIX_BYTES:end])
+        is_compressed, message = buffer[0], bytes(buffer[PREFIX_BYTES:end])
         del buffer[:end]
         self._connection.consumed(self.stream_id, end)
+        if is_compressed:
+            return self._connection.expanded(
+                message, self.head.headers.get(b"grpc-encoding", b""), self._max_bytes
+            )
         return message
 
     async def next(self) -> bytes | None:
@@ -200,7 +203,3 @@ class Call:
         """End the call with an error status. If nothing was sent yet, headers and trailers form one block."""
         block = trailers(error.code, str(error))
         self._connection.end(self.stream_id, block if self._started else RESPONSE + block)
-
-
-class _Unsupported(TextError):
-    code = Code.UNIMPLEMENTED

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import cast
 
 from store.api.errors import ServerStopped, TextError, TooManyRequests
+from store.api.grpc import compression
 from store.api.grpc.call import PREFIX_BYTES, Call, CallReset, framed, is_one_message
 from store.api.grpc.connection import Connection
 from store.api.grpc.events import (
@@ -36,6 +37,9 @@ from store.mvcc.errors import Code, RequestError
 QUEUE_BYTES = 64 * 1024 * 1024  # answers waiting in one connection; beyond it new calls are refused
 BUFFER_BYTES = 32 * 1024 * 1024  # new calls are refused too while a connection has this much half received
 UNREAD_BYTES = 1024 * 1024  # answers to pings and the like that a client may leave unread
+_EXPANDED_BYTES_PER_S = (
+    64 * 1024 * 1024
+)  # for one connection, since flow control counts only compressed bytes
 PING_AFTER_S = 60.0  # a connection that is silent this long gets a ping
 PONG_TIMEOUT_S = 20.0
 
@@ -73,6 +77,7 @@ class GrpcConnection(asyncio.Protocol):
         self._last_heard = 0.0
         self._pinged_at: float | None = None
         self._buffered_bytes = 0
+        self._expanded_bytes, self._expanded_since = 0, 0.0
         self._unread_bytes = 0  # bytes written since the socket filled up; answers wait in the sender
         self._pings = PingPolicy(server.keepalive_min_time_s)
         self.peer_name = peer_name  # the common name of the client's certificate
@@ -214,6 +219,18 @@ class GrpcConnection(asyncio.Protocol):
             self._buffered_bytes -= size_bytes
             self._http.consume(stream_id, size_bytes)
             self._schedule()
+
+    def expanded(self, message: bytes, encoding: bytes, limit_bytes: int) -> bytes:
+        """Expand a compressed message, unless this connection has had its share of this second. Raises
+        RequestError."""
+        if (now := self._loop.time()) - self._expanded_since >= 1:
+            self._expanded_bytes, self._expanded_since = 0, now
+        if self._expanded_bytes > _EXPANDED_BYTES_PER_S:
+            raise TooManyRequests
+        self._expanded_bytes += limit_bytes  # a message that is refused counts in full
+        plain = compression.expanded(message, encoding, limit_bytes)
+        self._expanded_bytes -= limit_bytes - len(plain)
+        return plain
 
     def send_headers(self, stream_id: int, block: bytes) -> None:
         self._http.sender.headers(stream_id, block)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 
 import h2.events
 import pytest
@@ -18,6 +19,11 @@ from tests.store.members import Cluster
 
 pytestmark = pytest.mark.usefixtures("in_process")
 GET = framed(pb.RangeRequest(key=b"k"))
+GZIP = {"grpc-encoding": "gzip"}
+
+
+def compressed(data: bytes) -> bytes:
+    return b"\1" + len(data).to_bytes(4, "big") + data
 
 
 @pytest.fixture
@@ -41,6 +47,9 @@ async def peer(member):
 
 async def test_bad_requests_cost_only_their_call(peer) -> None:
     too_large = "grpc: received message larger than max (2097153 vs. 2097152)"
+    expands = "grpc: received message after decompression larger than max 2097152"
+    damaged = "grpc: failed to decompress the received message"
+    no_decompressor = "grpc: Decompressor is not installed for grpc-encoding"
     for path, body, headers, expected in (
         ("Range", GET, {"content-type": "text/plain"}, (415, "")),
         ("Range", GET, {"content-type": "application/atom"}, (415, "")),
@@ -52,7 +61,12 @@ async def test_bad_requests_cost_only_their_call(peer) -> None:
         ("Range", GET[:-1], {}, (13, "unexpected EOF")),
         ("Range", b"\0\0\x20\0\0", {}, (13, "unexpected EOF")),
         ("Range", b"\0\0\x20\0\1", {}, (8, too_large)),
-        ("Range", b"\1" + GET[1:], {}, (12, "grpc: Decompressor is not installed for grpc-encoding")),
+        ("Range", b"\1" + GET[1:], {}, (13, "grpc: compressed flag set with identity or empty encoding")),
+        ("Range", b"\1" + GET[1:], {"grpc-encoding": "br"}, (12, f'{no_decompressor} "br"')),
+        ("Range", b"\1" + GET[1:], GZIP, (13, damaged)),
+        ("Range", compressed(gzip.compress(GET[5:])[:-1]), GZIP, (13, damaged)),
+        ("Range", compressed(gzip.compress(GET[5:]) + b"more"), GZIP, (13, damaged)),
+        ("Range", compressed(gzip.compress(bytes(2**21 + 1))), GZIP, (8, expands)),
         ("Range", framed(b""), {}, (3, "etcdserver: key is not provided")),
     ):
         assert await refusal(peer.read(peer.open(path, body, end=True, **headers))) == expected, (
@@ -62,6 +76,18 @@ async def test_bad_requests_cost_only_their_call(peer) -> None:
     code, why = await refusal(peer.raw("Range", b"\x0f\xff"))
     assert (code, why.startswith("grpc: error unmarshalling request: ")) == (13, True)
     assert (await peer.call("Range", {"content-type": "application/grpc+proto"}, key=b"k")).count == 0
+
+
+async def test_gzip_is_expanded_up_to_a_connections_bound_for_each_second(peer, monkeypatch) -> None:
+    monkeypatch.setattr(server, "_EXPANDED_BYTES_PER_S", 1500)
+    put = compressed(gzip.compress(pb.PutRequest(key=b"k", value=bytes(1000)).SerializeToString()))
+    for _ in range(2):
+        for _ in range(2):
+            await peer.read(peer.open("Put", put, end=True, **GZIP))
+        assert (await refusal(peer.read(peer.open("Put", put, end=True, **GZIP))))[0] == 8
+        await asyncio.sleep(1)
+    [stored] = (await peer.call("Range", GZIP, key=b"k")).kvs  # a message of such a call may be plain
+    assert (stored.value, stored.version) == (bytes(1000), 4)
 
 
 async def test_a_message_may_come_byte_by_byte(peer) -> None:

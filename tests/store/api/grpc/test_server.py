@@ -189,7 +189,7 @@ REQUESTS = {
     "a wrong method": (_head(b"/health", method=b"\x82"), b"", b"405"),
     "no message": (_head(b"/etcdserverpb.KV/Range"), b"", b"unexpected EOF"),
     "half a message": (_head(b"/etcdserverpb.KV/Range"), b"\0\0\0\0\x09a", b"unexpected EOF"),
-    "a compressed message": (_head(b"/etcdserverpb.KV/Range"), b"\1\0\0\0\x01a", b"Decompressor"),
+    "a compressed message": (_head(b"/etcdserverpb.KV/Range"), b"\1\0\0\0\x01a", b"compressed flag set"),
     "a message too large": (
         _head(b"/etcdserverpb.KV/Range"),
         b"\0\x7f\0\0\0",
