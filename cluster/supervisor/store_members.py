@@ -30,15 +30,16 @@ def loss(home: Home, spec: ClusterSpec) -> str:
     if len(lost) <= (len(names) - 1) // 2:
         return ""
     if len(lost) == len(names):
-        left = "delete the cluster with `balsa down --delete`, and create a new one with `balsa up`"
+        root = str(home.root)
+        left = f"set the rest aside, so that `balsa up` makes a new cluster: mv {shlex.join((root, f'{root}.old'))}"
         if not home.components.exists():
             left += (
                 f". If its objects are in an existing etcd, restore {home.components.name}, which names that"
             )
     else:
         left = (
-            "save the data of the other members, as docs/guides/store-recovery.md describes under "
-            "'Lost quorum'"
+            "save that of the other members with `balsa store snapshot save`, as docs/guides/store-recovery.md "
+            "describes under 'Lost quorum'"
         )
     return (
         f"the data of {' and '.join(lost)} is missing from {shlex.quote(str(home.stores))}, and "
@@ -74,6 +75,17 @@ def clear(directory: Path) -> Path | None:
 
 
 def _has_data(directory: Path) -> bool:
-    """Report whether a member has a WAL or a snapshot. A member that was restored from a snapshot has no log
-    yet."""
-    return any((directory / "member").glob("wal/*")) or any((directory / "member").glob("snap/*.snap"))
+    """Report whether a member has a WAL or a snapshot, or may have: its directory cannot be read. A member that was
+    restored from a snapshot has no log yet."""
+    try:
+        logs, snapshots = (_names(directory / "member" / each) for each in ("wal", "snap"))
+    except OSError:
+        return True
+    return bool(logs) or any(each.endswith(".snap") for each in snapshots)
+
+
+def _names(folder: Path) -> list[str]:
+    try:
+        return [each.name for each in folder.iterdir()]
+    except FileNotFoundError:
+        return []

@@ -4,6 +4,9 @@ it by. Each case has its own, so that a supervisor can tell them from a failure 
 
 from __future__ import annotations
 
+from pathlib import Path
+
+from store.api.recovery import advice_after
 from store.component.exits import EXIT_FORGOTTEN, EXIT_REMOVED
 from store.component.process import FatalError
 from store.raft.errors import Forgotten, Removed, StorageError
@@ -11,9 +14,10 @@ from store.raft.errors import Forgotten, Removed, StorageError
 _STATUSES: dict[type[StorageError], int] = {Forgotten: EXIT_FORGOTTEN, Removed: EXIT_REMOVED}
 
 
-def fatal(error: BaseException | None) -> FatalError:
-    """Turn the Raft engine's failure into a FatalError with the process's message and exit status."""
-    for kind, status in _STATUSES.items():
-        if isinstance(error, kind):
-            return FatalError(str(error), status=status)
-    return FatalError(f"the consensus engine stopped: {error}")
+def fatal(error: BaseException | None, data_dir: Path | None = None) -> FatalError:
+    """Turn the Raft engine's failure into a FatalError with the process's message and exit status. With `data_dir`,
+    the message has the remedy where the member's data is the cause."""
+    status = next((each for kind, each in _STATUSES.items() if isinstance(error, kind)), None)
+    if data_dir is not None and (remedy := advice_after(error, data_dir)):
+        return FatalError(f"{error}. {remedy}", status or 1)
+    return FatalError(str(error), status) if status else FatalError(f"the consensus engine stopped: {error}")

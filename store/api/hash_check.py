@@ -1,7 +1,10 @@
 """Members compare hashes of their keys, to find one whose data differs although every checksum on its disk holds.
 
     the leader     asks every member for its hash at one revision, and tells those that differ from a majority
-    such a member  asks all again; if it still differs, it has itself replaced, or raises the CORRUPT alarm
+    such a member  asks all again; if it still differs, it ends, or raises the CORRUPT alarm
+    one that ended reads its files; if they give the majority's hash, it has itself replaced
+
+Where its files differ too, it may be the majority that has lost writes, so the member stays stopped.
 
 So nothing happens on one observation, or on another member's word. A member answers after a linearizable read: one
 that lags is never taken for one that differs. One that is cut off, has compacted the revision or is of an earlier
@@ -16,14 +19,17 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
+from store.api import recovery
 from store.api.commands import SetAlarm
 from store.api.machine import StoreMachine
 from store.api.service import StoreService
 from store.component import logs
 from store.mvcc import content_hash
 from store.mvcc.errors import Compacted, RequestError
-from store.raft.errors import Differs
+from store.mvcc.snapshot import Damaged
+from store.raft.errors import Differs, StorageError
 from store.raft.interface import Member, Role
 
 INTERVAL_S = 3600.0
@@ -83,11 +89,13 @@ class HashCheck:
         to have the member replaced, or else the CORRUPT alarm."""
         while True:
             revision, own_id = await self._suspected_at.get(), self._service.engine.status().member_id
-            if own_id not in (await self._round(revision)).differing:
+            hashes, voters = await self._hashes(revision)
+            if own_id not in (differing := evaluate(hashes, voters).differing):
                 continue
             # With authentication on, the others would not let this member change the membership.
             if can_be_replaced and not self._service.machine.auth.enabled:
-                raise Differs(f"the keys of this member differ from the majority's at revision {revision}")
+                why = f"the keys of this member differ from the majority's at revision {revision}"
+                raise Differs(why, revision, hashes[min(hashes.keys() - differing)])
             _log.error("the keys of this member differ from the majority's", revision=revision)
             await self._raise_alarm(own_id)
 
@@ -104,13 +112,17 @@ class HashCheck:
             await self._raise_alarm(_WHOLE_CLUSTER)
 
     async def _round(self, revision: int) -> Verdict:
+        return evaluate(*await self._hashes(revision))
+
+    async def _hashes(self, revision: int) -> tuple[dict[int, int], list[int]]:
+        """Return the hash of each member that gives one, and the voters."""
         members = self._service.engine.status().members
         answers = await asyncio.gather(*(self._hash_of(each, revision) for each in members))
         found = list(zip(members, answers, strict=True))
         shown = (f"{each.name}:{'none' if answer is None else f'{answer:08x}'}" for each, answer in found)
         _log.info("compared hashes", revision=revision, hashes=",".join(shown))
         hashes = {each.id: answer for each, answer in found if answer is not None}
-        return evaluate(hashes, [each.id for each in members if not each.is_learner])
+        return hashes, [each.id for each in members if not each.is_learner]
 
     def _hash_of(self, member: Member, revision: int, is_suspected: bool = False) -> Awaitable[int | None]:
         if member.id == self._service.engine.status().member_id:
@@ -122,6 +134,14 @@ class HashCheck:
             await self._service.as_member().propose(SetAlarm(member_id, "CORRUPT", active=True))
         except RequestError as error:
             _log.warning("cannot raise the CORRUPT alarm before the next comparison", why=error)
+
+
+async def is_only_in_memory(found: Differs, data_dir: Path) -> bool:
+    """Tell whether a stopped member's files have the majority's keys, so that they hold no write which the others
+    lack. Raises OSError."""
+    with suppress(Compacted, Damaged, StorageError):
+        return await _hash(recovery.load(data_dir)[0], found.revision) == found.agreed_hash
+    return False
 
 
 async def _hash(machine: StoreMachine, revision: int) -> int:

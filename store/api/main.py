@@ -29,6 +29,7 @@ from store.api import (
     metrics_listener,
     named_writes,
     new_cluster,
+    recovery,
     rejoin,
 )
 from store.api.auth import TokenKeeper
@@ -36,7 +37,7 @@ from store.api.calls import Calls
 from store.api.channel import ChannelConnection
 from store.api.endings import fatal
 from store.api.grpc.door import Door, GrpcMethods, PlainDoor, offer
-from store.api.hash_check import HashCheck
+from store.api.hash_check import HashCheck, is_only_in_memory
 from store.api.http1 import Server
 from store.api.join import ask_cluster
 from store.api.json_gateway import JsonGateway
@@ -45,7 +46,6 @@ from store.api.leases import LeaseKeeper
 from store.api.machine import StoreMachine
 from store.api.metrics import Metrics
 from store.api.probes import Probes
-from store.api.recovery import advice_after
 from store.api.service import VERSION, Limits, StoreService
 from store.client import channel_frames
 from store.component import logs, process, tls_layer, watchdog
@@ -53,7 +53,7 @@ from store.component.process import FatalError, Lifecycle
 from store.component.scratch import ScratchSpace
 from store.raft import Corrupted, Forgotten, RaftConfig, RaftNode, StorageError
 from store.raft.config import Limits as RaftLimits
-from store.raft.errors import Differs
+from store.raft.errors import Differs, Diverged, Foreign, Incomplete
 from store.raft.measured import MeasuredDisk, PeerStats
 from store.raft.packed_entries import BlockFiles
 from store.raft.transport import PeerTransport
@@ -86,19 +86,34 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     new_cluster.prepare(flags.data_dir(args), args.name, args.force_new_cluster)
     if flags.is_alone(args) or flags.has_plain_peers(args):
         lone_member.make_certificates(args)
-    while not lifecycle.stopping.is_set():
-        try:
-            if args.rejoin and flags.joins(args):
-                await _ends_before_stop(lifecycle, rejoin.take_place(args, _peer_contexts(args)[1]))
-            if not lifecycle.stopping.is_set():
-                await _serve(args, lifecycle)
-        except Forgotten as error:
-            if not args.rejoin:
-                raise fatal(error) from error
-            rejoin.make_room(args, error)
-            args.initial_cluster_state = "existing"
-        except (Corrupted, Differs) as damage:
-            await _ends_before_stop(lifecycle, rejoin.replace_damaged(args, _peer_contexts(args)[1], damage))
+    try:
+        while not lifecycle.stopping.is_set():
+            await _serve_or_rejoin(args, lifecycle)
+    except (StorageError, OSError) as error:
+        if isinstance(error, Diverged | Differs):
+            recovery.keep_stopped(flags.data_dir(args))
+        if not isinstance(error, Forgotten) and not recovery.advice_after(error, flags.data_dir(args)):
+            raise FatalError(str(error)) from error
+        raise fatal(error, flags.data_dir(args)) from error
+
+
+async def _serve_or_rejoin(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+    """Run the member until it is stopped, or has made room for a new one. Raises as `_serve` does."""
+    recovery.check_not_kept_stopped(flags.data_dir(args))
+    try:
+        if args.rejoin and flags.joins(args):
+            await _ends_before_stop(lifecycle, rejoin.take_place(args, _peer_contexts(args)[1]))
+        if not lifecycle.stopping.is_set():
+            await _serve(args, lifecycle)
+    except (Corrupted, Differs, Foreign, Incomplete) as damage:
+        if isinstance(damage, Differs) and not await is_only_in_memory(damage, flags.data_dir(args)):
+            raise
+        await _ends_before_stop(lifecycle, rejoin.replace_damaged(args, _peer_contexts(args)[1], damage))
+    except Forgotten as error:
+        if not args.rejoin:
+            raise
+        rejoin.make_room(args, error)
+        args.initial_cluster_state = "existing"
 
 
 async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None]) -> bool:
@@ -111,7 +126,7 @@ async def _ends_before_stop(lifecycle: Lifecycle, work: Coroutine[Any, Any, None
 
 
 async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    """Run the member until it is stopped. Raises Corrupted, Differs, Forgotten, FatalError."""
+    """Run the member until it is stopped. Raises StorageError, OSError, FatalError."""
     client_tls, reloaders = _contexts(args)
     loop = asyncio.get_running_loop()
     leases = LeaseKeeper(loop.time)
@@ -131,7 +146,7 @@ async def _serve(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     hashes: HashCheck = HashCheck(service, engine.ask_hash)
     engine.on_leadership(lambda leading: leases.on_leadership(machine.leases, leading))
     sockets = _listen(args)
-    if not await _ends_before_stop(lifecycle, _start(engine, args, [sock for sock, _ in sockets])):
+    if not await _ends_before_stop(lifecycle, _start(engine, [sock for sock, _ in sockets])):
         return  # stopped during the start, in which a repair may wait long for other members
     # This is a plain signal handler, since the event loop would run its own only after the timers.
     signal.signal(signal.SIGCONT, lambda *_: engine.note_suspension())
@@ -180,16 +195,14 @@ def _accepting(
     return tls_layer.accepting(partial(Door, server, methods), tls, HANDSHAKE_TIMEOUT_S)
 
 
-async def _start(engine: RaftNode, args: argparse.Namespace, sockets: list[socket.socket]) -> None:
-    """Start the Raft engine. If that fails, close the sockets and raise Corrupted, Forgotten or FatalError."""
+async def _start(engine: RaftNode, sockets: list[socket.socket]) -> None:
+    """Start the Raft engine, and close the sockets if that fails. Raises StorageError, OSError."""
     try:
         await engine.start()
-    except (StorageError, OSError) as error:
+    except (StorageError, OSError):
         for sock in sockets:
             sock.close()
-        if isinstance(error, Forgotten | Corrupted):
-            raise
-        raise FatalError(str(error)) from error
+        raise
 
 
 def _background(
@@ -226,13 +239,11 @@ async def _forever(work: Coroutine[Any, Any, None]) -> None:
 
 
 async def _until_failed(engine: RaftNode, args: argparse.Namespace) -> None:
-    """Wait until the Raft engine fails, then raise Forgotten, or a FatalError with advice for the user."""
+    """Wait until the Raft engine fails, then raise Diverged, Forgotten, or a FatalError with advice."""
     failure = await engine.wait_stopped()
-    if isinstance(failure, Forgotten):
+    if isinstance(failure, Diverged | Forgotten):
         raise failure
-    if what_to_do := advice_after(failure, flags.data_dir(args)):
-        raise FatalError(f"{failure}. {what_to_do}") from failure
-    raise fatal(failure) from failure
+    raise fatal(failure, flags.data_dir(args)) from failure
 
 
 def _contexts(args: argparse.Namespace) -> tuple[ssl.SSLContext | None, list[Reloader]]:

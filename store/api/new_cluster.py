@@ -39,7 +39,7 @@ def prepare(data_dir: Path, name: str, is_forced: bool) -> None:
     try:
         if is_forced and has_log(data_dir, OsDisk()):
             _force(data_dir, name)
-        if (data_dir / _READY).is_dir():
+        if os.path.isdir(data_dir / _READY):  # noqa: PTH112 - the start reports a directory that is closed
             _finish(data_dir)
     except (StorageError, Damaged, snapshot_file.BadSnapshot, OSError) as error:
         raise FatalError(f"--force-new-cluster: {error}") from error

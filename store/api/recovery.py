@@ -7,6 +7,7 @@ whose outcome no client learned may be included (as after any failure).
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,10 +17,12 @@ from store.api.machine import StoreMachine
 from store.raft import identity, offline, watermark
 from store.raft.disk import OsDisk
 from store.raft.entry import Kind, unpack_change, unpack_commands
-from store.raft.errors import Corrupted, Diverged, EntriesLost
+from store.raft.errors import Corrupted, Differs, Diverged, EntriesLost, Foreign, Incomplete
 from store.raft.interface import MembershipError, RaftStatus, Role
 from store.raft.membership import Membership
 from store.raft.storage import lock_directory
+
+_DIVERGED = "member/diverged"  # empty, so that a full disk has room for it
 
 
 def load(data_dir: Path, up_to_damage: bool = False) -> tuple[StoreMachine, RaftStatus, Corrupted | None]:
@@ -89,10 +92,9 @@ def _replay(remains: offline.Remains, machine: StoreMachine) -> tuple[Membership
 def advice(data_dir: Path) -> str:
     """Return the advice for a user whose data directory is damaged."""
     return (
-        "At its start a member repairs what the others have intact; if that fails and most of them work, --rejoin, "
-        "which `balsa up` sets, replaces it. "
-        "If it is the last one, save its data with `balsa store snapshot save "
-        f"FILE --data-dir {data_dir} --up-to-damage` and restore them; "
+        "Nothing was changed. Put the file back if you have a copy. Otherwise --rejoin, which `balsa up` sets, "
+        "replaces this member while most others work. If they do not, save each member's data, as with "
+        f"`balsa store snapshot save FILE --data-dir {data_dir} --up-to-damage`, and restore the newest; "
         "docs/guides/store-recovery.md describes how"
     )
 
@@ -101,15 +103,42 @@ def advice_after(failure: BaseException | None, data_dir: Path) -> str:
     """Return recovery advice for the user of a member that stopped with `failure`, or "" if its data is not the
     cause.
     """
-    if isinstance(failure, Diverged):
-        return (
-            f"This member may hold the only good copy: do not delete {data_dir}. Stop the other members, save "
-            f"its data with `balsa store snapshot save FILE --data-dir {data_dir}` and restore them; "
-            "docs/guides/store-recovery.md describes how"
-        )
-    if isinstance(failure, EntriesLost):
-        return (
-            f"To go on without them, delete {watermark.path_of(data_dir / 'member' / 'wal')} and start it again; "
-            "see docs/guides/store-recovery.md"
-        )
-    return advice(data_dir) if isinstance(failure, Corrupted) else ""
+    match failure:
+        case Diverged() | Differs():
+            return (
+                f"This member may hold the only good copy: do not delete {data_dir}. Stop the other members, "
+                f"save its data with `balsa store snapshot save FILE --data-dir {data_dir}` and restore them; "
+                "docs/guides/store-recovery.md describes that, and how to go on without them"
+            )
+        case EntriesLost(is_garbled=False):
+            return (
+                f"To go on without them, delete {watermark.path_of(data_dir / 'member' / 'wal')} and start it "
+                "again; but put the log's file back instead if you have a copy. See docs/guides/store-recovery.md"
+            )
+        case Foreign():
+            return (
+                f"Nothing was changed. Move {failure.path} out of the directory, put this member's own back if you "
+                "have it, and start it again; see docs/guides/store-recovery.md"
+            )
+        case Corrupted() | EntriesLost() | Incomplete():
+            return advice(data_dir)
+        case OSError(errno=errno.EACCES | errno.EPERM | errno.EIO | errno.EISDIR | errno.ENOTDIR):
+            return (
+                f"Its data may be intact: see that all in {data_dir} can be read and written by this user, and "
+                "start it again; if the disk has failed, see docs/guides/store-recovery.md"
+            )
+    return ""
+
+
+def keep_stopped(data_dir: Path) -> None:
+    """Mark a member that may hold the only copy of acknowledged writes, so that it does not start again. Once the
+    leader has compacted its log, nothing could be compared, and its snapshot would replace them."""
+    with contextlib.suppress(OSError):  # the reason for the stop matters more
+        (data_dir / _DIVERGED).touch(0o600)
+        OsDisk().sync_dir(data_dir / "member")
+
+
+def check_not_kept_stopped(data_dir: Path) -> None:
+    """Raise Diverged if `keep_stopped` has marked this member. Raises OSError."""
+    if (mark := data_dir / _DIVERGED).exists():
+        raise Diverged(f"the other members lack writes that this one has, as {mark} records")

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from store.api import flags
-from store.api.recovery import advice
+from store.api.endings import fatal
 from store.client import MemberInfo, StoreClient, StoreError
 from store.component import logs
 from store.component.exits import EXIT_FORGOTTEN
@@ -25,12 +25,13 @@ from store.component.overload import stretched
 from store.component.process import FatalError
 from store.raft.discovery import who_is_there
 from store.raft.disk import OsDisk
-from store.raft.errors import Corrupted, Differs, Forgotten, NewerFormat
+from store.raft.errors import Forgotten, NewerFormat, StorageError
 from store.raft.interface import Engine, RaftError, Role
 from store.raft.storage import is_unused
 
 DEADLINE_S = 15.0
 PAUSE_S = 0.2
+_ATTEMPTS = 15
 
 log = logs.get("store")
 
@@ -40,7 +41,8 @@ def make_room(args: argparse.Namespace, lost: Forgotten) -> None:
     data."""
     directory = flags.data_dir(args)
     if not is_unused(directory, OsDisk()):  # only the user can know what the data there is worth
-        raise FatalError(str(lost), status=EXIT_FORGOTTEN)
+        remedy = f"Or move {directory / 'member'} out of its directory, and --rejoin does that"
+        raise FatalError(f"{lost}. {remedy}", status=EXIT_FORGOTTEN)
     log.warning("the data of this member is gone; it comes back as a new one", name=args.name)
     shutil.rmtree(directory / "member", ignore_errors=True)
 
@@ -50,14 +52,14 @@ def is_possible(args: argparse.Namespace) -> bool:
     return bool(args.rejoin and (args.join_endpoints or len(flags.initial_cluster(args)) > 1))
 
 
-async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage: Corrupted | Differs) -> None:
+async def replace_damaged(args: argparse.Namespace, tls: ssl.SSLContext, damage: StorageError) -> None:
     """Replace this member, whose files are beyond repair, with a new learner in the cluster. Raises FatalError.
 
     Its files are set aside only after a majority without it has agreed, which therefore has every committed
     entry.
     """
     directory = flags.data_dir(args)
-    refusal = FatalError(f"{damage}. {advice(directory)}")
+    refusal = fatal(damage, directory)
     if not is_possible(args) or isinstance(damage, NewerFormat):
         raise refusal from damage
     kept = directory / f"damaged-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
@@ -77,20 +79,29 @@ async def take_place(args: argparse.Namespace, tls: ssl.SSLContext) -> None:
     peer_urls = flags.initial_cluster(args)[args.name]
     try:
         async with asyncio.timeout(stretched(DEADLINE_S)):
-            async with StoreClient(await _others(args, tls), tls) as client:
+            async with StoreClient(await _awaited_others(args, tls), tls) as client:
                 await _check_vacant(await _at(client, peer_urls), args.name, tls)
                 while not await _is_expected(client, peer_urls):  # noqa: ASYNC110  # there is no event to wait for
                     await asyncio.sleep(PAUSE_S)
     except (StoreError, OSError, TimeoutError) as error:
         raise FatalError(
             (
-                "this member has no data, and the cluster cannot add it now "
+                f"this member has no log in {flags.data_dir(args)}, and the cluster cannot add it now "
                 f"({str(error) or 'no answer in time'}). If most members are gone or have lost their data, "
                 "the cluster cannot decide anything any more. Nothing was changed; "
                 "docs/guides/store-recovery.md describes what to do"
             ),
             status=EXIT_FORGOTTEN,
         ) from error
+
+
+async def _awaited_others(args: argparse.Namespace, tls: ssl.SSLContext) -> list[str]:
+    """Return what `_others` does, and give members that start together with this one the time to do so."""
+    for _ in range(_ATTEMPTS):
+        with suppress(OSError):
+            return await _others(args, tls)
+        await asyncio.sleep(PAUSE_S)
+    return await _others(args, tls)
 
 
 async def _others(args: argparse.Namespace, tls: ssl.SSLContext) -> list[str]:

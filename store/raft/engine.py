@@ -23,11 +23,12 @@ from typing import Any
 
 from store.component import logs
 from store.raft.background import Background
-from store.raft.codec import PROTOCOL_VERSION
+from store.raft.codec import PROTOCOL_VERSION, Message
 from store.raft.config import RaftConfig
 from store.raft.discovery import discover
 from store.raft.disk import Disk, FaultyDisk
 from store.raft.errors import Corrupted, EndLost, NewerFormat, Removed, StorageError
+from store.raft.history_check import HistoryCheck
 from store.raft.interface import (
     Member,
     MembershipError,
@@ -44,7 +45,7 @@ from store.raft.packed_entries import BlockFiles
 from store.raft.repair import answers, exchange, scrub
 from store.raft.replica import Replica
 from store.raft.storage import Storage, has_log, lock_directory, open_storage
-from store.raft.transport import AnswerHash, PeerTransport, Transport
+from store.raft.transport import AnswerHash, PeerTransport, Receiver, Transport
 from store.raft.turns import Turns
 
 DRAIN_S = 1.0
@@ -116,7 +117,7 @@ class RaftNode:
             self.transport = self._given_transport or self._make_transport(self._storage)
             self._make_replica()
             self._members_changed(self._replica.membership)
-            await self.transport.start(self._replica)
+            await self.transport.start(self._receiver())
         except BaseException:
             self._storage.log.wal.close()
             raise
@@ -140,13 +141,19 @@ class RaftNode:
 
     def _load(self, may_lose_end: bool) -> None:
         """Open the WAL, and restore the state machine from the newest snapshot. Raises StorageError."""
-        storage = self._storage = open_storage(self._config, self.disk, may_lose_end=may_lose_end)
-        try:
-            if storage.snapshot is not None:
-                self._machine.restore(storage.snapshots.chunks(storage.snapshot))
-        except BaseException:
-            storage.log.wal.close()
-            raise
+        self._storage = open_storage(
+            self._config, self.disk, may_lose_end=may_lose_end, restore=self._machine.restore
+        )
+
+    def _receiver(self) -> Receiver:
+        if self._given_transport is not None:  # there is no way to ask a leader for its entries
+            return self._replica
+        return HistoryCheck(self._replica, self._storage.log, self._ask_entries, self._clock, self._fail)
+
+    async def _ask_entries(self, peer: int, last: int) -> Message | None:
+        member = self._replica.membership.members.get(peer)
+        urls = member.peer_urls if member else ()
+        return await exchange.ask_entries(self._config.client_tls, self._storage.cluster_id, urls, last)
 
     def _make_replica(self) -> None:
         replica = self._replica = Replica(

@@ -6,14 +6,16 @@ the session and numbers by which the proposing member recognises it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from enum import IntEnum
 
 import msgpack
 import msgspec
 
 from store.raft.codec import pack
-from store.raft.membership import Change
+from store.raft.interface import MembershipError
+from store.raft.membership import Change, Membership
 
 
 class Kind(IntEnum):
@@ -49,3 +51,14 @@ def pack_change(session: int, number: int, change: Change) -> bytes:
 def unpack_change(data: bytes) -> tuple[int, int, Change]:
     session, number, change = msgpack.unpackb(memoryview(data)[1:])
     return session, number, Change.unpack(change)
+
+
+def after_changes(
+    membership: Membership, entries: Iterable[tuple[bytes, int, int]], after: int, up_to: int
+) -> Membership:
+    """Return the membership that results from the changes among the entries between two indexes."""
+    for data, index, _ in entries:
+        if after < index <= up_to and data[0] == Kind.CHANGE:
+            with suppress(MembershipError):  # the change was refused when first applied, too
+                membership = membership.apply(unpack_change(data)[2])
+    return membership

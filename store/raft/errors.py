@@ -8,7 +8,9 @@ StorageError               the member cannot start, or must stop
 ├── Diverged               the leader lacks an entry that is committed here: other members have lost data
 ├── Differs                its keys are not those of a majority, though its files are intact
 ├── WrongMember            the data directory belongs to another member or cluster
+├── Foreign                one file in it does
 ├── Forgotten              the others know this member by data that is not in its directory any more
+│   └── Incomplete         its own files show that: its log or its identity is gone
 ├── Removed                it is no member any more
 ├── CannotJoin             no member of the running cluster answered
 ├── DataDirLocked          another process uses the data directory
@@ -33,22 +35,40 @@ class Corrupted(StorageError):
 class NewerFormat(Corrupted): ...
 
 
-class EndLost(Corrupted): ...
+class EndLost(Corrupted):
+    is_garbled = False
+    """Whether the last write is there, and damaged. The log then does not open without its mark."""
 
 
-class EntriesLost(StorageError): ...
+class EntriesLost(StorageError):
+    def __init__(self, why: str = "", is_garbled: bool = False) -> None:
+        super().__init__(why)
+        self.is_garbled = is_garbled
 
 
 class Diverged(StorageError): ...
 
 
-class Differs(StorageError): ...
+class Differs(StorageError):
+    def __init__(self, why: str = "", revision: int = 0, agreed_hash: int | None = None) -> None:
+        super().__init__(why)
+        self.revision = revision
+        self.agreed_hash = agreed_hash
 
 
 class WrongMember(StorageError): ...
 
 
+class Foreign(StorageError):
+    def __init__(self, path: object) -> None:
+        super().__init__(f"{path} belongs to another member or store than the files beside it")
+        self.path = path
+
+
 class Forgotten(StorageError): ...
+
+
+class Incomplete(Forgotten): ...
 
 
 class Removed(StorageError): ...

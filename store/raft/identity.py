@@ -6,8 +6,9 @@ and refuse a member that shows another one (`greeting`).
 
     data-dir/member/identity = crc32:u32 msgpack(data_id, joined, since, founded, met)
 
-The file is written before the log, so a log without one was written by a program that knew no such numbers. What
-such a log holds was promised, and is still there: it counts. If it holds nothing, it may be an emptied member's.
+The file is written before the log, so a log that names no data id, and has neither the file nor its spare copy, was
+written by a program that knew no such numbers. What such a log holds was promised, and is still there: it counts.
+If it holds nothing, it may be an emptied member's.
 """
 
 from __future__ import annotations
@@ -62,6 +63,15 @@ def read(disk: Disk, directory: Path) -> Identity | None:
     """Read the identity file, or return None if there is none. Raises Corrupted."""
     data = small_file.read(disk, directory / NAME)
     return None if data is None else _unpack(data, disk, directory)
+
+
+def copies(disk: Disk, directory: Path) -> list[Identity]:
+    """Return what exists of the identity file and its spare copy. Where one of them is older, it comes last.
+    Raises Corrupted if the file is damaged."""
+    spare = small_file.read_spare(disk, small_file.spare_identity(directory))
+    found = small_file.read(disk, directory / NAME), spare
+    both = [_unpack(data, disk, directory) for data in found if data is not None]
+    return sorted(both, key=lambda each: (each.founded, len(each.met)), reverse=True)
 
 
 def replacement(disk: Disk, directory: Path) -> Identity | None:

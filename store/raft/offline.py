@@ -22,8 +22,7 @@ from store.raft.log import FIRST
 from store.raft.membership import Membership
 from store.raft.record import HEADER_BYTES, Scan, check_header, scan
 from store.raft.repair import salvage
-from store.raft.snapshot import SUFFIX as SNAPSHOT_SUFFIX
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
 from store.raft.wal import SUFFIX, WalState, replay, segment_numbers
 
 
@@ -58,6 +57,7 @@ def read(disk: Disk, data_dir: Path, up_to_damage: bool = False) -> Remains:
     try:
         remains = _read(disk, directory, up_to_damage=False)
         deque(remains.snapshots.chunks(remains.snapshot) if remains.snapshot else (), maxlen=0)
+        _check_continuous(remains)
     except NewerFormat:
         raise
     except Corrupted as damage:
@@ -76,9 +76,7 @@ def _salvaged(disk: Disk, directory: Path, damage: Corrupted) -> Remains | None:
     assert found.promises is not None
     assert found.end is not None
     cluster, member, name, members = msgpack.unpackb(found.metadata)
-    snapshots = SnapshotStore(
-        disk, directory / "snap" if _has_snapshot(disk, directory / "snap") else directory
-    )
+    snapshots = StoppedSnapshots(disk, directory / "snap", past_damage=True)
     path, meta = snapshots.newest_intact() or (
         None,
         SnapshotMeta(FIRST[1], FIRST[2], Membership.unpack(members)),
@@ -100,24 +98,22 @@ def _read(disk: Disk, directory: Path, up_to_damage: bool) -> Remains:
         membership = Membership.unpack(members)
     else:
         cluster, member, name, membership = 0, 0, "", Membership({})
-    found = SnapshotStore(disk, directory / "snap") if _has_snapshot(disk, directory / "snap") else None
-    newest = found.latest() if found is not None else None
-    if found is None or newest is None:
+    found = StoppedSnapshots(disk, directory / "snap")
+    if (newest := found.latest()) is None:
         if not state.metadata:
             raise damage or Corrupted(directory, 0, "there is neither a log nor a snapshot")
         if state.entries[0][1] > 1:
             raise Corrupted(
                 directory / "snap", 0, "there is no snapshot, and the beginning of the log is missing"
             )
-        return Remains(
-            cluster, member, name, membership, state, SnapshotStore(disk, directory), None, 0, damage, tail
-        )
+        return Remains(cluster, member, name, membership, state, found, None, 0, damage, tail)
     meta = found.read_meta(newest)
     return Remains(cluster, member, name, meta.membership, state, found, newest, meta.index, damage, tail)
 
 
-def _has_snapshot(disk: Disk, directory: Path) -> bool:
-    return any(name.endswith(SNAPSHOT_SUFFIX) for name in disk.list(directory))
+def _check_continuous(remains: Remains) -> None:
+    if remains.state.entries and remains.state.entries[0][1] > max(remains.snapshot_index, FIRST[1]):
+        raise Corrupted(remains.snapshot, 0, f"the log lacks the entries after {remains.snapshot_index}")
 
 
 def _read_log(

@@ -46,6 +46,22 @@ def check_append(message: Message, log: RaftLog) -> None:
     check_agreement(index, term, log)
 
 
+def check_history(reply: Message, term: int, log: RaftLog) -> None:
+    """Raise Diverged if the leader of `term`, by its reply to a repair request, has another entry under an index
+    and term that this log has too, or lacks one that is committed here or is of its own term."""
+    end = reply["end_term"], reply["end_index"]
+    lost = "the members that elected it have lost acknowledged writes"
+    for data, index, entry_term, _ in reply["pieces"]:
+        if index > log.base_index and log.term_at(index) == entry_term and log.entry(index)[0] != data:
+            raise Diverged(
+                f"the leader has another entry {index} of term {entry_term} than this member: {lost}"
+            )
+    if end[1] < log.commit or (end[0] == term and end < log.end):
+        raise Diverged(
+            f"the leader's log ends at entry {end[1]}, and this member's at {log.last_index}: {lost}"
+        )
+
+
 def trim_append(message: Message, log: RaftLog) -> Append:
     """Trim an append to the entries that the follower's log does not hold yet.
 

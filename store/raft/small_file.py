@@ -3,8 +3,8 @@
     file = crc32:u32 data
 
 No other member knows a member's identity or the metadata of its log, so a repair could not fetch them. They have
-second copies in `member/spare`, which only a repair reads. An earlier release's directory gets them at its start.
-This is format 1 of that folder; a later one gets other file names.
+second copies in `member/spare`, which stand in for a lost original. An earlier release's directory gets them at
+its start. This is format 1 of that folder; a later one gets other file names.
 """
 
 from __future__ import annotations
@@ -55,8 +55,8 @@ def read(disk: Disk, path: Path) -> bytes | None:
 
 
 def read_spare(disk: Disk, path: Path) -> bytes | None:
-    """Return the data of a spare copy, or None if it is missing or damaged."""
-    with suppress(Corrupted):
+    """Return the data of a spare copy, or None if it is missing, damaged or unreadable."""
+    with suppress(Corrupted, OSError):
         return read(disk, path)
     return None
 

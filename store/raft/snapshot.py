@@ -1,11 +1,14 @@
 """Stores snapshots on disk. Each, local or received, is written to a temporary file in pieces, checked and renamed.
 
-    snapshot = "BALSASNP" version:u16 reserved:u16 length:u32 crc32:u32 meta frame* end
+    snapshot = "BALSASNP" version:u16 inverse:u16 length:u32 crc32:u32 meta frame* end
     frame    = length:u32 crc32:u32 data          (length > 0)
     end      = 0:u32 crc32:u32                    (of all data together)
 
 In version 2, the data of each frame is compressed with zstd. It is written only once the state is large: three
 members on one disk would otherwise write gigabytes at the same time, and delay every sync of their logs.
+
+No checksum covers the version. So a later version has to repeat itself in `inverse`, with every bit inverted; an
+unknown version without that is damage. Versions 1 and 2 have 0 there, and ignore it.
 
 A file with the final name is complete: it was synced before it was renamed, and the directory after. A file aside
 (`.tmp`, `.part`) belongs to the process that began it and is removed at the next start; there is one writer, no
@@ -44,6 +47,7 @@ _HEADER = struct.Struct("<8sHHII")
 _FRAME = struct.Struct("<II")
 MAX_FRAME_BYTES = 64 * 1024 * 1024
 MAX_META_BYTES = 1024 * 1024
+_SEARCHED_BYTES = 4096  # a header lists the members, with some 100 bytes each
 SYNC_EVERY_BYTES = 2 * 1024 * 1024
 CUT_BYTES = 32 * 1024 * 1024
 """A file is deleted this many bytes at a time: while a file system frees a gigabyte at once, every sync waits for
@@ -73,17 +77,25 @@ class SnapshotStore:
     def __init__(self, disk: Disk, directory: Path) -> None:
         self._disk = disk
         self._directory = directory
+        self._size_bytes = 0
+        self._plain_bytes: dict[Path, int] = {}  # the uncompressed size of each snapshot written or read
+        self._readers: Counter[Path] = Counter()
+        self._prepare()
+
+    def _prepare(self) -> None:
+        """Make the directory, and finish or remove what an earlier process has left in it."""
+        disk, directory = self._disk, self._directory
         disk.make_dir(directory)
         for name in disk.list(directory):
             if name.endswith((WRITING_SUFFIX, RECEIVING_SUFFIX)):
                 disk.remove(directory / name)
-        self._size_bytes = 0
-        self._plain_bytes: dict[Path, int] = {}  # the uncompressed size of each snapshot written or read
-        self._readers: Counter[Path] = Counter()
         newest = self.latest()
         if newest is not None:
             disk.sync_dir(directory)  # the process that renamed the snapshot may have died before this sync
             self._size_bytes = disk.size(newest)
+
+    def _head(self, path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
+        return _read_header(path, reader)
 
     def latest(self) -> Path | None:
         return next(reversed(self.all()), None)
@@ -139,7 +151,7 @@ class SnapshotStore:
         """Read a snapshot's header. Raises Corrupted."""
         reader = self._disk.reader(path)
         try:
-            return _read_header(path, reader)[0]
+            return self._head(path, reader)[0]
         finally:
             reader.close()
 
@@ -147,7 +159,7 @@ class SnapshotStore:
         """Yield the chunks of a snapshot file, each after verifying its checksum. Raises Corrupted."""
         reader = self._disk.reader(path)
         try:
-            _, offset, version = _read_header(path, reader)
+            _, offset, version = self._head(path, reader)
             whole = plain_bytes = 0
             while True:
                 length, crc = _FRAME.unpack(_exactly(path, reader, offset, _FRAME.size))
@@ -203,6 +215,41 @@ class SnapshotStore:
                 self._disk.truncate(path, left)
                 yield
         self._disk.remove(path)
+
+
+class StoppedSnapshots(SnapshotStore):
+    """The snapshots of a stopped member, of which nothing is changed. With `past_damage`, one whose header is
+    damaged is read too: its name has its index and term, and its pieces have checksums of their own."""
+
+    def __init__(self, disk: Disk, directory: Path, past_damage: bool = False) -> None:
+        super().__init__(disk, directory)
+        self._past_damage = past_damage
+
+    def _prepare(self) -> None:
+        pass
+
+    def _head(self, path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
+        try:
+            return _read_header(path, reader)
+        except Corrupted as damage:
+            if isinstance(damage, NewerFormat) or not self._past_damage:
+                raise
+            offset, data = _first_piece(reader, damage)
+        reader.seek(offset)
+        meta = SnapshotMeta(_index_of(path.name), int(path.name.partition("-")[0], 16), Membership({}))
+        return meta, offset, _COMPRESSED_VERSION if data.startswith(zstandard.FRAME_HEADER) else VERSION
+
+
+def _first_piece(reader: Reader, damage: Corrupted) -> tuple[int, bytes]:
+    """Return the offset and the data of the first intact piece behind a damaged header, or raise `damage`."""
+    reader.seek(0)
+    head = reader.read(_SEARCHED_BYTES)
+    for offset in range(_HEADER.size, len(head) - _FRAME.size):
+        length, crc = _FRAME.unpack_from(head, offset)
+        reader.seek(offset + _FRAME.size)
+        if 0 < length <= MAX_FRAME_BYTES and crc32(data := reader.read(length)) == crc:
+            return offset, data
+    raise damage
 
 
 class _KnownReader:
@@ -321,10 +368,12 @@ def _index_of(name: str) -> int:
 
 def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
     """Return the header's metadata, the offset at which it ends, and the version of the file."""
-    magic, version, _, length, crc = _HEADER.unpack(_exactly(path, reader, 0, _HEADER.size))
+    magic, version, inverse, length, crc = _HEADER.unpack(_exactly(path, reader, 0, _HEADER.size))
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a snapshot")
     if version not in (VERSION, _COMPRESSED_VERSION):
+        if version ^ inverse != 0xFFFF:
+            raise Corrupted(path, len(MAGIC), "the version does not match its inverse")
         raise NewerFormat(
             path, 0, f"written by version {version} of the format; this is version {_COMPRESSED_VERSION}"
         )

@@ -5,6 +5,7 @@
     data-dir/member/wal/      see `wal`
     data-dir/member/snap/     see `snapshot`
     data-dir/member/spare/    see `small_file`
+    data-dir/member/diverged  see `store.api.recovery`
 
 The snapshot and the log may disagree after a crash in one way only: a snapshot that came from the leader is in
 place, and the log was not cut yet. The log's entries behind a snapshot that it matches are kept (stock pysyncobj
@@ -16,7 +17,7 @@ from __future__ import annotations
 import fcntl
 import os
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -24,10 +25,11 @@ from typing import Any
 import msgpack
 
 from store.raft import identity as identities
-from store.raft import small_file
+from store.raft import ownership, small_file
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
-from store.raft.errors import Corrupted, DataDirLocked, Forgotten, WrongMember
+from store.raft.entry import after_changes
+from store.raft.errors import Corrupted, DataDirLocked, Forgotten, Incomplete, WrongMember
 from store.raft.identity import Identity
 from store.raft.log import FIRST, RaftLog
 from store.raft.membership import Membership, member_id
@@ -55,27 +57,60 @@ def open_storage(
     disk: Disk,
     random_bits: Callable[[int], int] = secrets.randbits,
     may_lose_end: bool = True,
+    restore: Callable[[Iterator[bytes]], None] = lambda _: None,
 ) -> Storage:
-    """Open or create a member's log, snapshots and identity. Raises Corrupted, Forgotten, WrongMember."""
-    directory = config.data_dir / "member"
-    identity = identities.read(disk, directory)
+    """Open or create a member's log, snapshots and identity, and give the newest snapshot's chunks to `restore`.
+    Raises Corrupted, Foreign, Forgotten, WrongMember, and then has changed no file of an existing log."""
+    directory, segment_bytes = config.data_dir / "member", config.limits.segment_bytes
     data_id = random_bits(DATA_ID_BITS) | 1  # 0 stands for none
     snapshots = SnapshotStore(disk, directory / "snap")
-    newest = snapshots.latest()
-    if not has_log(config.data_dir, disk):
-        if identity is not None and identity.founded:
-            raise Forgotten(
-                f"the log in {directory / 'wal'} is missing, so this member cannot continue: remove it "
-                "from the cluster, and add it as a new one with an empty data directory"
-            )
-        if newest is None:  # otherwise the directory was restored, and has its identity
-            identity = _new_identity(config, disk, directory, data_id)
-    wal, state = _open_wal(config, disk, directory / "wal", may_lose_end)
+    ownership.check(config, disk, snapshots)
+    copies = identities.copies(disk, directory)
+
+    def check(state: WalState) -> None:
+        copies[:] = _fitting(copies, _published_data_id(directory, snapshots, state), directory)
+        if newest := snapshots.latest():
+            restore(snapshots.chunks(newest))
+
+    if has_log(config.data_dir, disk):
+        wal, state = Wal.open(disk, directory / "wal", segment_bytes, may_lose_end, check)
+    elif copies and copies[0].founded:
+        raise Incomplete(f"the log in {directory / 'wal'} is missing, so this member cannot continue")
+    else:
+        if snapshots.latest() is None:  # otherwise the directory was restored, and has its identity
+            copies[:] = [_new_identity(config, disk, directory, data_id)]
+        check(state := WalState(_first_metadata(config), entries=[FIRST]))
+        wal = Wal.create(disk, directory / "wal", state.metadata, FIRST, segment_bytes)
     try:
-        return _opened(config, disk, identity, data_id, snapshots, wal, state)
+        return _opened(config, disk, next(iter(copies), None), data_id, snapshots, wal, state)
     except BaseException:
         wal.close()
         raise
+
+
+def _published_data_id(directory: Path, snapshots: SnapshotStore, state: WalState) -> int:
+    """Return the data ID by which the committed log knows its own member, or 0. Raises Corrupted unless the log
+    continues the newest snapshot."""
+    _, member, _, members = _unpack(state.metadata)
+    newest, base_index = snapshots.latest(), state.entries[0][1]
+    meta = snapshots.read_meta(newest) if newest else SnapshotMeta(*FIRST[1:], Membership.unpack(members))
+    if meta.index < base_index:
+        found = f"it ends at entry {meta.index}" if newest else "there is no snapshot"
+        why = f"{found}, but the log begins after {base_index} in {directory / 'wal'}"
+        raise Corrupted(newest or directory / "snap", 0, why)
+    own = after_changes(meta.membership, state.entries, meta.index, state.commit).members.get(member)
+    return own.data_id if own else 0
+
+
+def _fitting(copies: list[Identity], data_id: int, directory: Path) -> list[Identity]:
+    """Return the copies of the identity that have the data ID which the log names, if it names one. Raises
+    Incomplete if there is none."""
+    fitting = [each for each in copies if data_id in (0, each.data_id)]
+    if data_id and not fitting:
+        raise Incomplete(
+            f"{directory / identities.NAME} and its spare copy are missing, or are not this log's"
+        )
+    return fitting
 
 
 def _opened(
@@ -87,37 +122,30 @@ def _opened(
     wal: Wal,
     state: WalState,
 ) -> Storage:
-    """Build a member's Storage from its open WAL, after checking that against the newest snapshot.
-    Raises Corrupted, WrongMember."""
+    """Build a member's Storage from its open WAL, and write anew each small file that differs from its twin."""
     directory, newest = config.data_dir / "member", snapshots.latest()
-    cluster, member, membership = _identity(config, state.metadata)
-    log = RaftLog(wal, state)
+    cluster, member, _, members = _unpack(state.metadata)
+    log, membership = RaftLog(wal, state), Membership.unpack(members)
     is_first = membership.cluster_id == cluster
     index = 0
     if newest is not None:
         meta = snapshots.read_meta(newest)
         membership, index = meta.membership, meta.index
-        _follow(log, meta, newest)
-    elif log.base_index > FIRST[1]:
-        raise Corrupted(
-            directory / "snap", 0, f"no snapshot, but the log begins after entry {log.base_index}"
-        )
+        _follow(log, meta)
     log.appended_bytes = log.bytes_after(index)  # or each restart would put the next snapshot off
     if identity is None:
         identity = _identity_of_older_log(disk, directory, data_id, log, is_first)
-    small_file.keep_spare(disk, small_file.spare_identity(directory), identity.pack())
+    for path in (small_file.spare_identity(directory), directory / identities.NAME):
+        small_file.keep_spare(disk, path, identity.pack())
     small_file.keep_spare(disk, small_file.spare_metadata(directory), state.metadata)
     return Storage(
         cluster, member, identity, membership, log, snapshots, newest, index, index or log.base_index
     )
 
 
-def _follow(log: RaftLog, meta: SnapshotMeta, path: Path) -> None:
+def _follow(log: RaftLog, meta: SnapshotMeta) -> None:
     """Make the Raft log continue from a snapshot: reset it if it lacks the snapshot's last entry, and set the
-    commit index to that entry. Raises Corrupted.
-    """
-    if meta.index < log.base_index:
-        raise Corrupted(path, 0, f"ends at entry {meta.index}, but the log begins after {log.base_index}")
+    commit index to that entry."""
     if log.term_at(meta.index) != meta.term:
         log.reset(meta.index, meta.term)
         log.sync()
@@ -140,10 +168,8 @@ def is_unused(data_dir: Path, disk: Disk) -> bool:
     """Tell whether the data directory is empty, or belongs to a member that has never taken part in the cluster, as
     far as it knows. If so, a member that the others know by another data ID may start over.
     """
-    identity = identities.read(disk, data_dir / "member")
-    if identity is None:
-        return not disk.list(data_dir / "member")
-    return not identity.founded
+    copies = identities.copies(disk, data_dir / "member")
+    return not copies[0].founded if copies else not disk.list(data_dir / "member")
 
 
 def _new_identity(config: RaftConfig, disk: Disk, directory: Path, data_id: int) -> Identity:
@@ -165,15 +191,6 @@ def _identity_of_older_log(
     made = Identity(data_id, not is_first, log.last_index, not is_empty, {}, disk, directory)
     made.write()
     return made
-
-
-def _open_wal(config: RaftConfig, disk: Disk, directory: Path, may_lose_end: bool) -> tuple[Wal, WalState]:
-    segment_bytes = config.limits.segment_bytes
-    if Wal.exists(disk, directory):
-        return Wal.open(disk, directory, segment_bytes, may_lose_end)
-    metadata = _first_metadata(config)
-    wal = Wal.create(disk, directory, metadata, FIRST, segment_bytes)
-    return wal, WalState(metadata, entries=[FIRST])
 
 
 def _first_metadata(config: RaftConfig) -> bytes:
@@ -210,13 +227,6 @@ def _own_id(config: RaftConfig, membership: Membership) -> int:
 def has_log(data_dir: Path, disk: Disk) -> bool:
     """Tell whether a member has been started on this directory."""
     return Wal.exists(disk, data_dir / "member" / "wal")
-
-
-def _identity(config: RaftConfig, metadata: bytes) -> tuple[int, int, Membership]:
-    cluster, member, name, members = _unpack(metadata)
-    if name != config.name:
-        raise WrongMember(f"{config.data_dir} belongs to member {name!r}, not to {config.name!r}")
-    return cluster, member, Membership.unpack(members)
 
 
 def _unpack(metadata: bytes) -> tuple[int, int, str, list[Any]]:

@@ -20,7 +20,7 @@ import errno
 import itertools
 import re
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -122,10 +122,15 @@ class Wal:
 
     @classmethod
     def open(
-        cls, disk: Disk, directory: Path, segment_bytes: int, may_lose_end: bool = True
+        cls,
+        disk: Disk,
+        directory: Path,
+        segment_bytes: int,
+        may_lose_end: bool = True,
+        check: Callable[[WalState], None] = lambda _: None,
     ) -> tuple[Wal, WalState]:
         """Read the log, cut a torn tail, and go on appending. Raises Corrupted, and without `may_lose_end` also
-        EndLost.
+        EndLost. `check` can refuse the log before any file is changed.
 
         What a killed process had written may be in the kernel's pages only. It is made durable before anything
         relies on it: a member must not acknowledge it, and no later batch may reach the disk without it.
@@ -135,7 +140,10 @@ class Wal:
         mark = watermark.read(disk, directory)
         lost = watermark.check_end(path, found, mark, disk.boot_id())
         if lost is not None and not may_lose_end:
-            raise EndLost(path, found.end, f"the log was synced to entry {lost.last[1]}, but ends here")
+            damage = EndLost(path, found.end, f"the log was synced to entry {lost.last[1]}, but ends here")
+            damage.is_garbled = found.garbled
+            raise damage
+        check(state)
         wal = cls(disk, directory, state, segment_bytes)
         wal._segments, wal._batch = loaded.segments, found.last_batch + 1
         wal.floor = NOWHERE if mark is None else (lost or mark).floor

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from store.api import recovery
 from store.client import StoreClient, StoreError
 from store.component.exits import EXIT_FORGOTTEN
 from tests.ports import free_port
@@ -128,3 +129,34 @@ async def test_when_most_members_lost_their_data_nothing_is_changed(tmp_path: Pa
         async with cluster.client(m1.url) as client:
             assert (await client.range(b"k", serializable=True)).kvs[0].value == b"v"
         assert {each.name for each in m1.engine.status().members} == {"m1", "m2", "m3"}
+
+
+async def test_the_third_stops_for_good_when_two_older_copies_have_repeated_its_term(
+    tmp_path: Path, tls: TlsFiles
+) -> None:
+    """Their entries have the indexes and terms of its own, so Raft alone takes them for the same."""
+    cluster = Cluster(tmp_path, tls, 3)
+    m1, m2, m3 = cluster.members
+    async with cluster.running():
+        pass
+    for member in (m1, m2):
+        shutil.copytree(member.data_dir, member.data_dir.with_suffix(".older"))
+    async with cluster.running(), cluster.client() as client:
+        await client.put(b"owner", b"alice")
+        term = m3.engine.status().term
+    for member in (m1, m2):
+        empty(member)
+        member.data_dir.with_suffix(".older").rename(member.data_dir)
+        await member.start()
+    async with cluster.client(m1.url, m2.url) as client:
+        await ready(client)
+        for _ in range(3):
+            await client.put(b"owner", b"bob")
+    assert m1.engine.status().term == term
+    await m3.start()
+    assert "only good copy" in (await m3.ended())[1]
+    for member in (m1, m2):
+        await member.kill()
+    await m3.start()
+    assert "member/diverged" in (await m3.ended())[1]
+    assert recovery.load(m3.data_dir)[0].store.index.current(b"owner").value == b"alice"

@@ -1,5 +1,5 @@
 """The connections of a member under repair: it asks the others, and answers those that are damaged too. A running
-member asks for another's hash in the same way."""
+member asks for another's hash or entries in the same way."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from store.component.tls_layer import HANDSHAKE_TIMEOUT_S, TlsLayer
 from store.raft.codec import FrameReader, Message, decode, encode
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
-from store.raft.errors import Corrupted, ProtocolError
+from store.raft.errors import Corrupted, EndLost, EntriesLost, ProtocolError, StorageError
 from store.raft.interface import Member
 from store.raft.repair.repairer import Repairer
 from store.raft.transport import address, check_member, listen_places
@@ -34,7 +34,7 @@ _log = logs.get("store.raft")
 
 async def repair(config: RaftConfig, disk: Disk, damage: Corrupted) -> None:
     """Repair a member's damaged data directory from the other members. Wait for those that do not answer, and
-    raise Corrupted if none has the missing data. Raises OSError."""
+    raise Corrupted if none has the missing data. Raises EntriesLost, OSError."""
     _log.warning("repairing damage before taking part", why=str(damage))
     try:
         repairer = Repairer(config, disk)
@@ -45,8 +45,7 @@ async def repair(config: RaftConfig, disk: Disk, damage: Corrupted) -> None:
         while not await _attempt(config, repairer):
             attempts, in_vain = attempts + 1, in_vain + (not repairer.silent)
             if in_vain > HOPELESS_ATTEMPTS or not repairer.peers or config.client_tls is None:
-                lost = f"{damage.why}; lost is {repairer.missing()}, which no member has intact"
-                raise Corrupted(damage.path, damage.offset, lost) from damage
+                raise _hopeless(damage, repairer) from damage
             if attempts % _REMINDER_ATTEMPTS == 0 and repairer.silent:
                 _log.warning(
                     "the repair waits for other members",
@@ -57,6 +56,14 @@ async def repair(config: RaftConfig, disk: Disk, damage: Corrupted) -> None:
     repairer.finish()
 
 
+def _hopeless(damage: Corrupted, repairer: Repairer) -> StorageError:
+    """Return the error that ends a repair. A member can go on after a lost end, but only among others."""
+    if isinstance(damage, EndLost) and not repairer.peers:
+        return EntriesLost(f"{damage}, and no other member has the lost entries", damage.is_garbled)
+    lost = f"{damage.why}; lost is {repairer.missing()}, which no member has intact"
+    return Corrupted(damage.path, damage.offset, lost)
+
+
 async def _attempt(config: RaftConfig, repairer: Repairer) -> bool:
     steps, reply = repairer.attempt(), None
     try:
@@ -65,6 +72,14 @@ async def _attempt(config: RaftConfig, repairer: Repairer) -> bool:
             reply = await _ask(repairer.peers[name], config.client_tls, request)
     except StopIteration as ended:
         return bool(ended.value)
+
+
+async def ask_entries(
+    tls: ssl.SSLContext | None, cluster_id: int, urls: Sequence[str], last: int
+) -> Message | None:
+    """Ask a member where its log ends, and for its entries from `last` down. Return None if it does not answer."""
+    fields = {"cluster_id": cluster_id, "last": last, "snapshot": 0, "offset": 0}
+    return await _ask(urls, tls, {"type": "repair_request", **fields})
 
 
 async def ask_hash(

@@ -23,6 +23,7 @@ from store.raft import identity
 from store.raft.codec import Message
 from store.raft.config import RaftConfig
 from store.raft.disk import Disk
+from store.raft.entry import after_changes
 from store.raft.errors import Corrupted, NewerFormat
 from store.raft.log import FIRST
 from store.raft.membership import Membership
@@ -60,11 +61,13 @@ class Repairer:
         self._membership = Membership.unpack(members)
         self._snapshots = SnapshotStore(disk, self._directory / "snap")
         self._fetched = SnapshotStore(disk, self._directory / "fetched")
-        self._learn_from_heads()
+        listed_at = self._learn_from_heads()
         self._base = _Base((FIRST[2], FIRST[1]))
         if (intact := self._snapshots.newest_intact()) is not None:
             path, meta = intact
             self._base = _Base((meta.term, meta.index), path)
+        known = self._found.pool.longest(self._base.position, self._own_end)
+        self._membership = after_changes(self._membership, known, listed_at, self._found.commit)
         self._ends: dict[str, Position] = {}  # where the log ends at each member that has answered
         self._refused: set[tuple[str, int]] = set()  # (member, index) of the snapshots that are of no use
         self._whole: Assembled | None = None
@@ -125,9 +128,9 @@ class Repairer:
             self._spare_identity.write()
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
 
-    def _learn_from_heads(self) -> None:
+    def _learn_from_heads(self) -> int:
         """Take the members and the commit index from the newest snapshot whose head is intact, even if its rest is
-        not. Raises NewerFormat."""
+        not. Return its index, or 0. Raises NewerFormat."""
         for path in reversed(self._snapshots.all()):
             try:
                 meta = self._snapshots.read_meta(path)
@@ -137,7 +140,8 @@ class Repairer:
                 continue
             self._membership = meta.membership
             self._found.commit = max(self._found.commit, meta.index)
-            return
+            return meta.index
+        return 0
 
     def _fetch(self, wanted: list[int]) -> Asking:
         """Ask each member for the entries at these indexes, and else for a snapshot that includes one of them.

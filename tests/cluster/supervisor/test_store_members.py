@@ -62,7 +62,13 @@ def test_the_store_begins_only_where_most_of_its_data_is(
     output = store_members.loss(home, spec)
     assert bool(output) == bool(lost)
     assert output.startswith(f"the data of {lost} is missing" if lost else "")
-    assert ("down --delete" in output) == (bool(lost) and not there)
+    assert (f"mv {tmp_path} {tmp_path}.old" in output) == (bool(lost) and not there)
+
+
+def test_a_directory_that_cannot_be_read_may_have_its_data(tmp_path: Path) -> None:
+    home, spec = cluster(tmp_path, 1, set())
+    (home.stores / "store-1").touch()
+    assert not store_members.loss(home, spec)
 
 
 def test_a_cluster_that_has_never_been_up_has_nothing_to_lose(tmp_path: Path) -> None:

@@ -92,6 +92,21 @@ async def test_a_member_that_differs_gets_the_majoritys_state(tmp_path, tls, cap
     )
 
 
+async def test_a_member_whose_files_differ_too_is_not_replaced_and_stays_stopped(tmp_path, tls):
+    (other := StoreMachine(LeaseKeeper(lambda: 0.0))).store.put(PutRequest(b"another"))
+    async with running_cluster(tmp_path, tls, 3, [OFTEN, "--rejoin"]) as cluster, cluster.client() as client:
+        odd = (await cluster.followers())[0]
+        await client.put(b"acknowledged", b"")
+        for member in cluster.members:
+            await member.engine.read_index()
+            if member is not odd:  # these have a history without that write
+                member.engine._machine.restore(other.snapshot().chunks())
+        for _ in range(2):
+            assert "may hold the only good copy" in (await odd.ended())[1]
+            await odd.start()
+        assert not list(odd.data_dir.glob("damaged-*"))
+
+
 @pytest.mark.parametrize("has_users", [False, True], ids=["without --rejoin", "with authentication"])
 async def test_one_that_cannot_be_replaced_raises_the_alarm(tmp_path, tls, has_users):
     flags = [OFTEN, "--rejoin"] if has_users else [OFTEN]

@@ -155,9 +155,10 @@ async def test_a_member_asks_only_others_to_take_it_back(tmp_path, monkeypatch):
         return Join(7, [Member(1, "A", (), ("https://127.0.0.1:9",)), Member(2, "B", (), ())])
 
     monkeypatch.setattr(rejoin, "who_is_there", who_is_there)
+    monkeypatch.setattr(rejoin, "PAUSE_S", 0)
     with pytest.raises(FatalError, match="they have not begun themselves"):
         await rejoin.take_place(arguments(tmp_path, "AB"), None)
-    assert asked == ["https://127.0.0.1:2"]
+    assert set(asked) == {"https://127.0.0.1:2"}
 
 
 async def test_a_cluster_that_does_not_answer_in_time_is_called_so(tmp_path, monkeypatch):

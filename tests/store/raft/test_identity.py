@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from store.raft import Forgotten, Join, Removed
+from store.raft import Forgotten, Join, Removed, small_file
 from store.raft.config import RaftConfig
 from store.raft.greeting import Verdict
 from store.raft.membership import Change, Member, Operation
@@ -24,8 +24,9 @@ def identity_of(name: str) -> Path:
 
 def forget_identity(name: str, disk: MemoryDisk) -> MemoryDisk:
     """As a program left the directory that knew of none."""
-    disk.remove(identity_of(name))
-    disk.sync_dir(identity_of(name).parent)
+    for path in (identity_of(name), small_file.spare_identity(identity_of(name).parent)):
+        disk.remove(path)
+        disk.sync_dir(path.parent)
     return disk
 
 

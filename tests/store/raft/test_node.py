@@ -222,7 +222,11 @@ async def test_damage_that_nobody_can_repair_stops_the_start(directory):
 async def test_a_lone_member_whose_log_lost_its_end_does_not_go_on_without_it(directory, caplog):
     path = await directory.fill(b"<first>", b"<second>")
     directory.disk.truncate(path, directory.disk.read(path).index(b"<second>"))
-    node = await directory.start()
+    operations = directory.disk.operations
+    with pytest.raises(EntriesLost):
+        await directory.start()
+    assert directory.disk.operations == operations
+    node = await directory.start("AB")  # its flags name a member that its log does not know
     assert type(await node.wait_stopped()) is EntriesLost
     assert "waiting for a leader that has the entries" in caplog.text
 

@@ -10,7 +10,7 @@ import zstandard
 from store.raft import snapshot
 from store.raft.errors import Corrupted, NewerFormat
 from store.raft.membership import Membership
-from store.raft.snapshot import SnapshotMeta, SnapshotStore
+from store.raft.snapshot import SnapshotMeta, SnapshotStore, StoppedSnapshots
 from tests.store.raft.memory_disk import MemoryDisk
 
 DIRECTORY = Path("/snap")
@@ -18,8 +18,8 @@ META = SnapshotMeta(7, 1, Membership({}))
 PACKED = META.pack()
 
 
-def head(magic=b"BALSASNP", version=1, meta=PACKED, crc=None):
-    return struct.pack("<8sHHII", magic, version, 0, len(meta), crc or zlib.crc32(meta)) + meta
+def head(magic=b"BALSASNP", version=1, meta=PACKED, crc=None, inverse=0):
+    return struct.pack("<8sHHII", magic, version, inverse, len(meta), crc or zlib.crc32(meta)) + meta
 
 
 def frames(*pieces):
@@ -41,6 +41,7 @@ def small_bounds(monkeypatch):
 
 DAMAGED = {
     "not a snapshot": head(magic=b"BALSAWAL") + frames(),
+    "does not match its inverse": head(version=3) + frames(),
     "a head of 5 bytes": head(meta=META.pack() + b"x") + frames(),
     "the head does not match": head(crc=1) + frames(),
     "the head cannot be read": head(meta=b"") + frames(),
@@ -61,7 +62,40 @@ def test_damage_is_named(why):
 
 def test_a_later_format_is_no_damage():
     with pytest.raises(NewerFormat):
-        next(read(head(version=3) + frames()))
+        next(read(head(version=3, inverse=0xFFFC) + frames()))
+
+
+def stopped(data, past_damage):
+    (disk := MemoryDisk()).create(path := SnapshotStore(disk, DIRECTORY).path(7, 1)).write(data)
+    return StoppedSnapshots(disk, DIRECTORY, past_damage), path
+
+
+@pytest.mark.parametrize("stored", [bytes(20), zstandard.compress(bytes(20))], ids=["plain", "compressed"])
+def test_the_pieces_behind_a_damaged_header_can_be_saved(stored):
+    store, path = stopped(head(meta=bytes(9), magic=b"") + frames(stored), past_damage=True)
+    assert (store.read_meta(path), list(store.chunks(path))) == (META, [bytes(20)])
+
+
+@pytest.mark.parametrize(
+    ("data", "past_damage", "error"),
+    [
+        (head(crc=1) + frames(b"abc"), False, Corrupted),
+        (head(crc=1) + frames(b"abc").replace(b"abc", b"abd"), True, Corrupted),
+        (head(crc=1) + frames(bytes(21)), True, Corrupted),
+        (head(version=3, inverse=0xFFFC) + frames(b"abc"), True, NewerFormat),
+    ],
+    ids=["not asked to", "no intact piece", "too large a piece", "a later format"],
+)
+def test_no_header_is_made_up_otherwise(data, past_damage, error):
+    store, path = stopped(data, past_damage)
+    with pytest.raises(error):
+        store.read_meta(path)
+
+
+def test_reading_a_stopped_members_snapshots_removes_nothing():
+    (disk := MemoryDisk()).create(DIRECTORY / "unfinished.tmp")
+    StoppedSnapshots(disk, DIRECTORY)
+    assert disk.list(DIRECTORY) == ["unfinished.tmp"]
 
 
 @pytest.mark.parametrize(("version", "stored"), [(1, bytes(20)), (2, zstandard.compress(bytes(20)))])

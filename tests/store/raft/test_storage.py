@@ -137,6 +137,11 @@ def with_entries(config=CONFIG):
     return disk
 
 
+def without_identity(disk):
+    for name in ("identity", "spare/identity"):
+        disk.remove(MEMBER / name)
+
+
 def add_snapshot(disk, index, term):
     SnapshotStore(disk, MEMBER / "snap").write(SnapshotMeta(index, term, Membership({}))).finish()
 
@@ -195,7 +200,7 @@ def test_a_joining_member_takes_no_place_that_has_been_used(member, error):
 
 @pytest.mark.parametrize("config", [CONFIG, joining((3, "", "A"))], ids=["first", "joined"])
 def test_a_log_of_an_earlier_release_tells_whether_its_member_joined(config):
-    (disk := with_entries(config)).remove(MEMBER / "identity")
+    without_identity(disk := with_entries(config))
     identity = open_storage(config, disk).identity
     assert (identity.joined, identity.founded, identity.since) == (config.join is not None, True, 4)
 
@@ -221,5 +226,5 @@ def test_a_small_file_may_be_empty_and_a_spare_copy_is_written_only_when_it_diff
 
 def test_an_empty_log_of_an_earlier_release_may_be_that_of_an_emptied_member():
     open_storage(CONFIG, disk := MemoryDisk())
-    disk.remove(MEMBER / "identity")
+    without_identity(disk)
     assert not open_storage(CONFIG, disk).identity.founded
