@@ -17,7 +17,7 @@ from cluster.home import Home
 from cluster.lifecycle.objects import Key, Objects
 from cluster.log_view import attempts
 from cluster.state.urls import DEFAULT_PORTS, Endpoint, Urls
-from cluster.why import fetch, probe, render, target, urls
+from cluster.why import fetch, gateway_routes, probe, render, target, urls
 from cluster.why.probe import Outcome
 from cluster.why.routing import Routing, Verdict
 from cluster.why.urls import MAX_TRIED
@@ -57,7 +57,7 @@ def _offers(
     client: ClusterClient, known: Urls, ingresses: Sequence[Object], services: Sequence[Object]
 ) -> list[Offer]:
     rivals = _items(client, "/apis/networking.k8s.io/v1/ingresses") if ingresses else []
-    routing = Routing(rivals or ingresses, ingress_classes(client))
+    routing = Routing(rivals or ingresses, ingress_classes(client), _of_gateways(client) if ingresses else {})
     found = [
         Offer(Key.of(live), each, routing.verdict(live, each, known.holder(each)))
         for live in ingresses
@@ -65,6 +65,14 @@ def _offers(
     ]
     found += (Offer(Key.of(live), each) for live in services for each in known.service_endpoints(live))
     return list(dict.fromkeys(found))
+
+
+def _of_gateways(client: ClusterClient) -> gateway_routes.Listed:
+    found = {
+        name: _items(client, f"/apis/{it.api_version}/{name}")
+        for name, it in gateway_routes.RESOURCES.items()
+    }
+    return found | {"namespaces": _items(client, "/api/v1/namespaces")} if found["gateways"] else {}
 
 
 def known_urls(client: ClusterClient) -> Urls:

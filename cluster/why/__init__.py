@@ -12,7 +12,7 @@ The explanations are pure:
 
 pods         with scheduling and images
 services     with service_names (DNS), service_hops (ports and NetworkPolicies) and external_addresses
-routing      whether an Ingress's URL leads to that Ingress
+routing      whether an Ingress's URL leads to that Ingress, or to one of the `gateway_routes`
 store        the members of the store
 other_kinds  any other kind, by its conditions, events, finalizers and owners
 unsupported  the fields of an object that have no effect here

@@ -13,7 +13,7 @@ from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import crash_loop
 from cluster.state import images, spec_file
-from cluster.why import nodes
+from cluster.why import gateway_routes, nodes
 from cluster.why.world import Process, World, container_ports, phase
 from control_plane.api import meta
 from control_plane.api.errors import StatusError
@@ -85,11 +85,15 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
                 *(read(name, which, namespace) for name, which in NAMESPACED.items()),
                 *(read(name, which, "") for name, which in OUTSIDE.items()),
             )
+            if objects.get("allingresses"):
+                await asyncio.gather(*(read(name, it, "") for name, it in gateway_routes.RESOURCES.items()))
     except ConnectionFailed as error:
         raise ClusterError(
             f"no API server answers ({error}); `balsa status` shows the cluster's processes"
         ) from error
-    unseen.pop("allingresses", None)  # a user of one namespace is told of the Ingresses there
+    # A user of one namespace is told of the Ingresses there, and few clusters have the Gateway API.
+    for name in ("allingresses", *gateway_routes.RESOURCES):
+        unseen.pop(name, None)
     complaints = list(dict.fromkeys(unseen.values()))
     if at_s is None:
         world = World(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cluster.why import service_hops, services
+from cluster.why import gateway_routes, service_hops, services
 from cluster.why.cause import Cause
 from cluster.why.routing import Routing
 from cluster.why.world import World
@@ -41,7 +41,10 @@ def routing_of(world: World) -> Routing:
     """Return the routing of all Ingresses that the user may see."""
     classes = world.all("ingressclasses") if world.knows("ingressclasses") else ()
     if world.knows("allingresses"):
-        return world.once_for_cluster(Routing, lambda: Routing(world.all("allingresses"), classes))
+        more = {
+            each: world.all(each) for each in (*gateway_routes.RESOURCES, "namespaces") if world.knows(each)
+        }
+        return world.once_for_cluster(Routing, lambda: Routing(world.all("allingresses"), classes, more))
     return world.once(Routing, lambda: Routing(world.all("ingresses"), classes))
 
 

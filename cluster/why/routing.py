@@ -1,8 +1,8 @@
 """Tells whether a request to an Ingress's URL reaches that Ingress. Pure.
 
-An answer at a URL shows only that something is there. Another Ingress may have the same host and path, and a
-published port may lead to a controller that ignores the Ingress. Routes are looked up in the table that Balsa's
-controller builds, which for another controller's Ingresses gives what the API's rules say.
+An answer at a URL shows only that something is there. Another Ingress or a Gateway's route may have the same host
+and path, and a published port may lead to a controller that ignores the Ingress. Routes are looked up in the table
+that Balsa's controller builds, which for another controller's Ingresses gives what the API's rules say.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
-from cluster.state.urls import Endpoint
-from control_plane.api import ingress_classes, load_balancers, meta
+from cluster.state.urls import DEFAULT_PORTS, Endpoint
+from cluster.why import gateway_routes
+from control_plane.api import ingress_classes, ingress_status, load_balancers, meta
 from control_plane.api.meta import Object
 from node.ingress.routes import Asked, Route, Table
 
@@ -29,18 +30,23 @@ class Verdict(NamedTuple):
 
 
 class Routing:
-    def __init__(self, ingresses: Sequence[Object], classes: Sequence[Object]) -> None:
+    def __init__(
+        self,
+        ingresses: Sequence[Object],
+        classes: Sequence[Object],
+        of_gateways: gateway_routes.Listed | None = None,
+    ) -> None:
         """Group the Ingresses of all namespaces by the controller that has to serve them."""
-        self._classes = classes
+        self._classes, self._of_gateways = classes, of_gateways or {}
         self._ingresses: dict[str, list[Object]] = defaultdict(list)
-        self._tables: dict[str, Table] = {}
+        self._tables: dict[tuple[str, str], Table] = {}  # by controller and scheme
         for each in ingresses:
             self._ingresses[self._controller(each)].append(each)
 
     def verdict(self, ingress: Object, endpoint: Endpoint, holder: Object | None) -> Verdict:
         """Check one URL of an Ingress. `holder` is the pod to which its port leads, unless that is Balsa's
         controller."""
-        route = self._route(ingress, endpoint.host, endpoint.path)
+        route = self._route(ingress, endpoint.scheme, endpoint.host, endpoint.path)
         if route is not None and not _is_of(route, ingress):
             elsewhere = f"that URL leads to {route.about}"
             return (
@@ -53,14 +59,14 @@ class Routing:
         return Verdict(doubt=self._doubt(ingress, holder) if holder else "")
 
     def shadows(self, ingress: Object) -> list[str]:
-        """Describe the rules of an Ingress that get no request, because an older Ingress has the same."""
-        found = []
+        """Describe the rules of an Ingress that get no request, because an older Ingress or route has the same."""
+        found, scheme = [], "https" if ingress["spec"].get("tls") else "http"
         for rule in () if _is_canary(ingress) else ingress["spec"].get("rules") or ():
             host = rule.get("host") or ""
             for each in (rule.get("http") or {}).get("paths") or ():
                 path, is_exact = each.get("path") or "/", each.get("pathType") == "Exact"
                 # A prefix is asked below its own path, which another Ingress may have as an exact one.
-                route = self._route(ingress, host, path if is_exact else f"{path.rstrip('/')}/-")
+                route = self._route(ingress, scheme, host, path if is_exact else f"{path.rstrip('/')}/-")
                 if route and not _is_of(route, ingress) and route.path.rstrip("/") == path.rstrip("/"):
                     found.append(
                         f"{route.about} has the path {path} of {host or 'every host'} too, and is served"
@@ -81,13 +87,21 @@ class Routing:
         others = (each for each in self._classes if each["spec"].get("controller") != _OURS)
         return [each for each in others if name in ("", meta.name_of(each))]
 
-    def _route(self, ingress: Object, host: str, path: str) -> Route | None:
+    def _route(self, ingress: Object, scheme: str, host: str, path: str) -> Route | None:
+        if (key := (self._controller(ingress), scheme)) not in self._tables:
+            self._tables[key] = self._table(*key)
+        return self._tables[key].find(Asked(host, path or "/", "GET", lambda _: None, ""))
+
+    def _table(self, controller: str, scheme: str) -> Table:
         from node.ingress import from_ingress  # this is slow to import
 
-        if (controller := self._controller(ingress)) not in self._tables:
-            served = from_ingress.read(self._ingresses[controller], lambda *_: None)
-            self._tables[controller] = Table(served.routes)
-        return self._tables[controller].find(Asked(host, path or "/", "GET", lambda _: None, ""))
+        ingresses = self._ingresses[controller]
+        routes = from_ingress.read(ingresses, lambda *_: None).routes
+        addresses = {
+            each.address for it in ingresses for each in ingress_status.read(it) if controller == _OURS
+        }
+        others = gateway_routes.at(self._of_gateways, addresses, DEFAULT_PORTS[scheme])
+        return Table({host: [*routes.get(host, ()), *others.get(host, ())] for host in {*routes, *others}})
 
     def _doubt(self, ingress: Object, holder: Object) -> str:
         """Say why the pod that has the port may not serve another controller's Ingress, or return ""."""

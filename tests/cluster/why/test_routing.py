@@ -105,6 +105,42 @@ def test_a_rule_that_an_older_ingress_has_too_is_a_problem(other, is_shadowed):
     assert ("ingress other/a has the path / of every host too, and is served" in cause.facts) == is_shadowed
 
 
+def gateway(port: int = 80, address: str = "127.0.0.1", programmed: str = "True", **listener: Any) -> Object:
+    spec = {
+        "gatewayClassName": "balsa",
+        "listeners": [{"name": "a", "port": port, "protocol": "HTTP"} | listener],
+    }
+    conditions = [{"type": "Programmed", "status": programmed}]
+    status = {"addresses": [{"value": address}], "listeners": [{"name": "a", "conditions": conditions}]}
+    return obj("g", spec=spec, status=status)
+
+
+@pytest.mark.parametrize(
+    ("made", "age_s", "hosts", "is_shadowed"),
+    [
+        pytest.param(gateway(), 9, [], True, id="an older route"),
+        pytest.param(gateway(), 0, [], False, id="a younger route"),
+        pytest.param(gateway(), 0, ["localhost"], True, id="a route for the host"),
+        pytest.param(gateway(hostname="other"), 9, [], False, id="a listener for another host"),
+        pytest.param(gateway(port=81), 9, [], False, id="another port"),
+        pytest.param(gateway(address="127.0.0.9"), 9, [], False, id="an address of its own"),
+        pytest.param(gateway(programmed="False"), 9, [], False, id="a listener that does not work"),
+    ],
+)
+def test_a_route_of_a_gateway_may_be_what_answers(monkeypatch, made, age_s, hosts, is_shadowed):
+    monkeypatch.setattr(probe, "attempt", lambda endpoint: probe.Outcome(endpoint, 200))
+    spec = {
+        "parentRefs": [{"name": "g"}],
+        "hostnames": hosts,
+        "rules": [{"backendRefs": [{"name": "r", "port": 80}]}],
+    }
+    route = obj("r", spec=spec, uid="r", creationTimestamp=ago(age_s))
+    objects = {"allingresses": [ingress("b")], "gateways": [made], "httproutes": [route], "allpods": []}
+    seen = World("default", objects | {"ingressclasses": [ingress_classes.made()]}, NOW_S)
+    (fact,) = urls.facts(seen, spec_file.create(ports="8080:80"), "ingresses", ingress("b"))
+    assert fact.endswith("that URL leads to HTTPRoute default/r" if is_shadowed else ANSWERS)
+
+
 def test_a_node_port_is_not_at_the_address_of_a_node():
     node = obj("node-1", status={"addresses": [{"type": "InternalIP", "address": "172.30.0.2"}]})
     service = obj("web", spec={"type": "NodePort"})
