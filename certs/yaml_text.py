@@ -12,7 +12,8 @@ import json
 import math
 import re
 from base64 import b64decode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 import yaml
@@ -78,15 +79,18 @@ def load_settings(raw: bytes | str) -> Any:
     return _single(_SettingsLoader, raw)
 
 
-def load_all(raw: bytes | str) -> Iterator[Any]:
+def load_all(raw: bytes | str, repeated: Callable[[int, str], None] = lambda *_: None) -> Iterator[Any]:
     """Read the documents of a file of manifests, which may be JSON objects in a row. Raises yaml.YAMLError.
 
-    Like kubectl, it cuts the file at its `---` lines first, and ends the last line."""
+    Like kubectl, it cuts the file at its `---` lines first, and ends the last line. Of a key that is given
+    twice the last value counts, and `repeated` gets its line and name; in JSON, it gets the document's line."""
     text, lines_before = decode(raw), 0
     for part in _SEPARATOR.split(text if text.endswith("\n") else f"{text}\n"):
         content = part.removeprefix(_BOM)  # concatenated files keep their byte order marks
         if not _DIRECTIVES.fullmatch(content):
-            yield from _json_objects(content) or _documents(Loader, content, lines_before)
+            loader = partial(_ReportingLoader, repeated, lines_before)
+            of_json = _json_objects(content, partial(repeated, lines_before + 1))
+            yield from of_json or _documents(loader, content, lines_before)
         lines_before += part.count("\n") + 1
 
 
@@ -191,6 +195,16 @@ class Loader(_Base):  # type: ignore[misc]
         return mapping
 
 
+class _ReportingLoader(Loader):
+    def __init__(self, repeated: Callable[[int, str], None], lines_before: int, stream: Any) -> None:
+        super().__init__(stream)
+        self._repeated, self._lines_before = repeated, lines_before
+
+    def _set_again(self, event: Any, name: str, is_merge: bool) -> None:
+        if not is_merge:
+            self._repeated(self._lines_before + event.start_mark.line + 1, name)
+
+
 class _SettingsLoader(Loader):
     def _scalar(self, event: Any) -> Any:
         text: str = event.value
@@ -220,7 +234,7 @@ def _single(loader: type[Loader], raw: bytes | str) -> Any:
     return found[0] if found else None
 
 
-def _documents(loader: type[Loader], text: str, lines_before: int = 0) -> Iterator[Any]:
+def _documents(loader: Any, text: str, lines_before: int = 0) -> Iterator[Any]:
     try:
         yield from yaml.load_all(text, loader)
     except yaml.MarkedYAMLError as error:
@@ -234,10 +248,19 @@ def _documents(loader: type[Loader], text: str, lines_before: int = 0) -> Iterat
         raise BadYaml(f"line {line}: {error.reason} (U+{error.character:04X})") from error
 
 
-def _json_objects(text: str) -> list[Any]:
+def _json_objects(text: str, repeated: Callable[[str], None]) -> list[Any]:
     """Parse text that consists of consecutive JSON objects, or return an empty list if it does not. YAML
     allows no such sequence, nor JSON's escapes of surrogate pairs."""
-    decoder, found, at = json.JSONDecoder(parse_float=resolve), [], 0
+
+    def mapping(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        made: dict[str, Any] = {}
+        for name, value in pairs:
+            if name in made:
+                repeated(name)
+            made[name] = value
+        return made
+
+    decoder, found, at = json.JSONDecoder(parse_float=resolve, object_pairs_hook=mapping), [], 0
     try:
         while text.startswith("{", at := _after_space(text, at)):
             value, at = decoder.raw_decode(text, at)

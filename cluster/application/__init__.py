@@ -3,8 +3,11 @@
 converge     the order of the steps; `converge` is the way in
 inventory    applied.json: what `balsa up` has applied from each file, and whether it has made it
 applying     apply manifests, and replace the objects that cannot be changed
-releases     install and upgrade Helm's releases; `helm` runs that program
-pruning      delete what a file no longer has
+releases     install and upgrade Helm's releases; `helm` runs that program, `release_names` finds a moved chart's
+pruning      delete what a file no longer has, once the rest works
+uses         what still refers to an object: pods, revisions, and what those need
+collisions   which old object a new one cannot work beside
+doubts       why a file may not mean a deletion; `sources` finds the files, and `outlines` the half-saved ones
 losses       what a deletion would take with it; nothing that holds data goes without the user's consent
 hindered     which workloads this machine keeps from running
 answers      which URLs answer, and why the others do not

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from cluster.application import inventory, losses
+from cluster.application.doubts import Doubts
 from cluster.application.inventory import Inventory
 from cluster.application.losses import Losses
 from cluster.errors import ClusterError
@@ -29,6 +30,7 @@ class Run:
     inventory: Inventory
     progress: Progress
     agrees: Callable[[str], bool]
+    doubts: Doubts = field(default_factory=Doubts)
 
 
 def apply(run: Run, manifests: Sequence[Manifest]) -> list[Object]:
@@ -52,7 +54,7 @@ def _apply(run: Run, manifest: Manifest, live: Object | None) -> Object:
         try:
             if live:
                 check_scaling(run, live, wanted, MANAGER)
-            made, is_new = run.objects.apply(wanted)
+            made, is_new = run.objects.apply(losses.without_placeholders(live, wanted) if live else wanted)
         except Refusal as error:
             if not (live and error.is_of_a_change):
                 raise
@@ -91,7 +93,9 @@ def check_replacing(run: Run, live: Object, wanted: Object, why: str, *, is_own:
         raise ClusterError(
             f"{stays}, and is not replaced because {reason}; to give it up: kubectl delete {key}{place}"
         )
-    lost = losses.named(Losses(run.objects).of_deleting([live])) or _other_content(live, wanted)
+    is_generated = run.inventory.is_generated(live)
+    along = (each for each in Losses(run.objects).of_deleting([live]) if each is not live)
+    lost = losses.named([live] if is_generated else along) or _other_content(live, wanted)
     if lost and not run.agrees(lost):
         raise ClusterError(f"{stays}, and replacing it would delete {lost}; {TO_AGREE}")
 
@@ -101,21 +105,7 @@ def _other_content(live: Object, wanted: Object) -> str:
     written or whatever an operator keeps for it. Return "" if nothing would."""
     if Key.of(live).group not in BUILT_IN_GROUPS:
         return f"whatever its operator keeps for {Key.of(live)}"
-    writers = [
-        each
-        for each in live["metadata"].get("managedFields") or ()
-        if each["manager"] not in (MANAGER, "helm")
-    ]
-    keys = {
-        name.removeprefix("f:")
-        for each in writers
-        for field in ("f:data", "f:binaryData")
-        for name in (each.get("fieldsV1") or {}).get(field, ())
-    }
-    keys -= {
-        ".",
-        *(name for field in ("data", "binaryData", "stringData") for name in wanted.get(field) or ()),
-    }
+    keys = losses.keys_of_others(live) - {name for name, value in losses.values_of(wanted).items() if value}
     return f"what others have written into {Key.of(live)}: {some(sorted(keys))}" if keys else ""
 
 

@@ -1,19 +1,21 @@
 """Applies what a cluster file lists to a running cluster, and deletes what the file no longer lists.
 
-Deleting comes last, so a file or a chart that cannot be read or applied deletes nothing. Only what is in the way
-goes first, and only if every chart could be rendered.
+It adds first, waits until the new state works, and only then deletes. So a file that cannot be applied, a rollout
+that fails and a command that is killed delete nothing. Only what is in the way of a new object goes before it.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
-from cluster.application import applying, helm, pruning, releases
+from cluster.application import applying, doubts, helm, pruning, release_names, releases
 from cluster.application.applying import Run
 from cluster.application.inventory import Inventory
-from cluster.cluster_file.description import Chart
+from cluster.application.outlines import Outline
+from cluster.cluster_file.description import Chart, Description
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.lifecycle import manifests, objects, tools
@@ -38,8 +40,8 @@ def _preview(chart: Chart) -> list[Object] | None:
     asks_cluster = tools.asks_cluster(chart)
     try:
         return [each.content for each in manifests.of_chart(chart)]
-    except ClusterError:
-        if asks_cluster:
+    except ClusterError as error:
+        if asks_cluster and not isinstance(error, manifests.MissingSeparator):
             return None
         raise
 
@@ -50,29 +52,66 @@ def converge(
     listed: Sequence[Manifest],
     rebuilt: Collection[str],
     vet: Callable[[list[Object]], None],
+    works: Callable[[list[Object]], bool] = lambda _: True,
 ) -> list[Object]:
     """Make the cluster match its cluster file: install the charts, apply the manifests, delete what the file
-    no longer lists, and return the file's objects. Raises ClusterError."""
-    wanted, previewed = (
-        [each.content for each in listed],
-        [each for it in charts.values() for each in it or ()],
-    )
-    if None not in charts.values():
-        pruning.make_room(run, wanted, list(charts), previewed)
+    no longer lists, and return the file's objects. `works` waits for those and tells whether they are ready; if it
+    does not, or raises, nothing is deleted. Raises ClusterError."""
+    charts, wanted = _with_release_names(run, charts), [each.content for each in listed]
+    run.inventory.outlines |= {name: each for name, each in run.doubts.outlines.items() if each.spans}
+    installed, made = _add(run, charts, listed, rebuilt, vet)
+    pruning.lift_restrictions(run, wanted, list(charts), installed)
+    try:
+        is_ready = works([*installed, *made])
+    except ClusterError:
+        pruning.postpone(run, wanted, list(charts))
+        raise
+    if is_ready:
+        pruning.prune(run, wanted, list(charts), installed)
+    else:
+        pruning.postpone(run, wanted, list(charts))
+    return [*installed, *made]
+
+
+def _with_release_names(run: Run, charts: Previews) -> Previews:
+    named = release_names.resolve(run.inventory, list(charts), lambda name: bool(helm.status(run.home, name)))
+    return {each: charts[each] if each in charts else _preview(each) for each in named}
+
+
+def _add(
+    run: Run,
+    charts: Previews,
+    listed: Sequence[Manifest],
+    rebuilt: Collection[str],
+    vet: Callable[[list[Object]], None],
+) -> tuple[list[Object], list[Object]]:
+    """Install the charts and apply the manifests, and return the objects of each."""
+    wanted = [each.content for each in listed]
+    previewed = [each for it in charts.values() for each in it or ()]
+    make_room = partial(pruning.make_room, run, wanted, list(charts))
+    if charts and None not in charts.values():
+        make_room(previewed, previewed)
     _remove_stand_ins(run, wanted, previewed)
     # A chart may need the manifests' namespaces and definitions, unless it brings them itself.
     brought = {(each["kind"], meta.name_of(each)) for each in previewed}
     first = [each for each in listed if charts and each.is_first and _name(each) not in brought]
     made = applying.apply(run, first)
     _await_definitions(run, made)
-    installed = [
-        each for chart, it in charts.items() for each in releases.install(run, chart, it, rebuilt, vet)
-    ]
-    made += applying.apply(run, [each for each in listed if each not in first])
+    installed: list[Object] = []
+    for chart, preview in charts.items():
+        installed += releases.install(
+            run, chart, preview, rebuilt, vet, lambda it: make_room(previewed + it, it)
+        )
+    # What needs room comes last, so that nothing has gone if another manifest is refused.
+    blocked = pruning.blocked(run, wanted, list(charts), installed)
+    rest = [each for each in listed if each not in first]
+    made += applying.apply(run, [each for each in rest if each.content not in blocked])
+    if late := [each for each in rest if each.content in blocked]:
+        make_room(installed, [each.content for each in late])
+        made += applying.apply(run, late)
     if listed:
         run.progress.done(f"{counted(len(listed), 'object')} applied")
-    pruning.prune(run, wanted, list(charts), installed)
-    return [*installed, *made]
+    return installed, made
 
 
 def _remove_stand_ins(run: Run, listed: Sequence[Object], of_charts: Sequence[Object]) -> None:
@@ -101,14 +140,28 @@ def _await_definitions(run: Run, made: Sequence[Object]) -> None:
             time.sleep(objects.POLL_S)
 
 
-def deletions(home: Home, file: Path | None, charts: Previews, listed: Sequence[Manifest]) -> Iterator[str]:
+def deletions(
+    home: Home,
+    file: Path | None,
+    charts: Previews,
+    listed: Sequence[Manifest],
+    read: tuple[Description, Mapping[Path, Outline]] | None = None,
+) -> Iterator[str]:
     """Yield a line for each object and Helm release that `balsa up` would delete because the cluster file no
-    longer lists it, as far as that is known without asking the cluster. Raises ClusterError."""
+    longer lists it, as far as that is known without asking the cluster. `read` has the file and the outlines of its
+    sources. Raises ClusterError."""
     known = Inventory(home, file)
-    keys, names = pruning.stale(known, (each.content for each in listed), charts)
+    doubted = doubts.find(known, *read, listed) if read else doubts.Doubts()
+    named = release_names.resolve(known, list(charts))
+    yield from (f"{new.source} keeps the release {new.release}" for new in named if new not in charts)
+    keys, names = pruning.stale(known, (each.content for each in listed), named)
+    if doubted.of_all and (keys or names):
+        yield f"would delete nothing, because {doubted.of_all}"
+        return
     entries, shared_releases = known.of_other_files()
     shared = {Key.of(each.stub()) for each in entries}
     doomed = (each for each in keys if known.objects[each].is_own and each not in shared)
-    yield from (f"would delete {each}, unless data would be lost" for each in doomed)
+    unless = "unless it is in use or data would be lost"
+    yield from (f"would delete {each}, {unless}" for each in doomed if not doubted.about(each))
     own = (helm.shown(each) for each in names if known.releases[each].is_own and each not in shared_releases)
-    yield from (f"would uninstall {each}, unless data would be lost" for each in own)
+    yield from (f"would uninstall {each}, {unless}" for each in own)

@@ -17,6 +17,8 @@ from pathlib import Path
 import msgspec
 
 from certs.files import write_atomic
+from cluster.application import helm
+from cluster.application.outlines import Outline
 from cluster.errors import ClusterError, StateDamaged, StateNewer
 from cluster.home import Home
 from cluster.lifecycle.objects import MANAGER, Key
@@ -26,13 +28,14 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from store.component import format_number
 
-_FORMAT = 1
+_FORMAT = 2
 _NO_FILE = "-"  # standard input has no name to be known by, so nothing is deleted for it
 _LOCK_TIMEOUT_S, _LOCK_POLL_S = 900.0, 0.1
 
 
 class Entry(msgspec.Struct):
-    """An object of a manifest. `is_own`: `balsa up` has made it, and did not find it there."""
+    """An object of a manifest, or one that a chart has dropped. `is_own`: `balsa up` has made it, and did not find
+    it there."""
 
     api_version: str
     kind: str
@@ -40,6 +43,8 @@ class Entry(msgspec.Struct):
     name: str
     uid: str = ""  # empty while the object is being created
     is_own: bool = True
+    release: str = ""  # the release that has dropped it, and whose marks it still has
+    is_generated: bool = False  # that release has generated its values
 
     def stub(self) -> Object:
         """Return a minimal object with this entry's apiVersion, kind, namespace and name, by which the live
@@ -60,12 +65,17 @@ class ReleaseEntry(msgspec.Struct):
     first_deployed: str = ""  # empty while the release is being installed
     is_own: bool = True
     underway: int = 0  # the revision that a running Helm command is making
+    title: str = ""  # the name in a local Chart.yaml
+    source: str = ""  # the path of that chart
+    generated: list[str] | None = None  # the objects with values that no file has; None if that is not known
 
 
 class _OfFile(msgspec.Struct):
     objects: list[Entry] = []
     releases: dict[str, ReleaseEntry] = {}  # by NAMESPACE/NAME
     images: dict[str, str] = {}  # the ids of the built images that the workloads were started with, by name
+    outlines: dict[str, Outline] = {}  # of the files that were applied, by path
+    runs: int = 0  # how many commands have begun to apply the file
 
 
 class _Document(msgspec.Struct):
@@ -78,16 +88,53 @@ class Inventory:
 
     def __init__(self, home: Home, file: Path | None, lock: int = -1) -> None:
         self.lock = lock
-        self._home, self._files = home, _read(home)
-        self._name = _NO_FILE if file is None else os.path.relpath(file.resolve(), project_link.anchor(home))
+        self._home, self._anchor = home, project_link.anchor(home)
+        self._name = _NO_FILE if file is None else self.name_of(file)
+        self._load()
+        self._runs += 1
+        self._is_unlocked = False
+        self.may_delete = file is not None
+
+    def _load(self) -> None:
+        self._files = _read(self._home)
         own = self._files.pop(self._name, _OfFile())
         self.objects = {Key.of(each.stub()): each for each in own.objects}
-        self.releases, self.images = own.releases, own.images
-        self.may_delete = file is not None
+        self.releases, self.images, self.outlines = own.releases, own.images, own.outlines
+        self._runs = own.runs
+
+    def name_of(self, path: Path) -> str:
+        """Return the name under which a file is recorded. It stays the same when the project is moved."""
+        return os.path.relpath(os.path.realpath(path), self._anchor)
+
+    @contextmanager
+    def unlocked(self, progress: Progress) -> Iterator[None]:
+        """Let other commands apply files during a long wait. If one applies this file, it knows better what the
+        file has, and nothing may be deleted afterwards. Raises ClusterError."""
+        self.save()
+        runs, self._is_unlocked = self._runs, True
+        fcntl.flock(self.lock, fcntl.LOCK_UN)
+        yield
+        _acquire(self.lock, progress)
+        self._load()
+        self._is_unlocked = False
+        self.may_delete &= self._runs == runs
 
     def put(self, obj: Object, uid: str, *, is_own: bool) -> None:
         key = Key.of(obj)
-        self.objects[key] = Entry(obj["apiVersion"], key.kind, key.namespace, key.name, uid, is_own)
+        entry = Entry(obj["apiVersion"], key.kind, key.namespace, key.name, uid, is_own)
+        if (before := self.objects.get(key)) and before.uid == uid:
+            entry.release, entry.is_generated = before.release, before.is_generated
+        self.objects[key] = entry
+
+    def is_generated(self, live: Object) -> bool:
+        """Tell whether a chart has given an object values that no file has. Where that is not known, it is assumed
+        of every Secret."""
+        key = Key.of(live)
+        if (entry := self.objects.get(key)) and entry.release:
+            return entry.is_generated
+        if (release := self.releases.get(helm.release_of(live))) is None:
+            return False
+        return key[:2] == ("", "Secret") if release.generated is None else str(key) in release.generated
 
     def has_made(self, live: Object) -> bool:
         """Tell whether `balsa up` has created an object, from any cluster file.
@@ -107,6 +154,11 @@ class Inventory:
             if name in each
         ]
 
+    def earlier_releases(self) -> dict[str, ReleaseEntry]:
+        """Return the releases of this cluster file, and of those that are gone, since it may have been renamed."""
+        gone = (it for name, it in self._files.items() if not project_link.file_at(self._home, name).exists())
+        return {name: each for it in gone for name, each in it.releases.items()} | self.releases
+
     def of_other_files(self) -> tuple[list[Entry], set[str]]:
         """Return the object entries and the Helm release names of the other cluster files that still exist."""
         files = [
@@ -117,7 +169,9 @@ class Inventory:
     def save(self) -> None:
         """Write the record of what `balsa up` has applied from each cluster file to applied.json. Raises
         ClusterError."""
-        own = _OfFile(list(self.objects.values()), self.releases, self.images)
+        if self._is_unlocked:
+            return
+        own = _OfFile(list(self.objects.values()), self.releases, self.images, self.outlines, self._runs)
         try:
             write_atomic(
                 self._home.applied, msgspec.json.encode(_Document(_FORMAT, {**self._files, self._name: own}))

@@ -1,12 +1,13 @@
-"""Finds the claims, volumes, namespaces and definitions that a change would delete, directly or indirectly."""
+"""Finds what a change would delete, directly or indirectly, and no file can bring back: claims, volumes, namespaces
+and definitions, and the values of Secrets and ConfigMaps that were generated or that others have written."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property
 
-from cluster.lifecycle.objects import Key, Objects
+from cluster.lifecycle.objects import MANAGER, Key, Objects
 from cluster.wording import some
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -21,6 +22,9 @@ _RESOURCES = {
     DEFINITION: "customresourcedefinitions",
 }
 _SNAPSHOTS = "snapshot.storage.k8s.io"
+_WITH_VALUES = {("", "Secret"): "secrets", ("", "ConfigMap"): "configmaps"}
+_VALUE_FIELDS = ("data", "binaryData", "stringData")
+_OWN_MANAGERS = (MANAGER, "helm")
 
 
 def holds_data(obj: Object) -> bool:
@@ -29,26 +33,55 @@ def holds_data(obj: Object) -> bool:
     return key[:2] in _RESOURCES or (key.group == _SNAPSHOTS and not key.kind.endswith("Class"))
 
 
+def values_of(obj: Object) -> dict[str, object]:
+    """Return the values of a Secret or a ConfigMap by key, as they are written there. Other kinds have none."""
+    fields = (obj.get(each) for each in _VALUE_FIELDS if Key.of(obj)[:2] in _WITH_VALUES)
+    return {name: value for each in fields if isinstance(each, dict) for name, value in each.items()}
+
+
+def keys_of_others(live: Object) -> set[str]:
+    """Return the keys of a Secret or a ConfigMap whose values a person or a controller has written."""
+    own, others = set[str](), set[str]()
+    for writer in live["metadata"].get("managedFields") or ():
+        for field in ("f:data", "f:binaryData"):
+            names = (each.removeprefix("f:") for each in meta.nested(writer, "fieldsV1", field, default=()))
+            (own if writer["manager"] in _OWN_MANAGERS else others).update(names)
+    return (others - own) & values_of(live).keys()
+
+
+def without_placeholders(live: Object, wanted: Object) -> Object:
+    """Return a manifest without its empty values that somebody has filled in since, which applying would erase."""
+    filled = keys_of_others(live)
+    return wanted | {
+        field: {name: value for name, value in values.items() if value or name not in filled}
+        for field in _VALUE_FIELDS
+        if isinstance(values := wanted.get(field), dict)
+    }
+
+
 def named(lost: Iterable[Object]) -> str:
     """Return the names of objects that hold data as one phrase, for a question or a warning about deleting
     them."""
     more = {NAMESPACE: " with all that is in it", DEFINITION: " with all objects of that kind"}
+    more |= dict.fromkeys(_WITH_VALUES, " (no file has its values)")
     return some([f"{Key.of(each)}{more.get(Key.of(each)[:2], '')}" for each in lost])
 
 
 class Losses:
     """The objects with data that a cluster has at one moment. Every method raises ClusterError if it cannot ask."""
 
-    def __init__(self, objects: Objects) -> None:
-        self._objects = objects
+    def __init__(self, objects: Objects, is_generated: Callable[[Object], bool] = lambda _: False) -> None:
+        self._objects, self._is_generated = objects, is_generated
+        self._with_values: dict[str, list[Object]] = {}  # by namespace
         self._owners: dict[str, Object | None] = {}
 
     def of_deleting(self, doomed: Sequence[Object]) -> list[Object]:
         """List the objects with data among `doomed`, and those that owner references or retention policies would
         delete with them."""
         uids = {meta.uid_of(each) for each in doomed}
-        lost = [each for each in doomed if holds_data(each)]
-        lost += [each for each in self._with_data if uids and not uids.isdisjoint(self._ancestors(each))]
+        lost = [each for each in doomed if holds_data(each) or self._has_unique_values(each)]
+        near = (each for it in sorted(set(map(meta.namespace_of, doomed))) for each in self._unique_in(it))
+        lost += [each for each in (*self._with_data, *near) if not uids.isdisjoint(self._ancestors(each))]
         for each in doomed:
             if _policy(each, "whenDeleted") == "Delete":
                 lost += [claim for claim, _ in self._claims_of(each)]
@@ -61,6 +94,20 @@ class Losses:
             return []
         removed = set(_ordinals(live)) - set(_ordinals(changed))
         return [claim for claim, ordinal in self._claims_of(live) if ordinal in removed]
+
+    def _has_unique_values(self, live: Object) -> bool:
+        return bool(keys_of_others(live) or self._is_generated(live))
+
+    def _unique_in(self, namespace: str) -> list[Object]:
+        """List the Secrets and ConfigMaps whose values no file has, in one namespace or, for "", in all."""
+        if namespace not in self._with_values:
+            self._with_values[namespace] = [
+                each
+                for (_, kind), resource in _WITH_VALUES.items()
+                for each in self._objects.list("v1", kind, resource, namespace)
+                if self._has_unique_values(each)
+            ]
+        return self._with_values[namespace]
 
     @cached_property
     def _with_data(self) -> list[Object]:

@@ -1,57 +1,30 @@
 """Deletes the objects and releases that `balsa up` has made for a cluster file, and that the file no longer has.
 
-What holds data stays until the user agrees, and keeps its entry, so that a later command can ask again.
+What is in use stays, and so does what holds data until the user agrees. Either keeps its entry, so that a later
+command collects it or asks again. While a file is in doubt, nothing is deleted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from http import HTTPStatus
+from typing import NamedTuple
 
-from cluster.application import helm, losses, releases
+from cluster.application import collisions, helm, losses, releases, uses
 from cluster.application.applying import TO_AGREE, Run
 from cluster.application.inventory import Inventory
 from cluster.application.losses import Losses
+from cluster.application.uses import Uses
 from cluster.cluster_file.description import Chart
-from cluster.lifecycle.objects import Key
+from cluster.errors import ClusterError
+from cluster.lifecycle.objects import Key, Refusal
+from cluster.wording import counted, some
 from control_plane.api import meta
 from control_plane.api.meta import Object
 
-
-class _Needs:
-    """What the objects that are still wanted, by this cluster file or another, cannot do without."""
-
-    def __init__(self, run: Run, wanted: Sequence[Object]) -> None:
-        of_others, self.releases = run.inventory.of_other_files()
-        everything = [*wanted, *(each.stub() for each in of_others)]
-        present = list(filter(None, map(run.objects.find, everything)))
-        self.uids = set(map(meta.uid_of, present))
-        self._of_others = {each.uid for each in of_others}
-        self._namespaces = {Key.of(each).namespace for each in everything}
-        self._namespaces |= {each.partition("/")[0] for each in self.releases}
-        self._kinds = {Key.of(each)[:2] for each in everything}
-        self._node_ports = {port for each in wanted for port in _node_ports(each)}
-
-    def include(self, live: Object) -> bool:
-        key = Key.of(live)
-        if (
-            key[:2] == losses.DEFINITION
-            and (live["spec"]["group"], live["spec"]["names"]["kind"]) in self._kinds
-        ):
-            return True
-        return meta.uid_of(live) in self.uids or (
-            key[:2] == losses.NAMESPACE and key.name in self._namespaces
-        )
-
-    def is_of_others(self, live: Object) -> bool:
-        """Tell whether a live object is listed by another cluster file, so that this command would not create
-        it again after deleting it."""
-        return meta.uid_of(live) in self._of_others
-
-    def clash_with(self, live: Object) -> bool:
-        """Tell whether an existing object has the name or a node port of an object that is about to be
-        installed.
-        """
-        return meta.uid_of(live) in self.uids or not self._node_ports.isdisjoint(_node_ports(live))
+_LAST = (*uses.KINDS, losses.NAMESPACE)  # these kinds go after all others and the releases, in this order
+_INVALID = (HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 
 
 def stale(
@@ -63,112 +36,273 @@ def stale(
         return [], []
     keys, names = set(map(Key.of, listed)), set(map(helm.name_of, charts))
     objects = [each for each in reversed(inventory.objects) if each not in keys]
-    return objects, [each for each in inventory.releases if each not in names]
+    return objects, [each for each in reversed(inventory.releases) if each not in names]
+
+
+def blocked(
+    run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts: Sequence[Object]
+) -> list[Object]:
+    """Return those of the listed objects for which room has to be made. Raises ClusterError."""
+    return [each for it in _Pruner(run, listed, charts, of_charts).in_the_way(listed) for each in it.rivals]
 
 
 def make_room(
+    run: Run,
+    listed: Sequence[Object],
+    charts: Sequence[Chart],
+    of_charts: Sequence[Object],
+    newcomers: Sequence[Object] | None = None,
+) -> None:
+    """Right before `newcomers` are made, by default all objects, remove what the cluster file no longer lists and
+    would make them fail, such as an object that has moved into a chart, or a renamed workload with its host port.
+    Raises ClusterError, and removes nothing, if one of them is invalid."""
+    pruner = _Pruner(run, listed, charts, of_charts)
+    found = list(pruner.in_the_way([*listed, *of_charts] if newcomers is None else newcomers))
+    for each in found:
+        for rival in each.rivals:
+            _check_valid(run, rival)
+    for each in found:
+        each.remove()
+
+
+def lift_restrictions(
     run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts: Sequence[Object]
 ) -> None:
-    """Before an installation, delete those objects and Helm releases that the cluster file no longer lists
-    and that would make it fail, such as an object that has moved into a chart, or a renamed Service with its
-    node port. Raises ClusterError."""
-    keys, names = stale(run.inventory, listed, charts)
-    if keys or names:
-        needs, moved = _Needs(run, [*listed, *of_charts]), _Needs(run, listed)
-        for name in names:
-            _uninstall(run, name, needs, needs.clash_with)
-        shared = {each.uid for each in run.inventory.of_other_files()[0]} | moved.uids
-        _delete_all(run, keys, needs, shared, needs.clash_with)
+    """Before the wait, delete the quotas and policies that the file no longer lists, since one of them may be why
+    its workloads do not get ready. Raises ClusterError."""
+    pruner = _Pruner(run, listed, charts, of_charts)
+    for key, live in pruner.own_objects():
+        if collisions.restricts(live, [*listed, *of_charts]) and not run.doubts.about(key):
+            pruner.delete(key, live)
 
 
 def prune(run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts: Sequence[Object]) -> None:
     """Delete the objects and Helm releases that an earlier `balsa up` created and that the cluster file no
-    longer lists. Call it after everything that the file lists is installed. Raises ClusterError."""
+    longer lists. Call it once everything that the file lists works. Raises ClusterError."""
+    if run.doubts.of_all and any(stale(run.inventory, listed, charts)):
+        run.progress.warn(f"nothing is deleted, because {run.doubts.of_all}")
+    elif run.inventory.may_delete:
+        _Pruner(run, listed, charts, of_charts).prune()
+        run.inventory.outlines = run.doubts.outlines
+
+
+def postpone(run: Run, listed: Sequence[Object], charts: Sequence[Chart]) -> None:
+    """Say what is not deleted because the file's workloads are not ready."""
     keys, names = stale(run.inventory, listed, charts)
-    if keys or names:
-        needs = _Needs(run, [*listed, *of_charts])
-        _delete_all(run, keys, needs, needs.uids, None)
-        for name in names:
-            _uninstall(run, name, needs, None)
+    if left := [*map(helm.shown, names), *map(str, sorted(keys, key=_rank))]:
+        run.progress.warn(
+            f"left for a `balsa up` that finds all workloads ready: {some(left)}; delete one that is in their way"
+        )
 
 
-def _delete_all(
-    run: Run,
-    keys: Iterable[Key],
-    needs: _Needs,
-    shared: Collection[str],
-    only: Callable[[Object], bool] | None,
-) -> None:
-    """Delete the objects that are no longer in the manifests, except those whose UIDs are `shared`. With the
-    predicate `only`, the objects that do not match it are left for later.
-    """
-    at_risk, entries = Losses(run.objects), run.inventory.objects
-    for key in keys:
-        live = run.objects.find(entries[key].stub())
-        if live is None or meta.is_deleting(live) or meta.uid_of(live) in shared:
-            if not only:
-                del entries[key]
-        elif only and not only(live):
-            continue
-        elif not entries[key].owns(live) or helm.release_of(live):
-            run.progress.warn(f"{key} is no longer in the manifests, but stays: somebody else has made it")
+def _check_valid(run: Run, wanted: Object) -> None:
+    """Raise ClusterError if the API would refuse an object even with room for it."""
+    place = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": Key.of(wanted).namespace}}
+    try:
+        if run.objects.find(place):  # Helm may still have to create it
+            run.objects.check_creation(wanted)
+    except Refusal as error:
+        if error.status in _INVALID and "admission webhook" not in str(error):
+            raise ClusterError(f"the cluster runs, but refuses {Key.of(wanted)}: {error}") from error
+
+
+def _rank(key: Key) -> int:
+    return _LAST.index(key[:2]) + 1 if key[:2] in _LAST else 0
+
+
+def _is_same(live: Object, obj: Object) -> bool:
+    """Tell whether a manifest stands for a live object. It may give a namespace to a kind that has none."""
+    key = Key.of(obj)
+    return Key.of(live) == (key if meta.namespace_of(live) else key._replace(namespace="default"))
+
+
+class _Blocker(NamedTuple):
+    """Something that is in the way of `rivals`, and the function that removes it if that is allowed."""
+
+    rivals: list[Object]
+    remove: Callable[[], None]
+
+
+class _Pruner:
+    """What a cluster file no longer lists at one moment. Every method raises ClusterError if it cannot ask."""
+
+    def __init__(
+        self, run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts: Sequence[Object]
+    ) -> None:
+        self._run, self._listed, self._of_charts = run, listed, of_charts
+        self._keys, self._names = ([], []) if run.doubts.of_all else stale(run.inventory, listed, charts)
+        entries, self._releases_of_others = run.inventory.of_other_files()
+        self._of_others = [each.stub() for each in entries]
+        self._charts = set(map(helm.name_of, charts))
+        self._losses, self._uses = Losses(run.objects, run.inventory.is_generated), Uses(run.objects)
+        self._deleted: set[str] = set()  # by UID
+        self._for_undo = 0
+
+    def prune(self) -> None:
+        keys = sorted(self._keys, key=_rank)
+        for key in keys:
+            if not _rank(key):
+                self._prune_object(key)
+        for name in self._names:
+            if (doomed := self._objects_of(name)) is not None:
+                self._uninstall(name, doomed)
+        for key in filter(_rank, keys):
+            self._prune_object(key)
+        if self._for_undo:
+            self._run.progress.done(f"{counted(self._for_undo, 'object')} kept for rollbacks")
+
+    def own_objects(self) -> Iterator[tuple[Key, Object]]:
+        """Yield the stale objects that are still those which `balsa up` has made for this file alone."""
+        for key in self._keys:
+            live = self._run.objects.find(self._run.inventory.objects[key].stub())
+            if live and self._is_own(key, live) and not _among(live, [*self._listed, *self._of_others]):
+                yield key, live
+
+    def in_the_way(self, newcomers: Sequence[Object]) -> Iterator[_Blocker]:
+        for key, live in self.own_objects():
+            if not _among(live, self._of_charts):
+                yield from self._collision(live, newcomers, key)
+            elif helm.release_of(live) not in self._charts and (rivals := _among(live, newcomers)):
+                yield _Blocker(rivals, partial(self._clear, live, rivals, key))  # Helm would not adopt it
+        for name in self._names:
+            doomed = self._objects_of(name, is_quiet=True) or []
+            if rivals := [each for live in doomed for each in _among(live, newcomers)]:
+                yield _Blocker(rivals, partial(self._uninstall, name, doomed, rivals))
+            else:
+                yield from (each for live in doomed for each in self._collision(live, newcomers, None))
+
+    def _collision(self, live: Object, newcomers: Sequence[Object], key: Key | None) -> Iterator[_Blocker]:
+        rivals = [each for each in newcomers if collisions.collides(self._run.objects, live, each)]
+        if rivals and not _among(live, self._of_others):
+            yield _Blocker(rivals, partial(self._clear, live, rivals, key))
+
+    def _clear(self, live: Object, rivals: Sequence[Object], key: Key | None) -> None:
+        """Get one object out of the way. Without a `key` it is part of a release, which stays for now."""
+        is_replaced = bool(_among(live, rivals))
+        if not is_replaced and (smaller := collisions.without_node_ports(live, rivals)):
+            if not self._run.doubts.about(Key.of(live)):
+                self._run.objects.update(smaller)
+                self._run.progress.done(f"{Key.of(live)} gave up its node ports")
+        elif self.delete(key, live, replaced=[live]):
+            self._run.objects.await_gone(live)
+
+    def _prune_object(self, key: Key) -> None:
+        entries = self._run.inventory.objects
+        live = self._run.objects.find(entries[key].stub())
+        if live is None or meta.is_deleting(live) or _among(live, self._wanted()):
             del entries[key]
-        elif why := _obstacle(run, at_risk, [live], needs):
-            run.progress.warn(f"{key} is no longer in the manifests, but stays: {why}")
+        elif not self._is_own(key, live):
+            self._run.progress.warn(
+                f"{key} is no longer in the manifests, but stays: somebody else has made it"
+            )
+            del entries[key]
+        elif user := self._uses.user_of(live, self._deleted):
+            self._uses.keep(live, user)
+            self._for_undo += user.is_revision
+            if not user.is_revision:
+                self._run.progress.warn(
+                    f"{key} is no longer in the manifests, but stays: {user.key} needs it"
+                )
         else:
-            run.objects.delete(live, "Background")
-            if only:
-                run.objects.await_gone(live)
-            del entries[key]
-            run.progress.done(f"{key} deleted")
+            self.delete(key, live)
+
+    def delete(self, key: Key | None, live: Object, replaced: Sequence[Object] = ()) -> bool:
+        """Delete an object and its entry, unless there is a reason against it, and tell whether it was."""
+        shown = key or Key.of(live)
+        if why := self._run.doubts.about(shown) or self._obstacle([live], replaced):
+            self._run.progress.warn(f"{shown} is no longer in the manifests, but stays: {why}")
+            return False
+        self._run.objects.delete(live, "Foreground" if replaced else "Background")
+        self._deleted.add(meta.uid_of(live))
+        if key:
+            del self._run.inventory.objects[key]
+        self._run.progress.done(f"{shown} deleted")
+        return True
+
+    def _is_own(self, key: Key, live: Object) -> bool:
+        entry = self._run.inventory.objects[key]
+        if is_own := entry.owns(live):
+            entry.uid = meta.uid_of(live)  # a killed command has not noted it
+        return is_own and helm.release_of(live) in ("", entry.release)
+
+    def _objects_of(self, name: str, *, is_quiet: bool = False) -> list[Object] | None:
+        """Return the objects that uninstalling a release would delete, or None if it is not ours to uninstall."""
+        run = self._run
+        last = None if name in self._releases_of_others else helm.status(run.home, name)
+        exists = last is not None and last.status != "uninstalled"
+        if last and exists and releases.is_own(run.inventory.releases[name], last):
+            deleted = (each for each in helm.owned(run.home, name, last) if not helm.is_kept(each))
+            doomed = list(filter(None, map(run.objects.find, deleted)))
+            other = next((each for each in doomed if helm.release_of(each) != name), None)
+            if other and not is_quiet:
+                self._stays(name, f"helm would delete {Key.of(other)}, which somebody else has made")
+            return None if other else doomed
+        if not is_quiet:
+            del run.inventory.releases[name]
+            if exists:
+                self._stays(name, "it was installed by hand or by an older Balsa")
+        return None
+
+    def _uninstall(self, name: str, doomed: Sequence[Object], rivals: Sequence[Object] = ()) -> None:
+        """Uninstall a release, unless there is a reason against it. `rivals` make some of its objects again."""
+        replaced = [each for each in doomed if rivals and _among(each, [*self._listed, *self._of_charts])]
+        going = self._deleted | set(map(meta.uid_of, doomed))
+        if used := next((each for each in doomed if self._is_needed(each, going, replaced)), None):
+            why = f"helm would delete {Key.of(used)}, which is still in use"
+        else:
+            why = self._obstacle(doomed, replaced)
+        if not why:
+            with self._run.progress.during(helm.shown(name)):
+                helm.uninstall(self._run.home, name, self._run.inventory.lock)
+            del self._run.inventory.releases[name]
+            self._deleted = going
+            self._run.progress.done(f"{helm.shown(name)} uninstalled")
+        elif not rivals:
+            self._stays(name, why)
+        elif any(each in self._of_charts for each in rivals):
+            raise ClusterError(
+                f"{helm.shown(name)} is no longer in the file, and has {Key.of(rivals[0])}, which another chart "
+                f"needs. To go on with that release, give the chart `name: {name.partition('/')[2]}`. If it is "
+                f"uninstalled, {why}"
+            )
+
+    def _stays(self, name: str, why: str) -> None:
+        self._run.progress.warn(f"{helm.shown(name)} is no longer in the file, but stays: {why}")
+
+    def _is_needed(self, live: Object, going: set[str], replaced: Sequence[Object]) -> bool:
+        if live in replaced:
+            return bool(_among(live, self._of_others))
+        return self._is_wanted(live) or self._uses.user_of(live, going) is not None
+
+    def _obstacle(self, doomed: Sequence[Object], replaced: Sequence[Object]) -> str:
+        """Say why the objects `doomed` may not be deleted, or return "": data would be lost that is still in use,
+        or whose loss the user has not agreed to. The values of those that are `replaced` are not in use.
+        """
+        lost = self._losses.of_deleting(doomed)
+        remaining = (each for each in lost if losses.holds_data(each) or each not in replaced)
+        if needed := next(filter(self._is_wanted, remaining), None):
+            return f"{Key.of(needed)} is still in use"
+        if lost and not self._run.agrees(losses.named(lost)):
+            return f"{losses.named(lost)} would be lost; {TO_AGREE}"
+        return ""
+
+    def _wanted(self) -> list[Object]:
+        return [*self._listed, *self._of_charts, *self._of_others]
+
+    def _is_wanted(self, live: Object) -> bool:
+        """Tell whether this cluster file or another lists an object, or something in that namespace or of the kind
+        that it defines."""
+        key, keys = Key.of(live), list(map(Key.of, self._wanted()))
+        if key[:2] == losses.DEFINITION and (live["spec"]["group"], live["spec"]["names"]["kind"]) in (
+            each[:2] for each in keys
+        ):
+            return True
+        places = {each.namespace for each in keys} | {
+            each.partition("/")[0] for each in self._releases_of_others
+        }
+        return (key[:2] == losses.NAMESPACE and key.name in places) or bool(_among(live, self._wanted()))
 
 
-def _uninstall(run: Run, name: str, needs: _Needs, only: Callable[[Object], bool] | None) -> None:
-    """Uninstall a Helm release that is no longer in the cluster file. With the predicate `only`, a release that has
-    no matching object is left for later.
-    """
-    entries, shown = run.inventory.releases, helm.shown(name)
-    last = None if name in needs.releases else helm.status(run.home, name)
-    if last is None or last.status == "uninstalled":
-        del entries[name]
-        return
-    deleted = (each for each in helm.owned(run.home, name, last) if not helm.is_kept(each))
-    doomed = list(filter(None, map(run.objects.find, deleted)))
-    if only and not any(map(only, doomed)):
-        return
-    stays = f"{shown} is no longer in the file, but stays"
-    if not releases.is_own(entries[name], last):
-        run.progress.warn(f"{stays}: it was installed by hand or by an older Balsa")
-        del entries[name]
-    elif other := next((each for each in doomed if helm.release_of(each) != name), None):
-        run.progress.warn(f"{stays}: helm would delete {Key.of(other)}, which somebody else has made")
-    elif wanted := next(filter(needs.is_of_others if only else needs.include, doomed), None):
-        if not only:
-            run.progress.warn(f"{stays}: helm would delete {Key.of(wanted)}, which is still in use")
-    elif why := _obstacle(run, Losses(run.objects), doomed, needs):
-        if not only:
-            run.progress.warn(f"{stays}: {why}")
-    else:
-        with run.progress.during(shown):
-            helm.uninstall(run.home, name, run.inventory.lock)
-        del entries[name]
-        run.progress.done(f"{shown} uninstalled")
-
-
-def _obstacle(run: Run, at_risk: Losses, doomed: Sequence[Object], needs: _Needs) -> str:
-    """Say why the objects `doomed` may not be deleted, or return "": data would be lost that is still in use, or
-    whose loss the user has not agreed to.
-    """
-    lost = at_risk.of_deleting(doomed)
-    if needed := next(filter(needs.include, lost), None):
-        return f"{Key.of(needed)} is still in use"
-    if lost and not run.agrees(losses.named(lost)):
-        return f"{losses.named(lost)} would be lost; {TO_AGREE}"
-    return ""
-
-
-def _node_ports(obj: Object) -> Iterator[int]:
-    ports = meta.nested(obj, "spec", "ports") if Key.of(obj)[:2] == ("", "Service") else None
-    for each in ports if isinstance(ports, list) else ():
-        if isinstance(each, dict) and isinstance(number := each.get("nodePort"), int) and number:
-            yield number
+def _among(live: Object, objects: Iterable[Object]) -> list[Object]:
+    name = meta.name_of(live)
+    return [each for each in objects if meta.name_of(each) == name and _is_same(live, each)]

@@ -1,5 +1,9 @@
 """Installs and upgrades the charts of a cluster file. A release whose chart and values are unchanged gets no new
-revision: the description of its last one has their digest."""
+revision: the description of its last one has their digest.
+
+An upgrade deletes nothing that a chart has dropped. Such an object is marked so that Helm keeps it, and gets an
+entry in the inventory, by which it is pruned like that of a manifest.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ import os
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from cluster.application import applying, helm, losses
@@ -22,6 +27,7 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 
 _MANAGER = "helm"
+_KEEPER = "balsa-keep"  # this field manager has nothing but the annotation that Helm keeps an object for
 
 
 def install(
@@ -30,23 +36,25 @@ def install(
     preview: list[Object] | None,
     rebuilt: Collection[str],
     vet: Callable[[list[Object]], None],
+    make_room: Callable[[list[Object]], None] = lambda _: None,
 ) -> list[Object]:
     """Install or upgrade a chart's Helm release if needed, and return its objects. `preview` has them as rendered
-    without the cluster; `vet` is called first with them as rendered for this cluster. Raises ClusterError.
+    without the cluster; `vet` is called first with them as rendered for this cluster, and `make_room` once
+    the dropped ones are in the inventory. Raises ClusterError.
     """
     name, description = helm.name_of(chart), f"{helm.MARK} {tools.digest(chart)}"
     with run.progress.during(str(chart)):
         last = _last_revision(run, name)
         planned = _plan(run, chart, last, preview)
     vet([*planned.objects, *planned.hooks])
-    entry = _note(run, name, last)
+    entry = _note(run, chart, last)
     jobs = (each for each in (*planned.objects, *planned.hooks) if each["kind"] == "Job")
     uses_new_image = any(builds.uses(each, rebuilt) for each in jobs)
     if last and not uses_new_image and _is_current(last, planned, description) and _restore(run, name, last):
         run.progress.done(f"{chart} unchanged")
-        return last.objects
-    replaced = _prepare(run, chart, last, planned) if last else []
-    entry.underway = last.revision + 1 if last else 1
+        return _installed(run, name, last, preview)
+    replaced = _prepare(run, chart, last, planned, make_room) if last else []
+    entry.underway, entry.generated = last.revision + 1 if last else 1, None
     run.inventory.save()
     with run.progress.during(str(chart)):
         try:
@@ -60,7 +68,31 @@ def install(
     for each in replaced:
         applying.report_replaced(run, each)
     run.progress.done(str(chart))
-    return made.objects
+    return _installed(run, name, made, preview)
+
+
+def _installed(run: Run, name: str, release: Release, preview: list[Object] | None) -> list[Object]:
+    """Note which values a release has generated, give it back the objects that it had dropped and has again, and
+    return its objects. A value is generated if it differs between two renderings."""
+    if preview is not None:
+        again = {Key.of(each): losses.values_of(each) for each in preview}
+        run.inventory.releases[name].generated = [
+            str(Key.of(each))
+            for each in release.objects
+            if losses.values_of(each) != again.get(Key.of(each), {})
+        ]
+    for each in release.objects:
+        if (entry := run.inventory.objects.get(Key.of(each))) and entry.release == name:
+            if live := run.objects.find(each):
+                _annotate(run, live, {})
+            del run.inventory.objects[Key.of(each)]
+    return release.objects
+
+
+def _annotate(run: Run, live: Object, annotations: dict[str, str]) -> None:
+    metadata = {key: value for key, value in live["metadata"].items() if key in ("namespace", "name", "uid")}
+    typed = {key: live[key] for key in ("apiVersion", "kind")}
+    run.objects.apply(typed | {"metadata": metadata | {"annotations": annotations}}, _KEEPER)
 
 
 def is_own(entry: ReleaseEntry, release: Release) -> bool:
@@ -72,22 +104,26 @@ def is_own(entry: ReleaseEntry, release: Release) -> bool:
     return entry.is_own and (is_unfinished or release.description.startswith(helm.MARK))
 
 
-def _note(run: Run, name: str, last: Release | None) -> ReleaseEntry:
-    entry = ReleaseEntry()
+def _note(run: Run, chart: Chart, last: Release | None) -> ReleaseEntry:
+    name, entry = helm.name_of(chart), ReleaseEntry()
     if last and last.status != "uninstalled":
-        entry = ReleaseEntry(
-            last.first_deployed, any(is_own(each, last) for each in run.inventory.release_entries(name))
-        )
+        own = [each for each in run.inventory.release_entries(name) if is_own(each, last)]
+        entry = ReleaseEntry(last.first_deployed, bool(own), generated=own[0].generated if own else None)
+    entry.title, entry.source = chart.title, run.inventory.name_of(Path(chart.source)) if chart.title else ""
     run.inventory.releases[name] = entry
     return entry
 
 
 def _last_revision(run: Run, name: str) -> Release | None:
     """Return the last revision of a Helm release. A revision that a killed `balsa up` has left pending is
-    deleted first, because Helm would refuse every upgrade."""
+    deleted first, because Helm would refuse every upgrade. What only that revision has made counts as dropped."""
     last, entry = helm.status(run.home, name), run.inventory.releases.get(name)
     if not (last and entry and last.status.startswith("pending") and last.revision == entry.underway):
         return last
+    earlier = helm.status(run.home, name, last.revision - 1) if last.revision > 1 else None
+    known = set(map(Key.of, earlier.objects if earlier else ()))
+    made = ((each, run.objects.find(each)) for each in last.objects if Key.of(each) not in known)
+    _note_dropped(run, name, [(each, live) for each, live in made if live and helm.release_of(live) == name])
     namespace, _, release = name.partition("/")
     kind = "ConfigMap" if os.environ.get("HELM_DRIVER", "").startswith("configmap") else "Secret"
     metadata = {"namespace": namespace, "name": f"sh.helm.release.v1.{release}.v{last.revision}"}
@@ -119,8 +155,9 @@ def _is_current(last: Release, planned: Release, description: str) -> bool:
 def _restore(run: Run, name: str, release: Release) -> bool:
     """Re-apply those objects of a Helm release that were deleted or changed in the cluster. Return False if
     the API refuses one, so that a Helm upgrade is needed."""
-    for wanted in release.objects:
-        live = run.objects.find(wanted)
+    for rendered in release.objects:
+        live = run.objects.find(rendered)
+        wanted = losses.without_placeholders(live, rendered) if live else rendered
         if live and meta.is_deleting(live):
             run.objects.await_gone(live)
         elif live and _has(live, wanted):
@@ -151,13 +188,18 @@ def _contains(live: Any, wanted: Any) -> bool:
     return wanted is None or live == wanted or (live is None and not wanted)
 
 
-def _prepare(run: Run, chart: Chart, last: Release, planned: Release) -> list[Object]:
-    """Prepare a Helm upgrade: check that what it would delete may be lost, then delete the objects that it
+def _prepare(
+    run: Run, chart: Chart, last: Release, planned: Release, make_room: Callable[[list[Object]], None]
+) -> list[Object]:
+    """Prepare a Helm upgrade: keep it from deleting what the chart has dropped, then delete the objects that it
     could not update because of immutable fields, and return those. Raises ClusterError."""
     name = helm.name_of(chart)
     before = {Key.of(each): each for each in helm.owned(run.home, name, last)}
     kept = set(map(Key.of, planned.objects))
-    _check_dropped(run, chart, [each for key, each in before.items() if key not in kept], planned.hooks)
+    _check_hooks(run, chart, planned.hooks)
+    _check_placeholders(run, chart, planned.objects)
+    _keep_dropped(run, chart, [each for key, each in before.items() if key not in kept])
+    make_room(planned.objects)
     replaced = []
     for wanted in planned.objects:
         if (live := run.objects.find(wanted)) and meta.is_deleting(live):
@@ -171,19 +213,45 @@ def _prepare(run: Run, chart: Chart, last: Release, planned: Release) -> list[Ob
     return replaced
 
 
-def _check_dropped(run: Run, chart: Chart, dropped: Sequence[Object], hooks: Sequence[Object]) -> None:
-    doomed = [live for each in dropped if (live := run.objects.find(each)) and not helm.is_kept(live)]
-    shared = {each.uid for each in run.inventory.of_other_files()[0]}
-    for live in doomed:
-        key, is_foreign = Key.of(live), helm.release_of(live) != helm.name_of(chart)
+def _keep_dropped(run: Run, chart: Chart, dropped: Sequence[Object]) -> None:
+    """Take the objects that a chart has dropped over from Helm. Raises ClusterError."""
+    name, shared = helm.name_of(chart), {each.uid for each in run.inventory.of_other_files()[0]}
+    doomed = [(each, live) for each in dropped if (live := run.objects.find(each)) and not helm.is_kept(live)]
+    for rendered, live in doomed:
+        key, is_foreign = Key.of(rendered), helm.release_of(live) != name
         if is_foreign or meta.uid_of(live) in shared:
             whose = "somebody else has made" if is_foreign else "another cluster file lists"
             keep = f"kubectl annotate {key} -n {key.namespace} helm.sh/resource-policy=keep"
             raise ClusterError(f"upgrading {chart} would delete {key}, which {whose}; first: {keep}")
-    # Helm deletes no definition that is a hook.
-    doomed += filter(
-        None, (run.objects.find(each) for each in hooks if Key.of(each)[:2] != losses.DEFINITION)
-    )
+    _note_dropped(run, name, doomed)
+    for _, live in doomed:
+        _annotate(run, live, {"helm.sh/resource-policy": "keep"})
+
+
+def _note_dropped(run: Run, name: str, dropped: Sequence[tuple[Object, Object]]) -> None:
+    """Give objects of a release entries of their own. Each comes as it was rendered, and as it is."""
+    for rendered, live in dropped:
+        if not helm.is_kept(rendered):
+            is_generated = run.inventory.is_generated(live)
+            run.inventory.put(rendered, meta.uid_of(live), is_own=True)
+            entry = run.inventory.objects[Key.of(rendered)]
+            entry.release, entry.is_generated = name, is_generated
+    run.inventory.save()
+
+
+def _check_placeholders(run: Run, chart: Chart, planned: Sequence[Object]) -> None:
+    """Raise ClusterError if Helm would empty values that somebody has filled in, and the user does not agree."""
+    for wanted in filter(losses.values_of, planned):
+        if (live := run.objects.find(wanted)) and losses.without_placeholders(live, wanted) != wanted:
+            lost = f"what others have written into {Key.of(wanted)}"
+            if not run.agrees(lost):
+                raise ClusterError(f"upgrading {chart} would empty {lost}; {TO_AGREE}")
+
+
+def _check_hooks(run: Run, chart: Chart, hooks: Sequence[Object]) -> None:
+    """Raise ClusterError if Helm would lose data by making its hooks again, and the user does not agree."""
+    remade = (each for each in hooks if Key.of(each)[:2] != losses.DEFINITION)  # Helm deletes no definition
+    doomed = list(filter(None, map(run.objects.find, remade)))
     if (lost := Losses(run.objects).of_deleting(doomed)) and not run.agrees(losses.named(lost)):
         raise ClusterError(f"upgrading {chart} would delete {losses.named(lost)}; {TO_AGREE}")
 

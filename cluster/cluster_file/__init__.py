@@ -5,5 +5,6 @@ kind         what a configuration file of kind means here
 nodes        the list of nodes, with labels, taints and zones
 description  the result
 entries      YAML that knows its lines, so that an error names line and key
+bounded      reads the files that it names, and refuses devices, named pipes and huge files
 schema       the JSON schema, for editors
 """

@@ -10,7 +10,8 @@ from typing import Any
 @dataclass(frozen=True, slots=True)
 class Chart:
     """A release of Helm. `source` is the absolute path of a chart, or its name as helm takes it. Each of the
-    `values` is a file, or the text of one."""
+    `values` is a file, or the text of one. `title` is the name in a local Chart.yaml. Without `is_named`, `release`
+    is only a default, and a release that exists keeps its name."""
 
     release: str
     source: str
@@ -18,6 +19,8 @@ class Chart:
     values: tuple[Path | str, ...] = ()
     version: str = ""
     repo: str = ""
+    title: str = ""
+    is_named: bool = True
 
     def __str__(self) -> str:
         return f"chart {self.release}"
@@ -41,7 +44,8 @@ class Build:
 @dataclass(slots=True)
 class Description:
     """The content of a cluster file. `chosen` has settings as `settings.apply` takes them. `images` has names and
-    the paths of archives. `file` is None for standard input."""
+    the paths of archives. `file` is None for standard input. `has_manifests` tells an empty list of manifests from
+    a missing key."""
 
     name: str = ""
     chosen: dict[str, Any] = field(default_factory=dict)
@@ -51,3 +55,4 @@ class Description:
     charts: list[Chart] = field(default_factory=list)
     builds: list[Build] = field(default_factory=list)
     file: Path | None = field(default=None, compare=False)
+    has_manifests: bool = field(default=False, compare=False)

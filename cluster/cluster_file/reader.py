@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
+import yaml
+
 from certs import yaml_text
 from cluster import settings
-from cluster.cluster_file import entries, kind, nodes
+from cluster.cluster_file import bounded, entries, kind, nodes
 from cluster.cluster_file.description import Build, Chart, Description
 from cluster.cluster_file.entries import BadFile, Entry
 from cluster.components import COMPONENTS
@@ -99,6 +102,7 @@ def _own(top: Entry, directory: Path) -> Description:
         builds=[_build(each, directory) for each in _items(given, "images") if each.is_mapping],
         manifests=[_path(each, directory) for each in _items(given, "manifests") if not each.is_mapping],
         charts=_charts([each for each in _items(given, "manifests") if each.is_mapping], directory),
+        has_manifests="manifests" in given,
     )
 
 
@@ -137,8 +141,13 @@ def _items(given: dict[str, Entry], key: str) -> list[Entry]:
 
 def _charts(listed: list[Entry], directory: Path) -> list[Chart]:
     found: dict[tuple[str, str], Chart] = {}
-    for entry in listed:
-        chart = _chart(entry, directory)
+    charts = [_chart(each, directory) for each in listed]
+    places = [(each.namespace, each.release) for each in charts]
+    for entry, read in zip(listed, charts, strict=True):
+        # Copies of one chart are told apart by their folders.
+        is_copy = not read.is_named and places.count((read.namespace, read.release)) > 1
+        folder = Path(read.source).name
+        chart = replace(read, release=folder) if is_copy and not names.dns_label(folder) else read
         if found.setdefault((chart.namespace, chart.release), chart) is not chart:
             entry.fail(f"there is a release {chart.release} already; give this one another name")
     return list(found.values())
@@ -150,16 +159,27 @@ def _chart(entry: Entry, directory: Path) -> Chart:
         entry.fail("expected a path, or a mapping with the key chart")
     texts = {key: each.text() for key, each in given.items() if key != "values"}
     source = texts.pop("chart")
-    release = texts.pop("name", Path(source).name)
+    default, title = Path(source).name, ""
     if source.startswith(ARCHIVE_STARTS) or (directory / source).exists():
         source = str(_path(given["chart"], directory).absolute())
+        title = _title(Path(source))
+    release = texts.pop("name", default if names.dns_label(title) else title)
     for key, text in (("name", release), ("namespace", texts.get("namespace", "default"))):
         if problems := names.dns_label(text):
             given.get(key, entry).fail(f"{text!r} cannot be the {key} of a release: {problems[0]}")
     values = given.get("values")
     listed = () if values is None else [values] if values.is_scalar or values.is_mapping else values.items()
     found = tuple(each.as_yaml() if each.is_mapping else _path(each, directory) for each in listed)
-    return Chart(release, source, values=found, **texts)
+    return Chart(release, source, values=found, title=title, is_named="name" in given or not title, **texts)
+
+
+def _title(chart: Path) -> str:
+    """Return the name in a folder's Chart.yaml, or "" if it has none. Helm reports what is wrong with that file."""
+    with contextlib.suppress(yaml.YAMLError):
+        match yaml_text.load(bounded.read(file)) if (file := chart / "Chart.yaml").exists() else None:
+            case {"name": str(name)}:
+                return name
+    return ""
 
 
 def _build(entry: Entry, directory: Path) -> Build:
@@ -200,4 +220,6 @@ def _path(entry: Entry, directory: Path) -> Path:
     path = directory / (Path(text).expanduser() if text.startswith("~/") else text)
     if not text or not path.exists():
         entry.fail(f"there is no file {str(path) if text else text!r}")
+    if not bounded.is_ordinary(path):
+        entry.fail(f"expected a file or a directory, but {path} is a device, a named pipe or a socket")
     return path

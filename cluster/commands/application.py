@@ -52,7 +52,7 @@ def wait(
 ) -> None:
     """Wait until workloads are rolled out and Ingresses served. Raises ClusterError when the time is up, a Job
     has failed or this machine keeps pods from running, after printing the causes."""
-    workloads = [each for each in objects if _WORKLOADS.get(each["kind"]) == each["apiVersion"]]
+    workloads = _workloads(objects)
     held = [
         each
         for each in workloads
@@ -79,6 +79,16 @@ def wait(
         time.sleep(_POLL_S)
     if len(workloads) > len(held):
         progress.done(f"{counted(len(workloads) - len(held), 'workload')} ready")
+
+
+def is_ready(client: ClusterClient, objects: Sequence[Object]) -> bool:
+    """Tell whether `wait` would have nothing to wait for."""
+    awaited = (*_workloads(objects), *_own_ingresses(client, objects))
+    return all(_state(client, each) == _READY for each in awaited)
+
+
+def _workloads(objects: Sequence[Object]) -> list[Object]:
+    return [each for each in objects if _WORKLOADS.get(each["kind"]) == each["apiVersion"]]
 
 
 def _explain(home: Home, objects: Sequence[Object], progress: Progress) -> str:

@@ -9,7 +9,7 @@ import time
 from argparse import Namespace, _ActionsContainer
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +30,7 @@ from store.component.flags import parse_duration
 
 if TYPE_CHECKING:
     from cluster.application.converge import Previews
+    from cluster.application.outlines import Outline
     from cluster.lifecycle.manifests import Manifest
 
 WAIT_S = 300.0
@@ -97,7 +98,8 @@ def preview(described: Description, home: Home | None = None) -> list[str]:
     if home is not None and _has_applied(home, described):
         from cluster.application import converge
 
-        found += converge.deletions(home, described.file, contents.charts, contents.manifests)
+        read = described, contents.outlines
+        found += converge.deletions(home, described.file, contents.charts, contents.manifests, read)
     return found
 
 
@@ -105,23 +107,25 @@ class Contents:
     """What a file's charts and manifests hold. Kustomize and Helm take seconds, so it is read once."""
 
     def __init__(self, described: Description) -> None:
-        """Render the charts, read the manifests, and warn of skipped subdirectories. Raises ClusterError."""
+        """Render the charts, read the manifests, and warn of what may be a slip. Raises ClusterError."""
         self.manifests: list[Manifest] = []
         self.charts: Previews = {}
+        self.outlines: dict[Path, Outline] = {}
         # The objects of the charts and manifests. `start` replaces them with those that were really installed.
         self.objects: list[dict[str, Any]] = []
         if described.charts or described.manifests:
-            from cluster.application import converge
+            from cluster.application import converge, sources
             from cluster.lifecycle import manifests
 
-            others = [
-                *(Path(each.source) for each in described.charts),
-                *(each.context for each in described.builds),
-            ]
-            for each in manifests.skipped(described.manifests, others):
+            for each in sources.skipped(described):
                 print(f"warning: {each} is skipped; to apply a subdirectory, list it too", file=sys.stderr)
+            self.outlines = sources.read(described)
             self.charts = converge.previews(described.charts)
             self.manifests = manifests.read(described.manifests)
+            for doubt in dict.fromkeys(each.doubt for each in self.manifests if each.doubt):
+                print(f"warning: {doubt}; the last one counts", file=sys.stderr)
+            if sources.read(described) != self.outlines:
+                raise ClusterError("a file was saved while it was being read; nothing was changed")
             self.objects = [each for objects in self.charts.values() for each in objects or ()]
             self.objects += [each.content for each in self.manifests]
 
@@ -179,10 +183,9 @@ def start(
     client = ClusterClient(home, spec_file.load(home) or up.specification(home, wish))
     try:
         if converges:
-            agrees = partial(application.agrees, progress, delete_data)
-            _converge(client, described, contents, rebuilt if was_running else None, progress, agrees, vet)
-        if wait_s:
-            application.wait(client, home, contents.objects, wait_s, progress)
+            agrees = cache(partial(application.agrees, progress, delete_data))
+            fresh = rebuilt if was_running else None
+            _converge(client, described, contents, fresh, progress, agrees, vet, wait_s)
     finally:
         progress.clear()
     return application.urls(client, contents.objects)
@@ -209,21 +212,30 @@ def _converge(
     progress: Progress,
     agrees: Callable[[str], bool],
     vet: Callable[[list[dict[str, Any]]], None],
+    wait_s: float,
 ) -> None:
-    """Apply the cluster file's charts and manifests, prune what it no longer lists, and restart the workloads whose
-    image was rebuilt. `rebuilt` is None if all containers have just been created.
+    """Apply the cluster file's charts and manifests, restart the workloads whose image was rebuilt, wait for
+    them, and prune what the file no longer lists. `rebuilt` is None if all containers have just been created.
     """
-    from cluster.application import applying, converge, inventory
+    from cluster.application import applying, converge, doubts, inventory
     from cluster.commands import application
     from cluster.commands.image import wanted
     from cluster.lifecycle.objects import Objects
+
+    def works(objects: list[dict[str, Any]]) -> bool:
+        application.restart(client, objects, () if rebuilt is None else outdated, progress)
+        known.images.update(ids)
+        if not wait_s:
+            return application.is_ready(client, objects)
+        with known.unlocked(progress):
+            application.wait(client, home, objects, wait_s, progress)
+        return True
 
     home, ids = client.home, wanted.ids(client.home, described.builds)
     with inventory.opened(home, described.file, progress) as known:
         # An earlier command may have built an image, and then have failed.
         newer = {name for name, each in ids.items() if known.images.get(name, each) != each}
         outdated = newer | (rebuilt or set())
-        run = applying.Run(home, Objects(client, progress.waiting), known, progress, agrees)
-        contents.objects = converge.converge(run, contents.charts, contents.manifests, outdated, vet)
-        application.restart(client, contents.objects, () if rebuilt is None else outdated, progress)
-        known.images.update(ids)
+        doubted = doubts.find(known, described, contents.outlines, contents.manifests)
+        run = applying.Run(home, Objects(client, progress.waiting), known, progress, agrees, doubted)
+        contents.objects = converge.converge(run, contents.charts, contents.manifests, outdated, vet, works)

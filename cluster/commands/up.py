@@ -79,7 +79,7 @@ def arguments(parser: ArgumentParser) -> None:
     switch("--delete-volumes", help="when nodes are removed, delete their local volumes with all data")
     switch(
         "--delete-data",
-        help="delete the claims, namespaces and CustomResourceDefinitions that the cluster file no longer has",
+        help="delete the claims, namespaces, definitions and generated Secrets that the cluster file no longer has",
     )
     switch(
         "--move-data",

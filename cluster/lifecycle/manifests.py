@@ -11,6 +11,7 @@ import yaml
 
 from certs import yaml_text
 from cluster.client import ClusterClient
+from cluster.cluster_file import bounded
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.lifecycle import tools
@@ -22,12 +23,20 @@ from store.component.redaction import redacted, secret_values
 SUFFIXES = (".yaml", ".yml", ".json")  # as kubectl reads them from a directory
 FIRST = ("Namespace", "CustomResourceDefinition")
 OF_AN_EXPORT = ("uid", "resourceVersion", "managedFields")  # these belong to the exporting cluster
+_OF_EVERY_OBJECT = {"apiVersion", "kind", "metadata"}
+
+
+class MissingSeparator(ClusterError):
+    """Two objects have run into one, which would have parts of both."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
+    """An object of a file. `doubt` says why that file may not mean what was read."""
+
     file: Path
     content: dict[str, Any]
+    doubt: str = ""
 
     @property
     def is_first(self) -> bool:
@@ -54,12 +63,13 @@ def skipped(paths: Sequence[Path], others: Iterable[Path] = ()) -> list[Path]:
     """List those subdirectories of `paths` that contain manifests which are not applied, because directories
     are not read recursively. One that holds any of `paths` or `others` is not listed."""
     used = [each.resolve() for each in (*paths, *others)]
-    plain = (each for each in paths if each.is_dir() and not _is_kustomization(each))
+    plain = (each for each in paths if each.is_dir() and not is_kustomization(each))
     return [
         each
         for directory in plain
         for each in sorted(directory.glob("[!.]*"))
-        if not any(path.is_relative_to(each.resolve()) for path in used)
+        if each.is_dir()
+        and not any(path.is_relative_to(each.resolve()) for path in used)
         and any(file.suffix in SUFFIXES for file in each.rglob("*"))
     ]
 
@@ -67,7 +77,10 @@ def skipped(paths: Sequence[Path], others: Iterable[Path] = ()) -> list[Path]:
 def of_chart(chart: Chart) -> list[Manifest]:
     """Render a Helm chart with `helm template`, and return the objects that it would install. Raises
     ClusterError."""
-    return of_release(Path(chart.source), tools.templated(chart), chart.namespace)
+    text = tools.templated(chart)
+    if chart.title:  # the user can repair only a local chart
+        _checked_documents(Path(f"what {chart.source} renders"), text)
+    return of_release(Path(chart.source), text, chart.namespace)
 
 
 def of_release(source: Path, text: bytes, namespace: str) -> list[Manifest]:
@@ -84,31 +97,50 @@ def of_release(source: Path, text: bytes, namespace: str) -> list[Manifest]:
     return found
 
 
-def _is_kustomization(path: Path) -> bool:
-    return any((path / each).is_file() for each in tools.KUSTOMIZATIONS)
+def is_kustomization(path: Path) -> bool:
+    return any((path / each).exists() for each in tools.KUSTOMIZATIONS)
 
 
-def _texts(path: Path) -> list[tuple[Path, bytes]]:
-    if _is_kustomization(path):
-        return [(path, tools.kustomized(path))]
-    if (path / "Chart.yaml").is_file():
-        raise ClusterError(f"{path} is a chart; list it as `- chart: {path}`")
+def files_of(path: Path) -> list[Path]:
+    """List the files that are read for a file or a plain directory of manifests. Raises ClusterError."""
+    if not path.is_dir():
+        return [path]
     try:
-        if not path.is_dir():
-            return [(path, path.read_bytes())]
-        inside = sorted(each for each in path.iterdir() if each.suffix in SUFFIXES and not each.is_dir())
-        return [(each, each.read_bytes()) for each in inside]
+        inside = (each for each in path.iterdir() if not each.name.startswith(".#"))  # the locks of Emacs
+        return sorted(each for each in inside if each.suffix in SUFFIXES and not each.is_dir())
     except OSError as error:
         raise ClusterError(f"cannot read {error.filename}: {error.strerror}") from error
 
 
+def _texts(path: Path) -> list[tuple[Path, bytes]]:
+    if is_kustomization(path):
+        return [(path, tools.kustomized(path))]
+    if (path / "Chart.yaml").is_file():
+        raise ClusterError(f"{path} is a chart; list it as `- chart: {path}`")
+    return [(each, bounded.read(each)) for each in files_of(path)]
+
+
 def _manifests(file: Path, text: bytes) -> list[Manifest]:
-    return [Manifest(file, each) for document in _documents(file, text) for each in _objects(document, file)]
+    documents, doubt = _checked_documents(file, text)
+    return [Manifest(file, each, doubt) for document in documents for each in _objects(document, file)]
 
 
-def _documents(file: Path, text: bytes) -> list[Any]:
+def _checked_documents(file: Path, text: bytes) -> tuple[list[Any], str]:
+    """Return a file's documents, and a remark on its first repeated key. Raises ClusterError."""
+    lines: dict[str, int] = {}
+    documents = _documents(file, text, lambda line, key: lines.update({key: lines.get(key, line)}))
+    if lines.keys() >= _OF_EVERY_OBJECT:
+        line = min(lines[each] for each in _OF_EVERY_OBJECT)
+        raise MissingSeparator(
+            f"{file}: line {line}: apiVersion, kind and metadata are given twice; is a `---` missing before it?"
+        )
+    remarks = (f"{file}: line {line}: the key {key!r} is given twice" for key, line in lines.items())
+    return documents, brief(next(remarks, ""))
+
+
+def _documents(file: Path, text: bytes, repeated: Callable[[int, str], None] = lambda *_: None) -> list[Any]:
     try:
-        return [each for each in yaml_text.load_all(text) if each is not None]
+        return [each for each in yaml_text.load_all(text, repeated) if each is not None]
     except yaml.YAMLError as error:
         raise ClusterError(brief(f"{file}: {error}")) from error
 

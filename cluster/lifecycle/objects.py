@@ -80,10 +80,11 @@ class Objects:
         served, or None if there is none."""
         return self._retrying(obj, lambda: self._find(obj))
 
-    def list(self, version: str, kind: str, resource: str) -> list[Object]:
-        """List the objects of a built-in kind in all namespaces."""
+    def list(self, version: str, kind: str, resource: str, namespace: str = "") -> list[Object]:
+        """List the objects of a built-in kind in one namespace, or by default in all."""
         typed = {"apiVersion": version, "kind": kind}
-        path = f"{_root(version)}/{resource}"
+        place = f"/namespaces/{quote(namespace, safe='')}" if namespace else ""
+        path = f"{_root(version)}{place}/{resource}"
         found = self._retrying(typed | {"metadata": {"name": ""}}, lambda: self._send("GET", path)[1])
         return [typed | each for each in found["items"]]
 
@@ -94,10 +95,15 @@ class Objects:
         status, made = self._retrying(obj, lambda: self._send("PATCH", f"{self._path(obj)}?{query}", obj))
         return made, status == _CREATED
 
+    def update(self, changed: Object) -> None:
+        """Write a changed copy of a live object."""
+        query = f"fieldManager={MANAGER}"
+        self._retrying(changed, lambda: self._send("PUT", f"{self._path(changed)}?{query}", changed))
+
     def check_creation(self, obj: Object) -> None:
         """Raise Refusal unless the object could be created once the present one of its name is gone."""
         try:
-            path = f"{self._path(obj).rpartition('/')[0]}?dryRun=All"
+            path = f"{self._path(obj).rpartition('/')[0]}?dryRun=All&fieldValidation=Strict"
             self._retrying(obj, lambda: self._send("POST", path, obj))
         except Refusal as error:
             is_port = error.fields and all("already allocated" in each for each in error.fields.values())

@@ -18,6 +18,7 @@ from pathlib import Path
 import yaml
 
 from certs import yaml_text
+from cluster.cluster_file import bounded
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.home import DEFAULT_NAME, Home
@@ -28,6 +29,7 @@ KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _TIMEOUT_S = 600.0
 _MAX_ERROR_CHARS = 2000
 _MAX_SUBCHART_DEPTH = 8
+_MAX_CHART_FOLDERS = 100_000
 # Some releases of Helm 4 print such a line before the objects.
 _OF_THE_REGISTRY = re.compile(rb"\A((Pulled|Digest): .*\n)+")
 _ASKS_CLUSTER = re.compile(rb"\.Capabilities\b|\blookup |^kubeVersion:", re.MULTILINE)
@@ -96,7 +98,8 @@ def digest(chart: Chart) -> str:
 def asks_cluster(chart: Chart) -> bool:
     """Tell whether a Helm chart's templates may query the cluster for its version, its APIs or its objects.
     Raises ClusterError."""
-    return any(_ASKS_CLUSTER.search(content) for _, content in _files(chart))
+    # Every file is read, so that a chart beyond the bounds is refused before Helm gets it.
+    return sum(bool(_ASKS_CLUSTER.search(content)) for _, content in _files(chart)) > 0
 
 
 @contextmanager
@@ -143,14 +146,28 @@ def _files(chart: Chart) -> Iterator[tuple[str, bytes]]:
     source = Path(chart.source)
     try:
         if not (_is_local(chart) and source.is_dir()):
-            yield from _unpacked(".tgz", source.read_bytes() if _is_local(chart) else _pulled(chart))
+            yield from _unpacked(".tgz", bounded.read(source) if _is_local(chart) else _pulled(chart))
             return
-        for directory, inner, names in os.walk(source, followlinks=True):
-            inner[:] = sorted(set(inner) - {".git", DEFAULT_NAME})  # a chart may be the project's directory
-            for each in filter(Path.is_file, (Path(directory, name) for name in sorted(names))):
-                yield from _unpacked(str(each.relative_to(source)), each.read_bytes())
+        for each in _below(source):
+            size = each.stat().st_size  # Helm refuses a huge file, unless .helmignore names it
+            content = bounded.read(each) if size <= bounded.MAX_FILE_BYTES else str(size).encode()
+            yield from _unpacked(str(each.relative_to(source)), content)
     except (OSError, EOFError, tarfile.TarError) as error:
         raise ClusterError(f"cannot read {chart}: {error}") from error
+
+
+def _below(top: Path) -> Iterator[Path]:
+    """Yield the regular files below a chart's folder. It follows each link once, as links may form a loop."""
+    seen: set[str] = set()
+    for directory, inner, names in os.walk(top, followlinks=True):
+        if (real := os.path.realpath(directory)) in seen:
+            inner.clear()
+            continue
+        seen.add(real)
+        if len(seen) > _MAX_CHART_FOLDERS:
+            raise ClusterError(f"cannot read {top}: it has more than {_MAX_CHART_FOLDERS:,} folders")
+        inner[:] = sorted(set(inner) - {".git", DEFAULT_NAME})  # a chart may be the project's directory
+        yield from filter(Path.is_file, (Path(directory, name) for name in sorted(names)))
 
 
 def _unpacked(name: str, content: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
@@ -160,15 +177,14 @@ def _unpacked(name: str, content: bytes, depth: int = 0) -> Iterator[tuple[str, 
         return
     with tarfile.open(fileobj=io.BytesIO(content)) as archive:
         for member in archive:
+            if member.offset_data + member.size > bounded.MAX_FILE_BYTES:
+                raise tarfile.TarError(f"an archive unpacks to more than {bounded.MAX_FILE_BYTES >> 20} MiB")
             if member.isfile() and (file := archive.extractfile(member)):
                 yield from _unpacked(f"{name}/{member.name}", file.read(), depth + 1)
 
 
 def _values(given: Path | str) -> bytes:
-    try:
-        return given.read_bytes() if isinstance(given, Path) else given.encode()
-    except OSError as error:
-        raise ClusterError(f"cannot read {given}: {error.strerror}") from error
+    return bounded.read(given) if isinstance(given, Path) else given.encode()
 
 
 def run(

@@ -13,6 +13,7 @@ import pytest
 
 from cluster import client
 from cluster.application import applying, converge, helm, inventory
+from cluster.application.doubts import Doubts
 from cluster.cluster_file.description import Chart
 from cluster.errors import ClusterError
 from cluster.home import Home
@@ -30,7 +31,8 @@ class Killed(BaseException):
 
 
 class Project:
-    """`agrees` is the user's answer to every question. `intercept` sees each request after the server."""
+    """`agrees` is the user's answer to every question. `intercept` sees each request after the server.
+    `works` stands for the wait, and `doubts` for what was found in the files."""
 
     def __init__(self, api: Local, directory: Path, patch: pytest.MonkeyPatch) -> None:
         self.api, self.directory, self.home = api, directory, Home(directory)
@@ -39,7 +41,7 @@ class Project:
         self.objects = Objects(
             SimpleNamespace(spec=SimpleNamespace(server=str), api_context=None), lambda _: None
         )
-        self.helm = Helm(self)
+        self.helm, self.works, self.doubts = Helm(self), lambda _: True, Doubts()
         save = inventory.Inventory.save
         patch.setattr(inventory.Inventory, "save", lambda it: self.is_killed or save(it))
         patch.setattr(client, "request", self._request)
@@ -62,13 +64,18 @@ class Project:
             path.touch()
         charts = converge.previews([each for each in listed if isinstance(each, Chart)])
         plain = [manifests.Manifest(Path("a.yaml"), each) for each in listed if isinstance(each, dict)]
-        progress = Progress(out, 0)
+        progress, self.printed = Progress(out, 0), out.getvalue
         progress.done = progress.say
         with inventory.opened(self.home, path, progress) as known:
             run = applying.Run(
-                self.home, self.objects, known, progress, lambda it: self.asked.append(it) or self.agrees
+                self.home,
+                self.objects,
+                known,
+                progress,
+                lambda it: self.asked.append(it) or self.agrees,
+                self.doubts,
             )
-            converge.converge(run, charts, plain, rebuilt, lambda _: None)
+            converge.converge(run, charts, plain, rebuilt, lambda _: None, self.works)
         lines = out.getvalue().replace(f"chart {self.namespace}/", "chart ").splitlines()
         return [each.strip() for each in lines if not each.endswith(" applied")]
 
@@ -94,7 +101,8 @@ class Project:
 
 
 class Helm:
-    """It does to the cluster what Helm would. A chart is a directory with its objects in the file `rendered`."""
+    """It does to the cluster what Helm would. A chart is a directory with its objects in the file `rendered`,
+    where RANDOM stands for a generated value."""
 
     def __init__(self, project: Project) -> None:
         self.project, self.version, self.flags, self.before_applying = project, "v4.2.0", [], lambda: None
@@ -114,6 +122,7 @@ class Helm:
             history.pop()
         if source:
             rendered = json.loads(Path(source[0], "rendered").read_text())
+            rendered = json.loads(json.dumps(rendered).replace("RANDOM", f"{next(_NUMBERS):08}"))
             text = "\n---\n".join(map(json.dumps, rendered["objects"]))
             if verb == "template":
                 return f"Pulled: example/db:1\nDigest: sha256:0\n{text}".encode()
@@ -123,7 +132,7 @@ class Helm:
         if verb == "history":
             return json.dumps([{"revision": each["version"], **each["info"]} for each in history]).encode()
         if verb == "uninstall":
-            self._delete(self.releases.pop(name), [])
+            self._delete(self.releases.pop(name)[-1:], [])
             return b""
         return json.dumps(history[int(flags["--revision"]) - 1]).encode()
 
@@ -154,7 +163,9 @@ class Helm:
         except ClusterError:
             info["status"] = "failed"
             raise
-        self._delete(history[:-1], rendered["objects"])
+        dropped = (each for it in history[:-1] for each in it["objects"])
+        kept = [each for each in dropped if helm.is_kept(self.project.objects.find(each) or each)]
+        self._delete(history[:-1], rendered["objects"] + kept)
         for each in history:
             each["info"]["status"] = "superseded"
         info |= {"status": "deployed", "description": flags.get("--description", "Install complete")}

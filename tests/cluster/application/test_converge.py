@@ -98,7 +98,7 @@ def test_what_somebody_else_has_made_is_neither_replaced_nor_deleted(project):
     ):
         project.up(job(project, "two"))
     assert project.up() == [
-        f"! {each} {OTHERS}" for each in ("job/migrate", "configmap/again", "serviceaccount/found")
+        f"! {each} {OTHERS}" for each in ("job/migrate", "serviceaccount/found", "configmap/again")
     ]
     assert (all(map(project.uid, (found, again))), project.up()) == (True, [])
 
@@ -107,7 +107,7 @@ def test_what_a_release_without_an_inventory_has_applied_is_ours(project):
     project.objects.apply(job(project, "one")), project.objects.apply(held := settings(project))
     project.objects.apply(project.make("ConfigMap", "a", metadata={"finalizers": ["a.io/b"]}), "controller")
     assert project.up(job(project, "two"), held) == ["job/migrate replaced"]
-    assert project.up() == ["configmap/a deleted", "job/migrate deleted"]
+    assert project.up() == ["job/migrate deleted", "configmap/a deleted"]
 
 
 def test_each_file_deletes_only_what_no_other_has(project):
@@ -116,7 +116,7 @@ def test_each_file_deletes_only_what_no_other_has(project):
     project.up(shared, settings(project, "piped"), file=None)
     assert project.up(shared, file="other.yaml") == project.up(file=None) == []
     assert list(converge.deletions(project.home, project.directory / "balsa.yaml", {}, [])) == [
-        "would delete configmap/own, unless data would be lost"
+        "would delete configmap/own, unless it is in use or data would be lost"
     ]
     assert project.up() == ["configmap/own deleted"]
     assert project.up(file="other.yaml") == ["configmap/shared deleted"]
@@ -179,7 +179,9 @@ def test_a_claim_is_never_replaced(project):
 
 def test_an_owner_of_an_owner_of_a_claim_stays(project):
     project.up(top := settings(project))
-    middle = project.by_hand(settings(project, "middle", metadata=owned_by(project.objects.find(top))))
+    middle = project.by_hand(
+        settings(project, "middle", data={}, metadata=owned_by(project.objects.find(top)))
+    )
     project.by_hand(claim(project, metadata=owned_by(middle)))
     assert "persistentvolumeclaim/data would be lost" in project.up()[0]
     assert project.uid(top)
@@ -231,7 +233,11 @@ def test_an_object_that_is_made_again_at_the_last_moment_stays(project):
 def test_a_renamed_service_gets_the_node_port(project):
     spec = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30123}]}
     project.up(project.make("Service", "a", spec=spec), settings(project))
-    assert project.up(project.make("Service", "b", spec=spec)) == ["service/a deleted", "configmap/a deleted"]
+    assert project.up(project.make("Service", "b", spec=spec)) == [
+        "service/a gave up its node ports",
+        "service/a deleted",
+        "configmap/a deleted",
+    ]
 
 
 @pytest.mark.parametrize("writes", range(1, 6))
@@ -270,7 +276,7 @@ def test_an_unchanged_chart_gets_no_revision_but_its_objects_back(project):
     project.objects.delete(gone)
     assert project.up(chart) == ["configmap/a restored", "configmap/gone restored", "chart db unchanged"]
     assert len(project.helm.releases["db"]) == 1
-    assert project.up(project.chart(job(project, "two"))) == ["job/migrate replaced", "chart db"]
+    assert project.up(project.chart(job(project, "two")))[:2] == ["job/migrate replaced", "chart db"]
     assert project.up() == ["chart db uninstalled"]
 
 
@@ -293,13 +299,13 @@ def test_a_chart_is_upgraded_where_its_objects_cannot_be_put_back(project):
 @pytest.mark.parametrize("again", ["manifest", "same chart", "changed chart"])
 def test_an_object_that_is_being_deleted_is_made_again_once_it_is_gone(project, again):
     def release(method, url):
-        if method == "GET" and url.path.endswith("/configmaps/a") and next(reads) == 1:
+        if method == "GET" and url.path.endswith("/configmaps/a") and next(reads) == 2:
             project.api.patch(url.path, {"metadata": {"finalizers": None}})
 
     held = settings(project, metadata={"finalizers": ["a.io/b"]})
     project.up(listed := held if again == "manifest" else project.chart(held))
     project.objects.delete(held)
-    reads, project.intercept = iter(range(1, 99)), release
+    reads, project.intercept = iter(range(1 if again == "changed chart" else 2, 99)), release
     project.up(project.chart(held, settings(project, "b")) if again == "changed chart" else listed)
     assert project.uid(held)
 
@@ -317,8 +323,6 @@ def test_a_chart_with_its_own_definitions_is_installed_though_its_dry_run_fails(
 def test_helm_deletes_no_claim_without_a_yes(project):
     kept = claim(project, "kept", metadata={"annotations": {"helm.sh/resource-policy": "keep"}})
     project.up(project.chart(data := claim(project), kept))
-    with pytest.raises(ClusterError, match="upgrading chart db would delete persistentvolumeclaim/data;"):
-        project.up(project.chart(settings(project)))
     assert project.up()[0].startswith(
         "! chart db is no longer in the file, but stays: persistentvolumeclaim/data would"
     )
@@ -336,8 +340,7 @@ def test_a_claim_counts_also_as_a_hook_and_after_a_failed_upgrade(project):
     with pytest.raises(ClusterError, match=r"metadata\.name"):
         project.up(project.chart(settings(project, "Not a name")))
     project.agrees = False
-    with pytest.raises(ClusterError, match="would delete persistentvolumeclaim/data;"):
-        project.up(project.chart(settings(project)))
+    assert "persistentvolumeclaim/data would be lost" in project.up(project.chart(settings(project)))[-1]
 
 
 def test_helm_deletes_nothing_that_somebody_else_has_made(project):
@@ -401,7 +404,7 @@ def test_a_chart_that_cannot_be_rendered_deletes_nothing(project, monkeypatch):
         with pytest.raises(ClusterError, match="no such API"):
             project.up(chart, moved)
     assert (bool(project.uid(old)), bool(project.helm.releases["db"])) == (True, True)
-    assert project.up(chart)[:2] == ["chart renamed", "configmap/a deleted"]
+    assert project.up(chart)[::2] == ["chart renamed", "configmap/a deleted"]
 
 
 def test_a_release_that_a_killed_up_has_left_pending_is_finished_but_no_other(project):
@@ -422,13 +425,14 @@ def test_a_release_that_a_killed_up_has_left_pending_is_finished_but_no_other(pr
 # The inventory's file
 
 
-def test_format_1_is_read_and_no_other(project, monkeypatch):
-    shutil.copy(Path(__file__).with_name("applied-format-1.json"), project.home.applied)
+@pytest.mark.parametrize("number", [1, 2])
+def test_formats_1_and_2_are_read_and_no_other(project, number):
+    shutil.copy(Path(__file__).with_name(f"applied-format-{number}.json"), project.home.applied)
     assert list(converge.deletions(project.home, project.directory / "balsa.yaml", {}, [])) == [
-        "would delete configmap/old, unless data would be lost",
-        "would uninstall chart data/db, unless data would be lost",
+        "would delete configmap/old, unless it is in use or data would be lost",
+        "would uninstall chart data/db, unless it is in use or data would be lost",
     ]
-    for text, error in (('{"format": 2}', StateNewer), ("{", StateDamaged)):
+    for text, error in (('{"format": 3}', StateNewer), ("{", StateDamaged)):
         project.home.applied.write_text(text)
         with pytest.raises(error):
             project.up()

@@ -73,7 +73,7 @@ def test_another_files_entry_says_more_than_the_field_managers(tmp_path: Path, i
 
 def test_nothing_is_deleted_for_standard_input_or_by_an_older_balsa(tmp_path: Path):
     assert [Inventory(Home(tmp_path), each).may_delete for each in (None, tmp_path / "a")] == [False, True]
-    Home(tmp_path).applied.write_text('{"format": 2, "files": {}}')
+    Home(tmp_path).applied.write_text('{"format": 3, "files": {}}')
     with pytest.raises(StateNewer):
         Inventory(Home(tmp_path), None)
 

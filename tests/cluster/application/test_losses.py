@@ -17,7 +17,7 @@ from tests.builders import build, claim, config_map, owner_reference, workload
 def cluster_with(*objects: Object) -> Losses:
     return Losses(
         SimpleNamespace(
-            list=lambda _version, kind, _resource: [each for each in objects if each["kind"] == kind],
+            list=lambda _version, kind, *_: [each for each in objects if each["kind"] == kind],
             find=lambda wanted: next((each for each in objects if Key.of(each) == Key.of(wanted)), None),
         )
     )

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cluster.application import converge, helm, pruning
+from cluster.application import converge, helm
 from cluster.errors import ClusterError
 from cluster.lifecycle import objects
-from tests.builders import build, service
 from tests.cluster.application.test_converge import OTHERS, claim, settings
 
 
@@ -79,16 +78,3 @@ def test_a_release_that_is_in_the_way_and_has_to_stay_is_named_once(project, is_
         True,
         True,
     )
-
-
-@pytest.mark.parametrize(
-    ("made", "ports"),
-    [
-        (service(ports=[{"nodePort": 30001}, {"nodePort": 0}, {"nodePort": "30002"}, {}, 7]), [30001]),
-        (service(ports=7), []),
-        (build("example.com/v1", "Service", "web", ports=[{"nodePort": 30001}]), []),
-    ],
-    ids=["chosen ones", "no list", "another kind"],
-)
-def test_the_node_ports_of_a_manifest_that_nobody_has_validated(made, ports):
-    assert list(pruning._node_ports(made)) == ports

@@ -110,7 +110,7 @@ def test_an_upgrade_whose_helm_was_killed_is_finished(project, monkeypatch, driv
     project.helm._secret, project.helm.before_applying = lambda _: record, Mock(side_effect=[Killed, None])
     with pytest.raises(Killed):
         project.up(chart := project.chart(settings(project, "b")))
-    assert project.up(chart) == UPGRADED
+    assert project.up(chart) == [*UPGRADED, "configmap/a deleted"]
 
 
 def test_a_revision_that_was_deployed_before_the_kill_keeps_its_record(project, monkeypatch):

@@ -1,0 +1,118 @@
+"""Says which new objects cannot work while an old one exists, so that waiting for them first would never end.
+
+Most often the two are one object that was renamed. Manifests have not been validated yet when they come here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from cluster.application import uses
+from cluster.lifecycle.objects import Key, Objects, Refusal
+from control_plane.api import meta, selectors
+from control_plane.api.meta import Object
+
+_SERVICE, _INGRESS = ("", "Service"), ("networking.k8s.io", "Ingress")
+_ADMISSION = "admissionregistration.k8s.io"
+_OF_NODE_PORTS = (
+    *("externalTrafficPolicy", "healthCheckNodePort", "allocateLoadBalancerNodePorts"),
+    *("loadBalancerClass", "loadBalancerSourceRanges", "loadBalancerIP"),
+)
+
+
+def collides(objects: Objects, live: Object, wanted: Object) -> bool:
+    """Tell whether `live` has a node port, a cluster IP, a host port, a claim or an Ingress rule that `wanted`
+    cannot share. Raises ClusterError."""
+    if Key.of(live)[:2] == _INGRESS:
+        return Key.of(wanted)[:2] == _INGRESS and _is_refused_for(objects, wanted, live)
+    if not _exclusive(live).isdisjoint(_exclusive(wanted)):
+        return True
+    # Workloads that have shared a claim so far can go on doing so.
+    shared = _written_claims(live) & _written_claims(wanted)
+    return any(_is_for_one(objects, each) for each in shared) and objects.find(wanted) is None
+
+
+def without_node_ports(live: Object, rivals: Iterable[Object]) -> Object | None:
+    """Return a Service as it can stay beside its rivals, so that old pods still reach it by its name. Return None
+    for another kind, or if a rival needs its cluster IP."""
+    if Key.of(live)[:2] != _SERVICE or any(_addresses(live) & _addresses(each) for each in rivals):
+        return None
+    spec = {key: value for key, value in live["spec"].items() if key not in _OF_NODE_PORTS}
+    ports = [{key: value for key, value in each.items() if key != "nodePort"} for each in spec["ports"]]
+    return live | {"spec": spec | {"type": "ClusterIP", "ports": ports}}
+
+
+def restricts(live: Object, wanted: Iterable[Object]) -> bool:
+    """Tell whether an object is a rule that may keep the pods of `wanted` from being created or getting ready."""
+    key = Key.of(live)
+    if key[:2] != ("networking.k8s.io", "NetworkPolicy"):
+        return key.group == _ADMISSION or key[:2] in (("", "ResourceQuota"), ("", "LimitRange"))
+    selector = selectors.from_label_selector(live["spec"].get("podSelector") or {})
+    return any(
+        selector.matches(meta.nested(each, "spec", "template", "metadata", "labels", default={}))
+        for each in wanted
+        if uses.pod_spec(each) and Key.of(each).namespace == key.namespace
+    )
+
+
+def _exclusive(obj: Object) -> set[tuple[str, object]]:
+    containers = _items(uses.pod_spec(obj), "containers")
+    host_ports = (
+        (f"host port {port.get('protocol', 'TCP')}", number)
+        for each in containers
+        for port in _items(each, "ports")
+        if (number := _number(port, "hostPort") or _on_host_network(obj, port))
+    )
+    return {*host_ports, *(("node port", each) for each in _node_ports(obj)), *_addresses(obj)}
+
+
+def _on_host_network(obj: Object, port: Object) -> int:
+    return _number(port, "containerPort") if uses.pod_spec(obj).get("hostNetwork") else 0
+
+
+def _node_ports(obj: Object) -> Iterator[int]:
+    ports = _items(obj.get("spec"), "ports") if Key.of(obj)[:2] == _SERVICE else ()
+    return filter(None, (_number(each, "nodePort") for each in ports))
+
+
+def _addresses(obj: Object) -> set[tuple[str, object]]:
+    address = str(meta.nested(obj, "spec", "clusterIP") or None)
+    return set() if address == "None" else {("address", address)}
+
+
+def _written_claims(obj: Object) -> set[tuple[str, str]]:
+    sources = (each.get("persistentVolumeClaim") for each in _items(uses.pod_spec(obj), "volumes"))
+    written = (each for each in sources if isinstance(each, dict) and not each.get("readOnly"))
+    return {(Key.of(obj).namespace, str(each.get("claimName"))) for each in written}
+
+
+def _is_for_one(objects: Objects, claim: tuple[str, str]) -> bool:
+    metadata = dict(zip(("namespace", "name"), claim, strict=True))
+    live = objects.find({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata})
+    return "ReadWriteMany" not in meta.nested(live, "spec", "accessModes", default=())
+
+
+def _is_refused_for(objects: Objects, wanted: Object, live: Object) -> bool:
+    """Tell whether a webhook, such as that of ingress-nginx, refuses an Ingress because another has its host and
+    path. Balsa's controller admits both, and serves the older one until that is pruned."""
+    if _hosts(live).isdisjoint(_hosts(wanted)):
+        return False
+    try:
+        objects.apply(wanted, dry_run=True)
+    except Refusal as error:
+        return meta.key_of(live) in str(error).split()
+    return False
+
+
+def _hosts(ingress: Object) -> set[str]:
+    return {str(each.get("host")) for each in _items(ingress.get("spec"), "rules")}
+
+
+def _items(parent: Any, key: str) -> list[Object]:
+    found = parent.get(key) if isinstance(parent, dict) else None
+    return [each for each in found if isinstance(each, dict)] if isinstance(found, list) else []
+
+
+def _number(parent: Object, key: str) -> int:
+    return found if isinstance(found := parent.get(key), int) else 0

@@ -1,0 +1,97 @@
+"""Finds the files behind what a cluster file lists, and those beside them that are not applied.
+
+They are read before Kustomize and Helm get them, which would wait for a named pipe and read a device without end.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from certs import yaml_text
+from cluster.application import outlines
+from cluster.application.outlines import Outline
+from cluster.cluster_file import bounded
+from cluster.cluster_file.description import Description
+from cluster.lifecycle import manifests, tools
+
+_KEYS_WITH_PATHS = (
+    *("resources", "bases", "components", "crds", "configurations", "generators", "transformers"),
+    *("patchesStrategicMerge", "path", "files", "envs", "env", "valuesFile"),
+)
+
+
+def read(described: Description) -> dict[Path, Outline]:
+    """Return the outlines of the YAML files that the cluster file's objects come from. Raises ClusterError."""
+    found = [each for it in described.manifests for each in _of_manifests(it)]
+    for chart in described.charts:
+        found += (each for each in chart.values if isinstance(each, Path))
+        if chart.title:
+            found += (Path(chart.source, "values.yaml"), *_below(Path(chart.source, "templates")))
+    found += [described.file] if described.file else []
+    # A pipe can be read only once.
+    return {each: outlines.of(bounded.read(each)) for each in found if each.is_file()}
+
+
+def skipped(described: Description) -> list[Path]:
+    """List the subdirectories of listed directories whose manifests are not applied."""
+    others = [*(Path(each.source) for each in described.charts), *(each.context for each in described.builds)]
+    return manifests.skipped(described.manifests, others)
+
+
+def unread(described: Description) -> Iterator[Path]:
+    """Yield the files into which a manifest may have strayed: those in skipped subdirectories, and those with
+    another suffix that are no backups of one that is read. Raises ClusterError."""
+    for each in skipped(described):
+        yield from _below(each)
+    for directory in described.manifests:
+        if directory.is_dir() and not manifests.is_kustomization(directory):
+            stems = set(map(_stem, manifests.files_of(directory)))
+            yield from (each for each in sorted(directory.glob("[!.#]*")) if _stem(each) not in stems)
+
+
+def _stem(path: Path) -> str:
+    return path.name.partition(".")[0]
+
+
+def _below(directory: Path) -> list[Path]:
+    found = (Path(inner, name) for inner, _, names in os.walk(directory) for name in names)
+    return sorted(each for each in found if each.suffix in manifests.SUFFIXES)
+
+
+def _of_manifests(path: Path) -> list[Path]:
+    if not manifests.is_kustomization(path):
+        return manifests.files_of(path)
+    found, rest, seen = [], [path], set()
+    while rest:
+        each = rest.pop()
+        if (
+            not os.access(each, os.F_OK) or (real := each.resolve()) in seen
+        ):  # it may be a URL or an inline patch
+            continue
+        seen.add(real)
+        if each.is_dir():
+            rest += (each / name for name in tools.KUSTOMIZATIONS)
+            continue
+        text = bounded.read(each)
+        found += [each] if each.suffix in manifests.SUFFIXES else []
+        if each.name in tools.KUSTOMIZATIONS:
+            with suppress(yaml.YAMLError):  # Kustomize reports it
+                rest += (each.parent / name for name in _paths(yaml_text.load(text)))
+    return found
+
+
+def _paths(value: Any, key: str = "") -> Iterator[str]:
+    """Yield the paths in a kustomization. A generator's file may be written as KEY=PATH."""
+    match value:
+        case dict():
+            yield from (path for name, each in value.items() for path in _paths(each, name))
+        case list():
+            yield from (path for each in value for path in _paths(each, key))
+        case str() if key in _KEYS_WITH_PATHS:
+            yield value.rpartition("=")[2]
