@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-membership chaos interruptions shortages gallery gallery-chaos fuzz mutants pictures kubernetes-api format bench clean
+.PHONY: sim sim-membership sim-edits chaos interruptions shortages gallery gallery-chaos fuzz mutants pictures kubernetes-api format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -112,7 +112,7 @@ test-all: .venv/.dev ## run all four tiers, one after the other
 test-peers: .venv/.dev ## compare Balsa with the real programs, such as kube-apiserver and containerd
 	@$(BIN)/pytest --tier=peers $(ARGS)
 
-test-machines: .venv/.dev ## go through a user's first hour in a Debian machine under QEMU
+test-machines: .venv/.dev ## try the table of hosts and a user's first hour, in Debian machines (ARGS=ubuntu)
 	@$(BIN)/python -m tests.machines $(ARGS)
 
 sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30", "--seed N --trace")
@@ -120,6 +120,9 @@ sim: .venv/.dev ## simulate stores with faults, from seeds (ARGS="--minutes 30",
 
 sim-membership: .venv/.dev ## simulate machines that join, leave and fail, for 10,000 seeds (ARGS="--seed N")
 	@$(BIN)/python -m tests.sim.membership $(ARGS)
+
+sim-edits: .venv/.dev ## edit a project as people do and check each balsa up, for 1,000 seeds (ARGS="--seed N")
+	@$(BIN)/python -m tests.sim.edits $(ARGS)
 
 chaos: .venv/.dev ## kill and disturb a real store under load, and check its answers (ARGS=--minutes=30)
 	@$(BIN)/python -m tests.chaos $(ARGS)

@@ -1,0 +1,190 @@
+"""A cluster in a dictionary. It answers the requests of `balsa up`, and `settle` does what controllers and a node
+would. It knows only what the generated projects have: one namespace, and workloads of one replica."""
+
+from __future__ import annotations
+
+import itertools
+import zlib
+from urllib.parse import parse_qsl
+
+import orjson
+
+from control_plane.api import meta
+from control_plane.api.meta import Object
+from tests.control_plane.fakeapi.merging import merge
+from tests.control_plane.fakeapi.where import parse
+from tests.sim.edits.checks import RESOURCES, needs
+from tests.sim.edits.project import HISTORY
+
+Name = tuple[str, str]  # kind and name
+_KINDS = {resource: kind for _, kind, resource in RESOURCES} | {"namespaces": "Namespace"}
+_REVISIONS = {"Deployment": "ReplicaSet", "StatefulSet": "ControllerRevision"}
+
+
+class Refused(Exception):
+    """The arguments are the status, the message, and for an invalid object the field."""
+
+
+class Model:
+    def __init__(self) -> None:
+        self.objects: dict[Name, Object] = {("Namespace", "default"): {"metadata": {"name": "default"}}}
+        self._applied: dict[Name, dict[str, Object]] = {}  # by field manager
+        self._numbers = itertools.count(1)
+
+    # The API
+
+    def request(self, method: str, url: str, body: bytes | None) -> tuple[int, bytes]:
+        path, _, query = url[url.index("/api") :].partition("?")
+        try:
+            status, answer = self._answer(method, path, dict(parse_qsl(query)), body and orjson.loads(body))
+        except Refused as error:
+            status, message, *fields = error.args
+            causes = [{"field": each, "message": message} for each in fields]
+            answer = {"message": message, "details": {"causes": causes}}
+        return status, orjson.dumps(answer)
+
+    def _answer(self, method: str, path: str, query: dict[str, str], body: Object) -> tuple[int, Object]:
+        if path.endswith("/v1"):
+            listed = ((kind, resource) for resource, kind in _KINDS.items())
+            resources = [{"kind": kind, "name": it, "namespaced": kind != "Namespace"} for kind, it in listed]
+            return 200, {"resources": resources}
+        where = parse(path)
+        name = (kind := _KINDS.get(where.resource, "")), where.name
+        if method == "POST":  # always a dry run
+            self._validate(body)
+            return 201, body
+        if method == "PATCH":
+            status = 200 if name in self.objects else 201
+            return status, self.apply(body, query["fieldManager"], is_dry="dryRun" in query)
+        if not where.name:
+            return 200, {"items": self.of_kind(kind)}
+        if name not in self.objects:
+            raise Refused(404, "not found")
+        if method == "PUT":  # always of a spec
+            return 200, self.apply(
+                {key: body[key] for key in ("apiVersion", "kind", "spec")} | _only_name(body), "put"
+            )
+        return 200, self.delete(name) if method == "DELETE" else self.objects[name]
+
+    def apply(self, obj: Object, manager: str, *, is_dry: bool = False) -> Object:
+        self._validate(obj)
+        name = obj["kind"], meta.name_of(obj)
+        applied = {other: _without(it, obj) for other, it in self._applied.get(name, {}).items()} | {
+            manager: obj
+        }
+        made: Object = {}
+        for each in applied.values():
+            made = merge(made, each, strategic=False)
+        old = self.objects.get(name) or {"metadata": {"uid": f"u{next(self._numbers)}", "generation": 0}}
+        made["metadata"] = made["metadata"] | {
+            "namespace": "default",
+            "uid": meta.uid_of(old),
+            "generation": old["metadata"]["generation"] + (made.get("spec") != old.get("spec")),
+            "managedFields": [
+                {
+                    "manager": it,
+                    "operation": "Apply",
+                    "fieldsV1": {"f:data": {f"f:{key}": {} for key in _data(each)}},
+                }
+                for it, each in applied.items()
+            ],
+        }
+        made["status"] = old.get("status", {})
+        if not is_dry:
+            self.objects[name], self._applied[name] = made, applied
+        return made
+
+    def delete(self, name: Name) -> Object:
+        self._applied.pop(name, None)
+        return self.objects.pop(name, {})
+
+    def of_kind(self, kind: str) -> list[Object]:
+        return [each for name, each in self.objects.items() if name[0] == kind]
+
+    def _validate(self, obj: Object) -> None:
+        spec = obj.get("spec", {})
+        if (
+            not isinstance(spec, dict)
+            or "replicsa" in spec
+            or (spec and obj["kind"] not in ("Service", *_REVISIONS))
+        ):
+            raise Refused(400, "unknown field")
+        others = (each for each in self.of_kind("Service") if meta.name_of(each) != meta.name_of(obj))
+        if (port := _node_port(obj)) and port in map(_node_port, others):
+            raise Refused(422, "provided port is already allocated", "spec.ports[0].nodePort")
+
+    # The controllers and the node
+
+    def settle(self) -> None:
+        for kind in (*_REVISIONS.values(), "Pod"):
+            uids = set(map(meta.uid_of, self.objects.values()))
+            for each in self.of_kind(kind):
+                if meta.controller_of(each)["uid"] not in uids:
+                    self.delete((kind, meta.name_of(each)))
+        for each in (*self.of_kind("Deployment"), *self.of_kind("StatefulSet")):
+            if meta.nested(each, "spec", "template", "spec", "containers"):
+                self._roll(each)
+
+    def _roll(self, workload: Object) -> None:
+        template, is_set = workload["spec"]["template"], workload["kind"] == "StatefulSet"
+        name = f"{meta.name_of(workload)}-{zlib.crc32(orjson.dumps(template, option=orjson.OPT_SORT_KEYS))}"
+        kind = _REVISIONS[workload["kind"]]
+        fields = {"data": {"spec": {"template": template}}} if is_set else {"spec": {"template": template}}
+        revision = self.objects.pop((kind, name), None) or self._child(
+            workload, "apps/v1", kind, name, fields
+        )
+        old = [meta.name_of(each) for each in self.of_kind(kind) if meta.is_controlled_by(each, workload)]
+        self.objects[kind, name] = revision
+        if ("Pod", name) not in self.objects:
+            self.objects["Pod", name] = self._child(
+                workload if is_set else revision, "v1", "Pod", name, template
+            )
+        for each in old:
+            if is_set or "strategy" in workload["spec"] or not self._is_ready(each):
+                self.delete(("Pod", each))
+        is_ready = self._start(self.objects["Pod", name])
+        for at, each in enumerate(reversed(old) if is_ready else ()):
+            self.delete(("Pod", each))
+            if at >= HISTORY:
+                self.delete((kind, each))
+        for each in () if is_set else (*old, name):
+            if (kind, each) in self.objects:
+                self.objects[kind, each]["spec"]["replicas"] = int(("Pod", each) in self.objects)
+        counts = {"replicas": 1, "updatedReplicas": 1, "availableReplicas": int(is_ready)}
+        workload["status"] = {"observedGeneration": workload["metadata"]["generation"], **counts}
+
+    def _child(self, owner: Object, version: str, kind: str, name: str, fields: Object) -> Object:
+        metadata = {"name": name, "namespace": "default", "uid": f"u{next(self._numbers)}"}
+        metadata |= {"labels": meta.labels(fields), "ownerReferences": [meta.controller_reference(owner)]}
+        return {"apiVersion": version, "kind": kind, **fields, "metadata": metadata}
+
+    def _is_ready(self, pod: str) -> bool:
+        return meta.condition_is_true(self.objects.get(("Pod", pod), {}), "Ready")
+
+    def _start(self, pod: Object) -> bool:
+        ports = pod["spec"]["containers"][0].get("ports")
+        running = (each for each in self.of_kind("Pod") if "status" in each)
+        is_free = not ports or all(each["spec"]["containers"][0].get("ports") != ports for each in running)
+        if is_free and "nodeSelector" not in pod["spec"] and needs(pod["spec"]) <= self.objects.keys():
+            pod["status"] = {"conditions": [{"type": "Ready", "status": "True"}]}
+        return "status" in pod
+
+
+def _only_name(obj: Object) -> Object:
+    return {"metadata": {"name": meta.name_of(obj)}}
+
+
+def _data(obj: Object) -> Object:
+    return found if isinstance(found := obj.get("data"), dict) else {}
+
+
+def _without(earlier: Object, applied: Object) -> Object:
+    """Take the fields from a manager's object that another has overwritten."""
+    data = {key: value for key, value in _data(earlier).items() if _data(applied).get(key, value) == value}
+    kept = {key: value for key, value in earlier.items() if key != "spec" or "spec" not in applied}
+    return kept | ({"data": data} if "data" in earlier else {})
+
+
+def _node_port(obj: Object) -> int:
+    ports = meta.nested(obj, "spec", "ports") or [{}]
+    return meta.nested(ports[0], "nodePort", default=0)

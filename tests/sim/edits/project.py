@@ -1,0 +1,267 @@
+"""A project with plain manifests, a kustomization and a chart, and what people do to it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import cache
+from random import Random
+
+from certs import yaml_text
+
+PLAIN, OVERLAY, CHART = HOMES = ("plain", "overlay", "chart")
+HISTORY = 2
+RELEASE = "{{ .Release.Name }}"
+PASSWORD = "{{ if $old }}{{ $old.data.password }}{{ else }}{{ randAlphaNum 12 | b64enc }}{{ end }}"
+LOOKUP = '{{- $old := lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-password") }}'
+_RBAC = "rbac.authorization.k8s.io"
+_SECRET = f"""{LOOKUP}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {RELEASE}-password
+data:
+  password: {PASSWORD}
+"""
+Files = dict[str, str]
+
+
+@dataclass(frozen=True)
+class App:
+    """A workload with its Service and settings. `label` stays the same through all edits."""
+
+    label: str
+    name: str
+    home: str
+    file: str
+    kind: str = "Deployment"
+    version: int = 1
+    typo: str = ""  # in "selector", "reference", "field" or "syntax"
+    node_port: int = 0
+    host_port: int = 0
+    has_account: bool = False
+    token: str = ""  # the name of a Secret that is filled by hand
+
+
+@dataclass(frozen=True)
+class Project:
+    apps: tuple[App, ...]
+    folders: tuple[str, str, str] = ("k8s", "overlay", "db")
+    title: str = "db"
+    release: str = ""
+
+    @property
+    def is_sound(self) -> bool:
+        return not any(each.typo for each in self.apps)
+
+    def with_app(self, app: App, **changes: object) -> Project:
+        return replace(self, apps=tuple(replace(app, **changes) if it == app else it for it in self.apps))
+
+    def files(self) -> Files:
+        (plain, overlay, chart), found = self.folders, defaultdict(list)
+        for each in self.apps:
+            folder = {PLAIN: plain, OVERLAY: overlay, CHART: f"{chart}/templates"}[each.home]
+            found[f"{folder}/{each.file}"].append(_text(each))
+        files, listed = {name: "---\n".join(each) for name, each in found.items()}, []
+        if any(each.home == PLAIN for each in self.apps):
+            listed.append(plain)
+        if apps := [each for each in self.apps if each.home == OVERLAY]:
+            generators = [{"name": each.name, "literals": [f"version=v{each.version}"]} for each in apps]
+            kustomization = {"configMapGenerator": generators, "resources": sorted({it.file for it in apps})}
+            files[f"{overlay}/kustomization.yaml"] = yaml_text.dump(kustomization)
+            listed.append(overlay)
+        if any(each.home == CHART for each in self.apps):
+            files[f"{chart}/Chart.yaml"] = f"apiVersion: v2\nname: {self.title}\nversion: 0.1.0\n"
+            files[f"{chart}/templates/password.yaml"] = _SECRET
+            listed.append({"chart": f"./{chart}"} | ({"name": self.release} if self.release else {}))
+        return files | {"balsa.yaml": yaml_text.dump({"nodes": 1, "manifests": listed})}
+
+
+@cache
+def _text(app: App) -> str:
+    text = "---\n".join(map(yaml_text.dump, _objects(app))).replace("RELEASE", RELEASE)
+    return text.replace("\nspec:", "\nspec: [", 1) if app.typo == "syntax" else text
+
+
+def _objects(app: App) -> Iterator[dict]:
+    def made(version: str, kind: str, own_name: str, **fields: object) -> dict:
+        metadata = {"name": own_name, "labels": {"app": app.label}}
+        return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
+
+    name = f"RELEASE-{app.name}" if app.home == CHART else app.name
+    settings = name if app.home == OVERLAY else f"{name}-v{app.version}"
+    if app.has_account:
+        role, subject = (
+            {"apiGroup": _RBAC, "kind": "Role", "name": name},
+            {"kind": "ServiceAccount", "name": name},
+        )
+        yield made("v1", "ServiceAccount", name)
+        yield made(f"{_RBAC}/v1", "Role", name)
+        yield made(f"{_RBAC}/v1", "RoleBinding", name, roleRef=role, subjects=[subject])
+    if app.token and app.home != CHART:
+        yield made("v1", "Secret", app.token, data={"token": ""})
+    if app.home != OVERLAY:
+        yield made("v1", "ConfigMap", settings, data={"version": f"v{app.version}"})
+    labels = {"app": app.label, "instance": name}
+    template = {"metadata": {"labels": labels}, "spec": _pod(app, name, settings)}
+    spec = {"revisionHistoryLimit": HISTORY, "selector": {"matchLabels": dict(labels)}, "template": template}
+    spec |= {"strategy": {"type": "Recreate"}} if app.host_port else {}
+    yield made("apps/v1", app.kind, name, spec={"replicsa" if app.typo == "field" else "replicas": 1, **spec})
+    port = {"port": 80} | ({"nodePort": app.node_port} if app.node_port else {})
+    spec = {"type": "NodePort" if app.node_port else "ClusterIP", "selector": labels, "ports": [port]}
+    yield made("v1", "Service", name, spec=spec)
+
+
+def _pod(app: App, name: str, settings: str) -> dict:
+    container = {"name": "main", "image": "busybox", "command": ["sleep", "1d"]}
+    container["envFrom"] = [{"configMapRef": {"name": "misspelt" if app.typo == "reference" else settings}}]
+    if secret := "RELEASE-password" if app.home == CHART else app.token:
+        container["envFrom"].append({"secretRef": {"name": secret}})
+    container |= {"ports": [{"containerPort": 80, "hostPort": app.host_port}]} if app.host_port else {}
+    pod = {"terminationGracePeriodSeconds": 0, "containers": [container]}
+    pod |= {"serviceAccountName": name} if app.has_account else {}
+    return pod | ({"nodeSelector": {"kubernetes.io/os": "linx"}} if app.typo == "selector" else {})
+
+
+# Edits, which mean what they say.
+
+
+def first(rng: Random) -> Project:
+    project = Project(())
+    for home in rng.sample(HOMES, rng.choice((2, 2, 3))):
+        project = _add(rng, project, home)
+    return project
+
+
+def _fresh(rng: Random) -> int:
+    return rng.randrange(10**6)
+
+
+def _add(rng: Random, project: Project, home: str = "") -> Project:
+    label, kind = f"a{_fresh(rng)}", rng.choice(("Deployment",) * 4 + ("StatefulSet",))
+    taken = {port for each in project.apps for port in (each.node_port, each.host_port)}
+    node_port, host_port = (min({*range(start, start + 99)} - taken) for start in (31700, 18700))
+    app = App(
+        label,
+        label,
+        home or rng.choice(HOMES),
+        rng.choice(("one.yaml", "two.yaml")),
+        kind,
+        node_port=node_port if rng.random() < 0.4 else 0,
+        host_port=host_port if kind == "Deployment" and rng.random() < 0.2 else 0,
+        has_account=rng.random() < 0.3,
+        token=f"{label}-token" if rng.random() < 0.4 else "",
+    )
+    return replace(project, apps=(*project.apps, app))
+
+
+def _remove(rng: Random, project: Project) -> Project:
+    gone = rng.choice(project.apps)
+    return replace(project, apps=tuple(each for each in project.apps if each != gone) or project.apps)
+
+
+def _of_one(changes: Callable[[Random, App], dict]) -> Callable[[Random, Project], Project]:
+    def edit(rng: Random, project: Project) -> Project:
+        app = rng.choice(project.apps)
+        return project.with_app(app, **changes(rng, app))
+
+    return edit
+
+
+def _typo(rng: Random, app: App) -> dict:
+    """A StatefulSet ends its only pod before it tries the next, so it gets only typos that are refused."""
+    kinds = ("field", "syntax") + (("selector", "reference") * 2 if app.kind == "Deployment" else ())
+    return {"version": app.version + 1, "typo": rng.choice(kinds)}
+
+
+def _move_folder(rng: Random, project: Project) -> Project:
+    moved, name = rng.choice((0, 1, 2, 2)), f"{rng.choice(('', 'deploy/'))}f{_fresh(rng)}"
+    return replace(
+        project, folders=tuple(name if at == moved else it for at, it in enumerate(project.folders))
+    )
+
+
+def _branch(rng: Random, project: Project) -> Project:
+    for _ in range(rng.randint(2, 4)):
+        project = EDITS[rng.choice([each for each in EDITS if each != "another branch"])](rng, project)
+    return project
+
+
+EDITS: dict[str, Callable[[Random, Project], Project]] = {
+    "new settings": _of_one(lambda _, app: {"version": app.version + 1}),
+    "typo": _of_one(_typo),
+    "renamed application": _of_one(lambda rng, _: {"name": f"n{_fresh(rng)}"}),
+    "renamed file": _of_one(lambda rng, _: {"file": f"f{_fresh(rng)}.yaml"}),
+    "moved application": _of_one(lambda rng, _: {"home": rng.choice(HOMES)}),
+    "account": _of_one(lambda _, app: {"has_account": not app.has_account}),
+    "other token": _of_one(lambda rng, _: {"token": rng.choice(("", f"t{_fresh(rng)}"))}),
+    "new application": _add,
+    "removed application": _remove,
+    "moved folder": _move_folder,
+    "renamed chart": lambda rng, project: replace(project, title=f"c{_fresh(rng)}"),
+    "named release": lambda rng, project: replace(project, release=f"r{_fresh(rng)}"),
+    "another branch": _branch,
+}
+
+
+def repaired(project: Project) -> Project:
+    return replace(project, apps=tuple(replace(each, typo="") for each in project.apps))
+
+
+# Mishaps, by which the user means nothing. Each returns the files as they are then.
+
+
+def _manifest(rng: Random, files: Files) -> str:
+    return rng.choice([name for name, text in sorted(files.items()) if "\n---\n" in text])
+
+
+def _cut(rng: Random, files: Files) -> Files:
+    """Cut a file within a line, or within a document that is not its last. Other cuts cannot be told from edits."""
+    name = rng.choice((_manifest(rng, files), rng.choice(sorted(files))))
+    lines = files[name].splitlines(keepends=True)
+    at = rng.randrange(1, max(len(lines) - 1, 2))
+    if "---\n" in lines[at + 1 :] and "---\n" not in lines[at - 1 : at + 1] and rng.random() < 0.5:
+        return files | {name: "".join(lines[:at])}
+    return files | {name: "".join(lines[:at]) + lines[at][: rng.randint(1, len(lines[at]) - 2)]}
+
+
+def _join(rng: Random, files: Files) -> Files:
+    documents = files[name := _manifest(rng, files)].split("---\n")
+    at = rng.randrange(1, len(documents))
+    return files | {name: "---\n".join(documents[:at]) + "---\n".join(documents[at:])}
+
+
+def _repeat_key(rng: Random, files: Files) -> Files:
+    if not (names := [each for each in _plain(files) if "\nkind: Service\n" in files[each]]):
+        return files
+    before, _, after = files[name := rng.choice(names)].partition("\nkind: Service\n")
+    return files | {
+        name: f"{before}\nkind: Service\n" + after.replace("  labels:", "  name: other\n  labels:", 1)
+    }
+
+
+def _stray(rng: Random, files: Files) -> Files:
+    if not (names := _plain(files)):
+        return files
+    folder, _, file = (name := rng.choice(names)).rpartition("/")
+    place = rng.choice(
+        (f"{folder}/inner/{file}", f"{folder}/inner/other.yaml", name.replace(".yaml", ".ymal"))
+    )
+    return {place if each == name else each: text for each, text in files.items()}
+
+
+def _plain(files: Files) -> list[str]:
+    folders = [each for each in yaml_text.load(files["balsa.yaml"])["manifests"] if isinstance(each, str)]
+    plain = [each for each in folders if f"{each}/kustomization.yaml" not in files]
+    return sorted(each for each in files if each.rpartition("/")[0] in plain)
+
+
+MISHAPS: dict[str, Callable[[Random, Files], Files]] = {
+    "half-saved file": _cut,
+    "empty file": lambda rng, files: files | {rng.choice(sorted(files)): rng.choice(("", "# Copyright\n"))},
+    "forgotten ---": _join,
+    "repeated key": _repeat_key,
+    "stray file": _stray,
+    "no key manifests": lambda rng, files: files | {"balsa.yaml": rng.choice(("nodes: 1\n", "manifests:\n"))},
+}

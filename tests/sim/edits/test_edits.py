@@ -1,0 +1,36 @@
+"""A few seeds of `make sim-edits`, and the defects that it has to find."""
+
+from __future__ import annotations
+
+import pytest
+
+from cluster.application import doubts, losses, uses
+from cluster.commands import application
+from tests.sim.edits.simulation import modelled
+from tests.tiers import later_cases_slow
+
+DEFECTS = {
+    "no wait": (application, "wait", lambda *_: None),
+    "no references": (uses.Uses, "user_of", lambda *_: None),
+    "no doubts": (doubts, "find", lambda *_: doubts.Doubts()),
+    "no values of others": (losses, "keys_of_others", lambda _: set()),
+    "no generated values": (
+        losses.Losses,
+        "_has_unique_values",
+        lambda _, live: bool(losses.keys_of_others(live)),
+    ),
+}
+
+
+@pytest.mark.parametrize("seed", later_cases_slow(range(40), quick=4))
+def test_a_project_survives_its_edits(seed):
+    report = modelled(seed)
+    assert not report.violation, report
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("defect", DEFECTS)
+def test_a_planted_defect_is_found(monkeypatch, defect):
+    monkeypatch.setattr(*DEFECTS[defect])
+    assert any(modelled(seed).violation for seed in range(300))
