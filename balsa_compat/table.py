@@ -98,6 +98,7 @@ MODULES = {
     "control_plane.apiserver.crd.patterns": "control_plane.api.patterns",
     "control_plane.apiserver.memory": "store.component.memory",
     "control_plane.apiserver.series": "store.component.series",
+    "control_plane.apiserver.watch_cache.page_size": "store.client.pages",
     "control_plane.cel.ordering": "balsa_compat.cel_trees",
     "control_plane.cel.overloads": "balsa_compat.cel_trees",
     "control_plane.cel.walk": "balsa_compat.cel_trees",

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from balsa_cluster.command import CHECKOUT, INSTALLED
 
-__all__ = ["client", "keeping", "login", "types"]
+__all__ = ["client", "errors", "keeping", "login", "pages", "types"]
 
 _OWN_NAME, _PRIVATE_NAME = "store", "_balsa_store"
 
@@ -53,14 +53,14 @@ class _Finder(MetaPathFinder):
 
 if TYPE_CHECKING:
     from store import client
+    from store.client import errors, login, pages, types
     from store.client import lease as keeping
-    from store.client import login, types
 else:
     # The package's own `__init__.py` is left out: it would install the import hook for the names of old releases.
     sys.modules[_PRIVATE_NAME] = _top = ModuleType(_PRIVATE_NAME)
     _top.__path__ = [str((INSTALLED if INSTALLED.is_dir() else CHECKOUT) / _OWN_NAME)]
     sys.meta_path.insert(0, _Finder())
-    client, keeping, login, types = (
-        importlib.import_module(f"{_PRIVATE_NAME}.{each}")
-        for each in ("client", "client.lease", "client.login", "client.types")
+    client, errors, keeping, login, pages, types = (
+        importlib.import_module(f"{_PRIVATE_NAME}.client{each}")
+        for each in ("", ".errors", ".lease", ".login", ".pages", ".types")
     )

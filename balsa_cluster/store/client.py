@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import builtins
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 
 from balsa_cluster.store._library import client as library
+from balsa_cluster.store._library import errors, pages
 from balsa_cluster.store.changes import _Changes
 from balsa_cluster.store.leases import Lock, _found, _holder, _leased, _locked
 from balsa_cluster.store.link import _Link
@@ -26,6 +27,7 @@ from balsa_cluster.store.messages import (
 )
 
 TTL_S = 10
+_LIST_ATTEMPTS = 3  # of a list in pages, which a compaction may interrupt
 
 
 class Store:
@@ -44,9 +46,15 @@ class Store:
 
     async def list(self, prefix: str = "", *, revision: int = 0, limit: int = 0) -> builtins.list[Entry]:
         """Return the entries whose keys begin with the prefix, in the order of their keys."""
+        span, revision, limit = _span(prefix, True), _int64(revision), _int64(limit)
         with self._link.call() as client:
-            found = await client.range(*_span(prefix, True), revision=_int64(revision), limit=_int64(limit))
-        return [*map(_entry, found.kvs)]
+            with suppress(errors.Unanswered):
+                return [*map(_entry, (await client.range(*span, revision=revision, limit=limit)).kvs)]
+            await client.range(span[0], count_only=True)  # this raises if the list's size was not the cause
+            for _ in range(_LIST_ATTEMPTS - 1):
+                with suppress(library.Compacted):
+                    return await _in_pages(client, span, revision, limit)
+            return await _in_pages(client, span, revision, limit)
 
     async def put(self, key: str, value: str | bytes, *, lease: Lease | None = None) -> int:
         """Write a key, and return the revision of that write."""
@@ -104,3 +112,14 @@ class Store:
     async def leader(self, election: str) -> Entry | None:
         """Return the entry of an election's leader, whose value is that of its campaign, or None."""
         return await _holder(self._link, election)
+
+
+async def _in_pages(
+    client: library.StoreClient, span: tuple[bytes, bytes], revision: int, limit: int
+) -> list[Entry]:
+    found: list[Entry] = []
+    async for page in pages.read(client, *span, revision):
+        found += map(_entry, page.kvs)
+        if 0 < limit <= len(found):
+            return found[:limit]
+    return found

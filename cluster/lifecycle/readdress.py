@@ -7,7 +7,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.errors import ClusterError
 from cluster.lifecycle.store_move import PAGE, TIMEOUT_S
 from cluster.state import relocation
-from store.client import StoreClient, StoreError
+from store.client import StoreClient, StoreError, pages
 from store.client.types import prefix_end
 
 _Changes = dict[bytes, bytes | None]  # None deletes a key
@@ -40,9 +40,5 @@ async def write(access: StoreAccess, changes: _Changes) -> None:
 
 
 async def _read(client: StoreClient, prefix: bytes) -> dict[bytes, bytes]:
-    values: dict[bytes, bytes] = {}
-    start = prefix
-    while page := (await client.range(start, prefix_end(prefix), limit=PAGE)).kvs:
-        values |= {each.key: each.value for each in page}
-        start = page[-1].key + b"\0"
-    return values
+    found = pages.read(client, prefix, prefix_end(prefix), most=PAGE)
+    return {each.key: each.value async for page in found for each in page.kvs}

@@ -30,7 +30,7 @@ from cluster.state import pki, spec_file
 from cluster.supervisor import fork, store_members
 from control_plane.apiserver.storage import keys, migration
 from store.api import etcd_restore, snapshot_command
-from store.client import KeyValue, Op, StoreClient, StoreError
+from store.client import KeyValue, Op, StoreClient, StoreError, pages
 from store.client.types import prefix_end
 from store.raft.membership import Membership
 
@@ -166,11 +166,9 @@ async def _copy(source: StoreAccess, target: StoreAccess) -> tuple[int, int]:
             success=[Op.put(etcd.MOVING, b""), Op.delete(keys.ROOT, END), Op.delete(migration.MARKER)]
         )
         behind = await _raise_revision(new, marker.revision)
-        leases, count, start, more = {0: 0}, 0, keys.ROOT, True
-        while more:
-            page = await old.range(start, END, limit=PAGE, revision=marker.revision)
+        leases, count = {0: 0}, 0
+        async for page in pages.read(old, keys.ROOT, END, marker.revision, PAGE):
             count += await _write(old, new, page.kvs, leases)
-            start, more = page.kvs[-1].key + b"\0" if page.kvs else END, page.more
         await _write(old, new, marker.kvs, leases)  # copied last: API servers read no history before it
         await _renew_mark(new)
         await new.delete_range(etcd.MOVING)

@@ -26,11 +26,13 @@ from cluster.snapshots.plan import PODS, ROOT, Plan
 from cluster.state import spec_file, unfinished_restore
 from control_plane.api import meta
 from control_plane.journal.notes import Note, NoteWriter
+from store.client import pages
 from store.client.errors import StoreError
 from store.client.types import DeleteOp, KeyValue, PutOp, prefix_end
 
 LONGEST_PAUSE_S = 5.0
 PAGE = 1000
+_REQUEST_TIMEOUT_S = 20.0  # a request may carry megabytes
 MAX_OPERATIONS = 100  # in one transaction; etcd takes 128
 MAX_TRANSACTION_BYTES = 1024 * 1024  # a single object may be larger
 POLL_S = 0.05
@@ -56,7 +58,7 @@ class States:
 
     def __init__(self, home: Home, ask: ClusterClient) -> None:
         self._home = home
-        self._store = ask.store_access.client()
+        self._store = ask.store_access.client(_REQUEST_TIMEOUT_S)
         self._notes = NoteWriter(home.journal)
         self._informers = Informers(home, ask)
 
@@ -167,14 +169,10 @@ class States:
 
     async def _all(self, revision: int, **options: int) -> tuple[list[KeyValue], int]:
         found: list[KeyValue] = []
-        start = ROOT
-        while True:
-            page = await self._store.range(start, END, limit=PAGE, revision=revision, **options)
+        async for page in pages.read(self._store, ROOT, END, revision, PAGE, **options):
             found += page.kvs
             revision = revision or page.revision
-            if not page.more:
-                return found, revision
-            start = page.kvs[-1].key + b"\0"
+        return found, revision
 
     async def _write(self, plan: Plan) -> News:
         news = News()

@@ -17,6 +17,7 @@ from cluster.sweep.writes import NOISE
 from control_plane.api import skipped_time
 from control_plane.api.meta import Object
 from control_plane.apiserver.storage import codec, keys
+from store.client import pages
 from store.client.client import StoreClient
 from store.client.types import Compare, KeyValue, Op
 
@@ -43,11 +44,13 @@ class Observer:
 
     async def follow(self) -> None:
         """Read all keys of the store and then watch them, until cancelled. Raises StoreError."""
-        there = await self._store.range(EVERYTHING, EVERYTHING)
-        for each in there.kvs:
-            self._take(each, is_deleted=False)
-        self._advance(there.revision)
-        async for response in self._store.watch(EVERYTHING, EVERYTHING, start_revision=there.revision + 1):
+        revision = 0
+        async for page in pages.read(self._store, EVERYTHING, EVERYTHING):
+            revision = revision or page.revision
+            for each in page.kvs:
+                self._take(each, is_deleted=False)
+        self._advance(revision)
+        async for response in self._store.watch(EVERYTHING, EVERYTHING, start_revision=revision + 1):
             for event in response.events:
                 self._take(event.kv, event.type == "DELETE")
                 self._advance(event.kv.mod_revision)

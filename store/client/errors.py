@@ -2,6 +2,7 @@
 
     StoreError
     ├── Unavailable            certainly not applied: no member could take the request in time
+    │   ├── Unanswered         a member has taken this read, and not answered in time; it may be too large
     │   └── TooManyRequests    certainly not applied: the store sheds load, slow down and try again
     ├── OutcomeUnknown         a write may have been applied, or may still be; read before trying again
     ├── SessionExpired         the store has forgotten a write's name; it stays inside the client
@@ -55,6 +56,9 @@ class StoreError(Exception):
 
 
 class Unavailable(StoreError): ...
+
+
+class Unanswered(Unavailable): ...
 
 
 class TooManyRequests(Unavailable): ...

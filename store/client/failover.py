@@ -31,13 +31,15 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from store.client.channel import Overdue
 from store.client.endpoints import Endpoint, Endpoints
-from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unavailable
+from store.client.errors import OutcomeUnknown, StoreError, TooManyRequests, Unanswered, Unavailable
 from store.component.deadlines import TIMER_RESOLUTION_S
 from store.component.overload import stretched
 from store.component.timeouts import HEADROOM, AdaptiveTimeout
 
 SILENCE_S, LONGEST_SILENCE_S = 0.2, 2.0  # after such a silence, a call goes to one more member
-READ_ATTEMPT_S = 2.0  # a read that a member has not answered by then is given up there
+READ_ATTEMPT_S = (
+    2.0  # a read that a member has not answered by then is given up there; the next gets twice that
+)
 _BRIEF_ATTEMPT_S = 1.0  # for one attempt at a write whose outcome the caller can find out
 BACKOFF_FIRST_S = 0.01  # the first pause after all endpoints were tried; it grows, with jitter
 _BACKOFF_GROWTH = 1.5
@@ -204,7 +206,9 @@ class _Race(Generic[T]):
         if self._is_write and self._lost is not None:
             raise self._lost
         if isinstance(self._failure, OutcomeUnknown):  # this is a read, so nothing can have been applied
-            raise Unavailable(self._failure.message, self._failure.code) from self._failure
+            raise Unanswered(self._failure.message, self._failure.code) from self._failure
+        if self._lost is not None and self._failure.code is None:  # the last attempt has met a dead member
+            raise Unanswered(self._lost.message, self._lost.code) from self._lost
         raise self._failure
 
     @property
@@ -278,6 +282,7 @@ class _Race(Generic[T]):
         self._failure = error
         if isinstance(error, OutcomeUnknown):
             self._lost = error
+            self._attempt_s = max(self._attempt_s, 2 * (self._clock() - sent.at))
         is_last = sent.limit >= self._began + self._timeout_s
         self._failover.failed(sent, error, self._timeout_s if is_last else 0.0)
         if sent is self._latest:

@@ -35,7 +35,7 @@ from control_plane.apiserver.patch import json_patch
 from control_plane.apiserver.patch.apply import last_applied
 from control_plane.apiserver.recording import options as recording
 from control_plane.apiserver.storage import leases, migration
-from control_plane.apiserver.watch_cache import cache, page_size, waiters
+from control_plane.apiserver.watch_cache import cache, waiters
 from control_plane.apiserver.watch_cache import messages as kept
 from control_plane.client import channel_frames, leader_election, rpc, watch
 from control_plane.client.streams import duplex, takeover
@@ -46,6 +46,7 @@ from control_plane.scheduler import extenders, waiting
 from control_plane.scheduler.dynamic_resources import allocator
 from control_plane.scheduler.dynamic_resources.requests import MAX_RESULTS
 from store.api.service import MAX_REQUEST_BYTES
+from store.client import pages
 from store.client.client import REQUEST_TIMEOUT_S
 from store.component.http_connection import MAX_RESPONSE_BYTES
 from store.component.tls_layer import RECORD_BYTES
@@ -134,7 +135,7 @@ NESTED = {
         RECORD_BYTES,
         negotiation.GZIP_THRESHOLD_BYTES,
         lists.JOINED_BYTES,
-        page_size.PAGE_BYTES,
+        pages.PAGE_BYTES,
         MAX_RESPONSE_BYTES,
     ],
     "a list that is packed": [RECORD_BYTES, negotiation.GZIP_CHUNK_BYTES, turns.TURN_BYTES, BODY],

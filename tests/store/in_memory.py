@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ from msgspec.structs import astuple
 
 from store.client import StoreClient, StoreError, channel_codec
 from store.client import types as t
+from store.client.errors import Unanswered
 from store.client.transport import Transport
 from store.lease.table import LeaseTable
 from store.mvcc import messages as kv
@@ -16,10 +18,12 @@ from store.mvcc.store import MvccStore
 
 
 class MemoryStore:
-    """`refusals` has errors by the key whose reading they refuse; `statuses` has answers or errors by endpoint."""
+    """`refusals` has errors by the key whose reading they refuse; `statuses` has answers or errors by endpoint.
+    A read of more than `most_page_bytes` gets no answer, as on a busy machine."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.store = MvccStore(LeaseTable())
+        self.most_page_bytes = math.inf
         self.refusals: dict[bytes, Exception] = {}
         self.statuses: dict[str, t.StatusResponse | Exception] = {"": status()}
         monkeypatch.setattr(Transport, "_route", lambda _, operation, needs_leader: self._operate(operation))
@@ -40,7 +44,10 @@ class MemoryStore:
         request = _request(operation).request
         if isinstance(request, kv.TxnRequest):
             return channel_codec.result(self.store.txn(request))
-        return channel_codec.result(self.store.txn(kv.TxnRequest([], [_request(operation)])).responses[0])
+        answer = channel_codec.result(self.store.txn(kv.TxnRequest([], [_request(operation)])).responses[0])
+        if sum(len(each.value) for each in getattr(answer, "kvs", ())) > self.most_page_bytes:
+            raise Unanswered("no answer in time")
+        return answer
 
     async def _status(self, endpoint: str) -> t.StatusResponse:
         if isinstance(found := self.statuses[endpoint], Exception):

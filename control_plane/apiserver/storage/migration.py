@@ -23,6 +23,7 @@ import orjson
 from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.encryption.providers import ENCRYPTED
 from control_plane.apiserver.storage.prefix import FORMAT_KEY
+from store.client import pages
 from store.client.client import StoreClient
 from store.client.errors import LeaseNotFound
 from store.client.types import Compare, KeyValue, Op, Operation, RangeResponse, TxnResponse, prefix_end
@@ -100,15 +101,12 @@ async def _move_all(client: StoreClient, prefix: bytes, left: set[bytes]) -> int
 
     Keys that cannot be moved are added to `left`.
     """
-    moved, start, more = 0, prefix, True
-    while more:
-        page = await client.range(start, prefix_end(prefix), limit=BATCH_OBJECTS)
+    moved = 0
+    async for page in pages.read(client, prefix, prefix_end(prefix), most=BATCH_OBJECTS):
         readable = [kv for kv in page.kvs if not kv.value.startswith(ENCRYPTED)]
         left.update(kv.key for kv in page.kvs if kv.value.startswith(ENCRYPTED))
         for batch in batches(readable):
             moved += await _move(client, batch)
-        more = page.more
-        start = page.kvs[-1].key + b"\x00" if page.kvs else start
     return moved
 
 

@@ -20,9 +20,9 @@ from control_plane.apiserver.storage import codec, keys
 from control_plane.apiserver.storage.migration import migrate
 from control_plane.apiserver.watch_cache.cache import AGE_STEP_S, ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry, Normal, NormalizedEntry
-from control_plane.apiserver.watch_cache.page_size import PageSize
 from store.client.client import StoreClient
 from store.client.errors import Compacted, StoreError, Unavailable
+from store.client.pages import PageSize
 from store.client.types import Event, WatchResponse, prefix_end
 from store.client.watch import Watch
 from store.component import logs

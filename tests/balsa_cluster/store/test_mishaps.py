@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 import pytest
 
 from balsa_cluster.store import Compacted, Compare, StoreError, connect
+from balsa_cluster.store._library import client as library
 from tests.balsa_cluster.store import test_leases
 from tests.balsa_cluster.store.test_client import files_of
 from tests.virtual_time import block
@@ -107,3 +108,22 @@ async def test_another_event_loop_is_refused(store):
     await store.put("a", "1")
     with pytest.raises(StoreError, match="another event loop"):
         await asyncio.to_thread(asyncio.run, store.get("a"))
+
+
+@pytest.mark.parametrize(("limit", "count"), [(0, 3), (2, 2)])
+async def test_a_list_that_takes_too_long_comes_in_pages_despite_a_compaction(
+    store, monkeypatch, limit, count
+):
+    for key in "abc":
+        await store.put(key, "1")
+    read, compactions = library.StoreClient.range, [4]
+
+    async def only_single_keys(client, key, range_end=b"", **options):
+        if range_end and options["limit"] != 1:
+            raise library.errors.Unanswered("no answer in time")
+        if options.get("revision") and compactions:
+            raise library.Compacted(compactions.pop())
+        return await read(client, key, range_end, **options)
+
+    monkeypatch.setattr(library.StoreClient, "range", only_single_keys)
+    assert [each.key for each in await store.list(limit=limit)] == list("abc"[:count])

@@ -278,3 +278,13 @@ async def test_the_api_servers_of_other_machines_are_paused_too(store, states, t
     Home(tmp_path).roster.unlink()
     await states.restore(restore.State(0, {}))
     assert len(sent) == 2, "a machine without a list of others asks none"
+
+
+async def test_large_objects_are_read_from_a_store_that_answers_only_small_pages(store, states, monkeypatch):
+    monkeypatch.setattr(restore, "PAGE", 1000)
+    store.put(config_maps(range(200)) | config_maps((f"large-{each}" for each in range(42)), "v" * 900))
+    store.most_page_bytes = 10_000
+    state = await states.take()
+    store.put(config_maps((f"large-{each}" for each in range(42)), "w" * 900))
+    assert (await states.restore(state, "file")).size == 42
+    assert (await states.lasting()).values == state.values

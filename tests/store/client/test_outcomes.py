@@ -14,6 +14,7 @@ from store.client import (
     refusals,
 )
 from store.client.channel import Overdue
+from store.client.errors import Unanswered
 from store.component import overload
 from tests.store.client.test_timing import LOST, NO_LEADER, SILENT, Store, now_s
 
@@ -59,7 +60,7 @@ async def test_no_attempt_begins_after_the_deadline():
     async def attempt(endpoint, number, now, limit):
         return await store.attempt(endpoint, number, now, limit if number else now + 8)
 
-    assert type(await outcome_of(store.failover.repeat(attempt))) is Unavailable
+    assert type(await outcome_of(store.failover.repeat(attempt))) is Unanswered
     assert max(at for _, at, _ in store.attempts) <= 7
 
 

@@ -11,6 +11,7 @@ from store.client import OutcomeUnknown, Unavailable, failover
 from store.client import channel_frames as frames
 from store.client.channel import Channel, Overdue
 from store.client.endpoints import ConnectFailed, Endpoint, Endpoints
+from store.client.errors import Unanswered
 from store.component import overload
 from tests.tables import awaited
 from tests.virtual_time import block
@@ -18,6 +19,7 @@ from tests.virtual_time import block
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
 LOST, NO_LEADER, SILENT = (0, OutcomeUnknown("closed")), (0, Unavailable("no leader", 14)), (1000, "late")
+REFUSED = (0, Unavailable("connection refused"))
 ERRORS = (OutcomeUnknown, Unavailable)
 
 
@@ -215,3 +217,18 @@ async def test_a_stall_of_this_process_does_not_count_against_a_call(stall_s: fl
     await asyncio.sleep(1)
     block(stall_s)
     assert (await call)[1] == pytest.approx(ends_s, abs=0.5)
+
+
+async def test_a_read_that_is_slow_at_every_member_gets_longer_attempts() -> None:
+    assert (await Store((3, "a"), (3, "b")).call("read"))[0] in ("a", "b")
+
+
+@pytest.mark.parametrize(
+    ("scripts", "error"),
+    [([SILENT], Unanswered), ([SILENT, REFUSED], Unanswered), ([REFUSED], Unavailable)],
+)
+async def test_a_read_says_whether_a_member_has_taken_it(scripts, error) -> None:
+    store = Store(*scripts)
+    with pytest.raises(Unavailable) as raised:
+        await store.failover.repeat(store.attempt)
+    assert type(raised.value) is error
