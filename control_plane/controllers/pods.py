@@ -50,10 +50,10 @@ def ready_since(pod: Object) -> float | None:
 
 
 def is_available(pod: Object, min_ready_s: int, now: float) -> bool:
+    if min_ready_s == 0:  # also if the node's clock is ahead of ours, or ours was set back
+        return is_ready(pod)
     since = ready_since(pod)
-    if since is None:
-        return is_ready(pod) and min_ready_s == 0
-    return skipped_time.backdated(since) + min_ready_s <= now
+    return since is not None and skipped_time.backdated(since) + min_ready_s <= now
 
 
 def available_in_s(pods: Iterable[Object], min_ready_s: int, now: float) -> float | None:

@@ -302,3 +302,8 @@ def test_whose_claims_follow_the_retention_policy(policy: str, first: Object, re
     owned = [pod("web-0", **first), pod("web-1", ready=True), pod("web-2")]
     found = stateful_plan.with_claims_to_keep(made, owned, NOW)
     assert "".join(meta.name_of(each)[-1] for each in found) == reached
+
+
+def test_without_min_ready_seconds_a_pod_is_available_whatever_the_clocks_say() -> None:
+    ahead = pod("p", ready=True, ready_s=-3600)
+    assert (pods.is_available(ahead, 0, NOW), pods.is_available(ahead, 1, NOW)) == (True, False)
