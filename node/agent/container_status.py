@@ -151,9 +151,9 @@ def _waiting_to_restart(view: View, container: Object, ended: ContainerStatus) -
     the terminated state is shown.
     """
     problem = view.problems.get(container["name"])
-    if problem is not None and (problem.image or view.now_s < problem.retry_at_s):
+    if problem is not None and (problem.image or view.backs_off_until(problem.retry_at_s)):
         return _problem(view, problem)
-    if view.now_s >= restart.restart_at_s(view, ended) or not restart.waiting_s(view, ended):
+    if not view.backs_off_until(restart.restart_at_s(view, ended)) or not restart.waiting_s(view, ended):
         return {"waiting": RESET} if view.is_of_old_round(ended) else None
     wait = durations.written_s(restart.waiting_s(view, ended))
     message = f"back-off {wait} restarting failed container={container['name']} pod={full_name(view.pod)}"

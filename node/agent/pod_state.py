@@ -81,7 +81,7 @@ def _volumes(step: Step) -> bool:
     if view.volumes_ready:
         return True
     if not view.volumes_busy:
-        if view.now_s < view.volumes_retry_at_s:
+        if view.backs_off_until(view.volumes_retry_at_s):
             step.wake(view.volumes_retry_at_s)
         else:
             step.actions.append(SetUpVolumes())
@@ -99,7 +99,7 @@ def _sandbox(step: Step) -> bool:
     if view.running:
         for each in view.running:
             _stop(step, each, 0, "Stopping container {name}: its pod sandbox is gone", run_pre_stop=False)
-    elif view.now_s < view.sandbox_retry_at_s:
+    elif view.backs_off_until(view.sandbox_retry_at_s):
         step.wake(view.sandbox_retry_at_s)
     else:
         step.actions.append(CreateSandbox(view.sandboxes[0].config.attempt + 1 if view.sandboxes else 0))
@@ -157,7 +157,7 @@ def _keep_running(step: Step, container: Object, role: Role) -> None:
         _wake_when_settled(step, container, latest)
         return
     problem = view.problems.get(name)
-    if problem is not None and view.now_s < problem.retry_at_s:
+    if problem is not None and view.backs_off_until(problem.retry_at_s):
         step.wake(problem.retry_at_s)
         if problem.image:
             _image_backoff(step, problem)
@@ -186,7 +186,7 @@ def _may_restart(step: Step, container: Object, role: Role, ended: ContainerStat
     if not rerun and not restart.wanted(view, container, role, ended):
         return False
     at_s = restart.restart_at_s(view, ended)
-    if view.now_s >= at_s:
+    if not view.backs_off_until(at_s):
         return True
     step.actions.append(BackOff(container["name"], ended.config.attempt))
     step.wake(at_s)
@@ -227,7 +227,7 @@ def _resize(step: Step, container: Object, status: ContainerStatus) -> None:
         return
     if resize.needs_restart(container, status, resize.pod_level(view.pod)):
         _stop(step, status, probe_grace_s(view.pod, None), f"Container {name} resize requires restart")
-    elif view.resizing.trouble is not None and view.now_s < view.resizing.trouble.retry_at_s:
+    elif view.resizing.trouble is not None and view.backs_off_until(view.resizing.trouble.retry_at_s):
         step.wake(view.resizing.trouble.retry_at_s)
     else:
         step.actions.append(ResizeContainer(status.id, name))

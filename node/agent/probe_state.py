@@ -61,7 +61,7 @@ def count(timing: Timing, before: Count, ok: bool) -> Count:
 
 
 def first_at_s(timing: Timing, started_at_s: float, now_s: float) -> float:
-    return max(now_s, started_at_s + timing.initial_delay_s)
+    return max(now_s, min(started_at_s, now_s) + timing.initial_delay_s)  # the clock may have been set back
 
 
 def is_final(kind: Kind, state: Count) -> bool:

@@ -42,7 +42,7 @@ class TokenCache:
         token is used until it expires."""
         key = (uid(pod), audience, life_s)
         known, now_s = self._tokens.get(key), self._clock.wall()
-        if known is not None and now_s < known.renew_at_s:
+        if known is not None and known.issued_at_s <= now_s < known.renew_at_s:  # it is not valid before
             return known
         try:
             self._tokens[key] = await self._request(pod, audience, life_s, now_s)

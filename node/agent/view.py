@@ -19,6 +19,7 @@ from node.agent.resize import NO_RESIZE, Resizing
 from node.runtime.interface import ContainerState, ContainerStatus, SandboxState, SandboxStatus
 
 PULL_ERROR_SHOWN_S = 2.0
+_LONGEST_BACKOFF_S = 360.0
 BACKOFF_ANNOTATION = "balsa.io/restart-backoff-seconds"
 
 
@@ -106,6 +107,10 @@ class View:
         """Return the newest sandbox if it is ready, else None."""
         newest = self.sandboxes[0] if self.sandboxes else None
         return newest if newest is not None and newest.state is SandboxState.READY else None
+
+    def backs_off_until(self, at_s: float) -> bool:
+        """Tell whether a backoff still lasts. One that seems longer than any has had the clock set back."""
+        return self.now_s < at_s <= self.now_s + _LONGEST_BACKOFF_S
 
     def latest(self, container_name: str) -> ContainerStatus | None:
         mine = [each for each in self.containers if each.config.name == container_name]

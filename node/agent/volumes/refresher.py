@@ -34,6 +34,7 @@ class Refresher:
             self.mark(uid(new))
 
     async def run(self) -> None:
+        now_s = self._clock.wall()
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(TOKEN_CHECK_S):
@@ -41,8 +42,9 @@ class Refresher:
                 await self._clock.sleep(SETTLE_S)
             self._wake.clear()
             dirty, self._dirty = self._dirty, set()
-            now_s = self._clock.wall()
+            before_s, now_s = now_s, self._clock.wall()
+            is_set_back = now_s < before_s  # tokens are then not valid yet
             for pod in self._pods():
                 due_s = self._volumes.renew_at_s(uid(pod))
-                if uid(pod) in dirty or (due_s is not None and now_s >= due_s):
+                if uid(pod) in dirty or (due_s is not None and (now_s >= due_s or is_set_back)):
                     await self._volumes.refresh(pod)

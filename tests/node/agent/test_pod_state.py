@@ -172,6 +172,13 @@ def test_the_backoff_doubles_to_its_limit_and_is_reset_by_a_long_run() -> None:
     assert world.starting, "a run of ten minutes forgets the back-off"
 
 
+def test_a_clock_that_is_set_back_lengthens_no_backoff() -> None:
+    world = up(make_pod())
+    world.exit("main-0", 1)
+    world.now_s -= 900
+    assert [type(each) for each in world.step().actions] == [StartContainer]
+
+
 def test_crash_loop_back_off_is_shown_and_said() -> None:
     world = up(make_pod())
     world.exit("main-0", 1)

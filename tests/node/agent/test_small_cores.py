@@ -149,6 +149,7 @@ def test_the_first_probe_waits_for_its_delay() -> None:
     timing = replace(TIMING, initial_delay_s=5)
     assert probe_state.first_at_s(timing, started_at_s=100, now_s=101) == 105
     assert probe_state.first_at_s(timing, started_at_s=100, now_s=200) == 200
+    assert probe_state.first_at_s(timing, started_at_s=9000, now_s=200) == 205
 
 
 READY: Object = {"type": "Ready", "status": "True"}

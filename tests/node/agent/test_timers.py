@@ -113,6 +113,18 @@ async def test_volumes_are_refreshed_after_a_change_and_when_they_are_due(clock:
     assert refreshed == [("b", 40), ("c", 40), ("a", 42.05), ("a", 43.05)]
 
 
+async def test_volumes_with_tokens_are_refreshed_when_the_clock_is_set_back(clock: Any) -> None:
+    async def refresh(pod: dict[str, Any]) -> None:
+        refreshed.append(pod["metadata"]["name"])
+
+    refreshed, volumes = [], SimpleNamespace(renew_at_s={"uid-b": 9000.0}.get, refresh=refresh)
+    async with running(Refresher(volumes, lambda: [make_pod(each) for each in "ab"], clock).run()):
+        await asyncio.sleep(21)
+        clock.wall = lambda: clock.monotonic() - 600
+        await asyncio.sleep(60)
+    assert refreshed == ["b"]
+
+
 async def test_a_driver_is_tried_with_a_backoff_and_goes_with_its_last_socket(
     clock: Any, tmp_path: Path, monkeypatch: Any
 ) -> None:

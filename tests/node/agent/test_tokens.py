@@ -70,6 +70,11 @@ async def test_a_token_is_renewed_at_four_fifths_of_its_life_or_after_a_day(life
     assert [await issuer.token(50 + each, life_s=life_s) for each in (0, due_s - 1, due_s)] == [1, 1, 2]
 
 
+async def test_a_token_is_renewed_when_the_clock_is_set_back_before_it() -> None:
+    issuer = Issuer()
+    assert [await issuer.token(each) for each in (500, 500, 499)] == [1, 1, 2]
+
+
 @pytest.mark.parametrize(
     "failure", [ClientError("down"), errors.internal("down")], ids=["silent", "refusing"]
 )
