@@ -54,7 +54,8 @@ def enable(home: Home, what: str = "node") -> str:
     except (OSError, subprocess.SubprocessError) as error:
         with suppress(OSError):
             path.unlink()
-        return f"no systemd unit could be installed ({error}); {by_hand}"
+        why = (getattr(error, "stderr", None) or b"").decode(errors="replace").strip() or error
+        return f"no systemd unit could be installed ({why}); {by_hand}"
     when = (
         "at your login, or at a reboot after `loginctl enable-linger`" if os.geteuid() else "after a reboot"
     )
@@ -100,4 +101,8 @@ def _path(home: Home) -> Path:
 
 def _systemctl(*words: str) -> None:
     manager = ["--user"] if os.geteuid() else []
-    subprocess.run(["systemctl", *manager, *words], check=True, capture_output=True, timeout=TIMEOUT_S)
+    # After `su` or `sudo -u` this is missing or another user's, and systemctl finds no manager.
+    environment = {**os.environ, "XDG_RUNTIME_DIR": str(scope.RUNTIME_DIRECTORIES / str(os.geteuid()))}
+    subprocess.run(
+        ["systemctl", *manager, *words], env=environment, check=True, capture_output=True, timeout=TIMEOUT_S
+    )

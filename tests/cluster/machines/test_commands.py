@@ -283,10 +283,11 @@ def test_wrong_words(sim):
 
 @pytest.mark.parametrize("fails", [False, True])
 def test_the_unit_of_an_ordinary_user(sim, first, monkeypatch, fails):
-    def run(words, check, **_):
+    def run(words, check, env, **_):
+        assert env["XDG_RUNTIME_DIR"].endswith("/1000")
         calls.append(" ".join(words).partition(" balsa-node-")[0])
         if fails and check:
-            raise subprocess.SubprocessError("no bus")
+            raise subprocess.CalledProcessError(1, words, stderr=b"no bus\n")
 
     calls = []
     scope.SYSTEMD_BOOTED.mkdir()
