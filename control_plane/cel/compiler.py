@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from control_plane.api import patterns
 from control_plane.cel import calls, estimates, folds, literal_checks, operators
 from control_plane.cel.ast import Call, Fold, ListOf, Literal, MapOf, Node, Select, Struct
 from control_plane.cel.attributes import Attribute, Step
@@ -29,6 +30,7 @@ from control_plane.cel.checker import Messages, check
 from control_plane.cel.depth import with_room
 from control_plane.cel.errors import (
     NOWHERE,
+    BudgetExceeded,
     CompileError,
     EvaluationError,
     Issue,
@@ -72,7 +74,10 @@ class Program:
         budget = budget or Budget()
         before = budget.left
         try:
-            value = self._code(Frame(dict(values), budget))
+            with patterns.Allowance():
+                value = self._code(Frame(dict(values), budget))
+        except patterns.TooCostly:
+            raise BudgetExceeded from None
         except RecursionError:
             value = self._evaluate_deep(values, budget, before)
         budget.charge(0)  # cheap steps are not checked one by one

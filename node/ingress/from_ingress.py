@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
-from control_plane.api import ingress_classes
+from control_plane.api import ingress_classes, patterns
 from control_plane.api.meta import Object
 from control_plane.api.support import networking, table
 from node.ingress import nginx, nginx_canary
@@ -183,8 +183,12 @@ class _Reader:
     def canary(self) -> nginx_canary.Canary | None:
         return self.of_nginx.canary if self.of_nginx else None
 
-    def routes(self, hosts: _Hosts) -> Iterator[tuple[str, Route]]:
-        """Yield the routes of the rules and of the default backend, each with its host."""
+    def routes(self, hosts: _Hosts) -> list[tuple[str, Route]]:
+        """List the routes of the rules and of the default backend, each with its host."""
+        with patterns.Allowance(patterns.NODE_STEPS):
+            return list(self._routes(hosts))
+
+    def _routes(self, hosts: _Hosts) -> Iterator[tuple[str, Route]]:
         for host, path in self.paths:
             written = path.get("path") or "/"
             route = self.route(

@@ -14,8 +14,7 @@ from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-import re2
-
+from control_plane.api import patterns
 from control_plane.api.ingress_classes import NGINX_PREFIX
 from control_plane.api.meta import Object
 from node.ingress import basic_auth
@@ -210,11 +209,11 @@ def _is_url(target: str) -> bool:
 
 def _compiled(pattern: str) -> Any:
     """Compile a path's regular expression. As in nginx, it ignores case and matches bytes."""
-    options = re2.Options()
-    options.case_sensitive, options.log_errors, options.encoding = False, False, re2.Options.Encoding.LATIN1
     try:
-        return re2.compile(pattern.encode(), options)
-    except re2.error:
+        return patterns.compiled(pattern, as_path=True)
+    except patterns.TooCostly as error:
+        raise Invalid(str(error)) from None
+    except ValueError:
         raise Invalid(f"the path {pattern} is no regular expression in the syntax of RE2") from None
 
 
@@ -294,10 +293,12 @@ def _made_of(more: str, text: str) -> str:
 
 
 def _header_pattern(text: str) -> Fits:
-    options = re2.Options()
-    options.log_errors = False
+    pattern = _made_of("^$[](){}*+?|&=\\", text)
     try:
-        fits: Fits = re2.compile(_made_of("^$[](){}*+?|&=\\", text), options).search
-    except re2.error:
+        with patterns.Allowance(patterns.NODE_STEPS):
+            fits: Fits = patterns.compiled(pattern).search
+    except patterns.TooCostly as error:
+        raise ValueError(str(error)) from None
+    except ValueError:
         raise ValueError(f"{text!r} is no regular expression in the syntax of RE2") from None
     return fits

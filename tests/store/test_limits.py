@@ -53,6 +53,7 @@ PROMISED = {
     ],
     "messages of a JSON stream": [json_streams.MAX_MESSAGE_BYTES, json_streams.MAX_MESSAGES_WAITING],
     "metadata of a gRPC call": [header_block.MAX_BLOCK_BYTES, header_block.MAX_LIST_BYTES],
+    "a request with gzip": [call.MAX_MESSAGE_BYTES, server._EXPANDED_BYTES_PER_S],
     "a gRPC connection": [connection.MAX_STREAMS, server.QUEUE_BYTES, server.BUFFER_BYTES],
     "watch streams of a member": [watch_session.MAX_WATCH_STREAMS, hub.MAX_WATCHERS_PER_STREAM],
     "events that wait for the client of a watch stream": [stream.MAX_OUTBOX_EVENTS, stream.MAX_OUTBOX_BYTES],

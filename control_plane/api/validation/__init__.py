@@ -21,7 +21,10 @@ warnings     warnings, pod_warnings, path_warnings, tls_warnings, node_labels
 
 from __future__ import annotations
 
-from control_plane.api.errors import FieldError
+from collections.abc import Iterable
+
+from control_plane.api import patterns
+from control_plane.api.errors import FieldError, forbidden_field
 from control_plane.api.meta import Object
 from control_plane.api.registry import Resource
 from control_plane.api.validation import (
@@ -93,8 +96,17 @@ def validate_create(resource: Resource, obj: Object, api_version: str = "") -> l
         found += metadata.finalizers_known(obj)
     for rules in (CREATE, NEW):
         if rule := rules.get(resource.group_resource):
-            found += rule(obj)
+            found += _bounded(rule(obj))
     return found
+
+
+def _bounded(found: Iterable[FieldError]) -> list[FieldError]:
+    """Collect the errors that a rule yields, with a bound on the regular expressions that it compiles meanwhile."""
+    try:
+        with patterns.Allowance():
+            return list(found)
+    except patterns.TooCostly as error:
+        return [forbidden_field("spec", str(error))]
 
 
 def validate_update(
@@ -117,7 +129,7 @@ def validate_update(
         return found  # the spec was accepted before
     create, update = CREATE.get(resource.group_resource), UPDATE.get(resource.group_resource)
     if create:
-        found += newly_wrong(create, new, old)
+        found += _bounded(newly_wrong(create, new, old))
     if update:
         found += update(new, old)
     return found

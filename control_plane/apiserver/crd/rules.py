@@ -11,7 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from control_plane.api.errors import FieldError
+from control_plane.api import patterns
+from control_plane.api.errors import FieldError, forbidden_field
 from control_plane.api.meta import Object
 from control_plane.apiserver.crd.correlation import NEW, element_of, value_of
 from control_plane.apiserver.crd.places import Place
@@ -41,7 +42,11 @@ class Rules:
         from control_plane.cel import Budget  # imported late: it loads the CEL compiler
 
         walk = _Walk(self, Budget(RUNTIME_COST_BUDGET))
-        walk.object(Place(new, NEW if old is None else old, self._schema))
+        try:
+            with patterns.Allowance():
+                walk.object(Place(new, NEW if old is None else old, self._schema))
+        except patterns.TooCostly as error:
+            return [forbidden_field("spec", str(error))]
         return walk.found
 
     def of_default(self, default: Any, path: str, is_resource: bool) -> list[FieldError]:

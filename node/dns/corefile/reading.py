@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from ipaddress import IPv4Network
 
-from control_plane.api import coredns
+from control_plane.api import coredns, patterns
 from node.dns import wire
 from node.dns.corefile import hosts, rewrite
 from node.dns.corefile.blocks import Block, Corefile, Forwarding
@@ -40,8 +40,9 @@ def read(texts: Mapping[str, str], domain: str, is_allowed: Callable[[Server], b
     reader = _Reader(files, domain, is_allowed)
     if not (blocks := files.directives(coredns.KEY)):  # a failed step of a pipeline leaves it empty
         raise Broken(Directive(coredns.KEY, 1), "there is no server block, so no name would resolve")
-    for each in blocks:
-        reader.add_block(each)
+    with patterns.Allowance(patterns.NODE_STEPS):
+        for each in blocks:
+            reader.add_block(each)
     for name in sorted(texts.keys() - files.used):
         if name.startswith(CUSTOM):
             text = f"{name.removeprefix(CUSTOM)} has no effect: the Corefile does not import it"

@@ -12,8 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-import re2
-
+from control_plane.api import patterns
 from node.dns import wire
 from node.dns.corefile.route import Change, Route
 from node.dns.corefile.syntax import Broken, Directive
@@ -59,7 +58,7 @@ def read(directive: Directive) -> Rule | None:
         raise Broken(directive, f"rewrite knows no field {field!r}")
     try:
         return Rule(parse(arguments), mode == "stop")
-    except ValueError as error:
+    except (ValueError, patterns.TooCostly) as error:
         raise Broken(directive, f"rewrite {field}: {error}") from None
 
 
@@ -157,11 +156,9 @@ def _renamer(how: str, old: str, new: str) -> _Rename:
 
 
 def _compiled(pattern: str, replacement: str) -> Any:
-    options = re2.Options()
-    options.log_errors = False
     try:
-        compiled = re2.compile(pattern, options)
-    except re2.error:
+        compiled = patterns.compiled(pattern)
+    except ValueError:
         raise ValueError(f"{pattern} is no regular expression") from None
     if len(set(re.findall(r"\{[0-9]+\}", replacement))) > compiled.groups:
         raise ValueError(f"{replacement} uses more groups than {pattern} has")

@@ -10,8 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import quote
 
-import re2
-
+from control_plane.api import patterns
 from control_plane.api.meta import Object
 from control_plane.api.support import gateway as tables
 from node.ingress.backends import port_of, speaks_http2
@@ -69,8 +68,9 @@ def read(
     route: Object, kind: Kind, grants: Grants, service: FindService, policies: Policies | None = None
 ) -> Rules:
     reader = _Reader(route, kind, grants, service, policies or {})
-    for number, rule in enumerate(route["spec"].get("rules") or ()):
-        reader.read(rule, number)
+    with patterns.Allowance(patterns.NODE_STEPS):
+        for number, rule in enumerate(route["spec"].get("rules") or ()):
+            reader.read(rule, number)
     return reader.found
 
 
@@ -107,7 +107,7 @@ class _Reader:
         for match in rule.get("matches") or (EVERYTHING,):
             try:
                 self.found.routes.append(self._matching(made, match))
-            except (re2.error, KeyError) as error:
+            except (ValueError, KeyError, patterns.TooCostly) as error:
                 self._refuse(f"a match cannot be understood: {error}")
 
     # ---- matches
@@ -220,7 +220,7 @@ def _pattern(text: str) -> Fits:
     """Compile a regular expression into a matcher. Invalid UTF-8 in a value is replaced, as RE2 takes no
     surrogates.
     """
-    compiled = re2.compile(text)
+    compiled = patterns.compiled(text)
     return lambda value: compiled.fullmatch(value.encode("utf-8", "replace").decode())
 
 

@@ -64,3 +64,11 @@ def test_what_fails_is_paid_for(text: str, cost: int) -> None:
     program = cel.compile_expression(f"{text} || true", variables)
     assert program.evaluate({"a": {"c": 1}, "long": [1, 2, 3, 4]}, budget) is True
     assert 100 - budget.left == cost
+
+
+def test_patterns_that_are_computed_have_a_bound_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("control_plane.api.patterns._MAX_STEPS", 5000)
+    program = cel.compile_expression(r"a.all(x, 'a'.matches('\\pL|' + x))", {"a": cel.list_of(cel.STRING)})
+    assert program.evaluate({"a": ["1"] * 9}) is True
+    with pytest.raises(cel.BudgetExceeded):
+        program.evaluate({"a": list("123456789")})

@@ -192,3 +192,12 @@ async def test_forward_reaches_only_what_a_pod_reaches(
     await forwarders.close()
     assert dialled == expected
     assert (answer is not None) == forwarders.is_allowed(Server(address)) == bool(expected)
+
+
+def test_the_regular_expressions_of_a_corefile_have_a_bound_together():
+    def rules(pattern):
+        return usual("; ".join(f"rewrite name regex {pattern}-{each} a.test" for each in range(1000)))
+
+    assert len(read(rules(r"(?i)^(.*)\.shop\.example\.com")).blocks[()].rules) == 1000
+    with pytest.raises(Broken, match=r"line \d: .*take too long to compile"):
+        read(rules(r"\pL{1,60}"))

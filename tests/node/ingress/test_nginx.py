@@ -381,3 +381,11 @@ async def test_a_body_in_chunks_has_the_limit_too(world):  # noqa: F811
     writer.write(head + b"800\r\n" + b"x" * 2048 + b"\r\n0\r\n\r\n")
     assert (await reader.readline()).startswith(b"HTTP/1.1 413")
     writer.close()
+
+
+def test_paths_that_take_too_long_to_compile_cost_only_their_ingress():
+    costly = annotated({"use-regex": "true"}, "/(a|" + r"\pL" * 30 + ")", host="costly")
+    ingresses = [costly, annotated({"use-regex": "true"}, "/a.*")]
+    assert [status(ingresses, "/a", host=each) for each in ("costly", "shop")] == [404, 200]
+    [problem] = from_ingress.read([costly], find_service).problems.popitem()[1]
+    assert "too long to compile" in str(problem)

@@ -395,3 +395,10 @@ def test_what_cannot_be_changed() -> None:
         'spec.scope: Invalid value: "Cluster": field is immutable',
         'spec.names.kind: Invalid value: "Other": field is immutable',
     ]
+
+
+def test_the_patterns_of_a_definition_have_a_bound_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("control_plane.api.patterns._MAX_STEPS", 5000)
+    fields = {name: {"type": "string", "pattern": rf"\pL|{name}"} for name in "abcdefgh"}
+    [error] = found(with_schema(spec_schema(fields)))
+    assert "take too long to compile" in error

@@ -111,3 +111,8 @@ def test_redirects_and_rewrites() -> None:
 )
 def test_the_shorter_timeout_counts_and_zero_is_none(timeouts: dict[str, str], timeout_s: float) -> None:
     assert read(timeouts=timeouts).routes[0].timeout_s == timeout_s
+
+
+def test_patterns_that_take_too_long_to_compile_refuse_the_route() -> None:
+    found = read(matches=[{"path": {"type": "RegularExpression", "value": "a{0,1000}" * 12}}])
+    assert (found.routes, "too long to compile" in found.accepted.message) == ([], True)
