@@ -17,6 +17,7 @@ from __future__ import annotations
 import socket
 import struct
 import zlib
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Network, IPv6Network, ip_network
@@ -89,7 +90,9 @@ class NftTable:
         self._here = packed(place.node_ip)
         self._chains: set[str] = set()
         self._guards: dict[tuple[str, tuple[Network, ...]], str] = {}  # by the chain behind, and its clients
-        self._pods: set[bytes] = set()  # this node's pods that are or have been backends
+        self._pods: Counter[bytes] = (
+            Counter()
+        )  # this node's pods, and of how many listeners each is a backend
         # Client, server and backend lie in adjacent registers, so that one lookup can take several of them as its
         # key.
         self._client = WORDS
@@ -166,12 +169,16 @@ class NftTable:
         batch = Batch(self._family)
         before: Entries = {}
         after: Entries = {}
+        pods = self._pods.copy()
         for listener in listeners:
             if listener in gone:
                 before.update(self._entries(listener, gone[listener]))
+                pods.subtract(self._own_pods(gone[listener]))
             if listener in come:
                 self._prepare(batch, listener, come[listener])
                 after.update(self._entries(listener, come[listener]))
+                pods.update(self._own_pods(come[listener]))
+        self._change_hairpins(batch, +pods)
         for name in ("node-ports", "doors", "ports", "ids", "members", "backends"):
             old = [key for (of, key), value in before.items() if of == name and after.get((of, key)) != value]
             new = {
@@ -200,16 +207,22 @@ class NftTable:
             yield ("node-ports", key[4 * self._words :]), _chain(*kind, of_node=True)
 
     def _prepare(self, batch: Batch, listener: Listener, rule: Rule) -> None:
-        """Add the nftables chains that a Service listener's rule needs, and hairpin entries for its local
-        backends, which could reach themselves."""
+        """Add the nftables chains that a Service listener's rule needs."""
         for of_node in {False, rule.on_every_node}:
             self._prepare_chain(batch, len(rule.backends), rule.affinity_timeout_s, of_node)
         if rule.clients:
             self._prepare_guard(batch, _chain(len(rule.backends), rule.affinity_timeout_s), rule.clients)
-        own = {packed(each.address) for each in rule.backends} - self._pods
-        hairpins = {address + address: b"" for address in own if self._is_own_pod(address)}
-        self._pods |= {each[: 4 * self._words] for each in hairpins}
-        batch.add_entries(self.name, "hairpins", hairpins)
+
+    def _change_hairpins(self, batch: Batch, pods: Counter[bytes]) -> None:
+        """Give an entry to exactly these pods, which could reach themselves through a Service."""
+        batch.delete_entries(self.name, "hairpins", [each + each for each in self._pods.keys() - pods.keys()])
+        batch.add_entries(
+            self.name, "hairpins", {each + each: b"" for each in pods.keys() - self._pods.keys()}
+        )
+        self._pods = pods
+
+    def _own_pods(self, rule: Rule) -> set[bytes]:
+        return set(filter(self._is_own_pod, (packed(each.address) for each in rule.backends)))
 
     def _prepare_chain(self, batch: Batch, count: int, affinity_s: int, of_node: bool = False) -> None:
         name = _chain(count, affinity_s, of_node)

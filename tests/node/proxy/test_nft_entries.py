@@ -65,8 +65,8 @@ def number(value: int) -> bytes:
 def test_a_node_port_comes_changes_and_goes(monkeypatch, version: int) -> None:
     kernel, place = Kernel(monkeypatch, version), PLACES[version]
     own, other, service = place.pods[5], place.pods[-1] + 5, key(place.node_ip, 30000)
-    hairpins = {"hairpins": {own.packed * 2: b""}}
     for pods in ([own, other], [other], [other, own]):
+        hairpins = {"hairpins": {own.packed * 2: b""}} if own in pods else {}
         rule = Rule("ns/s", tuple(Backend(str(each), 80) for each in pods), on_every_node=True)
         kernel.change({Listener(place.node_ip, 30000, "TCP"): rule})
         assert kernel.entries() == hairpins | {
@@ -75,7 +75,15 @@ def test_a_node_port_comes_changes_and_goes(monkeypatch, version: int) -> None:
             "backends": {service + number(at): target(each, 80) for at, each in enumerate(pods)},
         }
     kernel.change({})
-    assert kernel.entries() == hairpins
+    assert kernel.entries() == {}
+
+
+def test_a_pod_keeps_its_hairpin_entry_while_any_service_leads_to_it(monkeypatch) -> None:
+    kernel, own = Kernel(monkeypatch), PLACES[4].pods[5]
+    rule = Rule("ns/s", (Backend(str(own), 80),))
+    for services in (["10.96.0.1", "10.96.0.2"], ["10.96.0.2"]):
+        kernel.change({Listener(each, 80, "TCP"): rule for each in services})
+        assert kernel.entries()["hairpins"] == {own.packed * 2: b""}
 
 
 def test_affinity_and_source_ranges(monkeypatch) -> None:
