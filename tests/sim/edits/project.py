@@ -120,7 +120,8 @@ def _pod(app: App, name: str, settings: str) -> dict:
         container["envFrom"].append({"secretRef": {"name": secret}})
     container |= {"ports": [{"containerPort": 80, "hostPort": app.host_port}]} if app.host_port else {}
     pod = {"terminationGracePeriodSeconds": 0, "containers": [container]}
-    pod |= {"serviceAccountName": name} if app.has_account else {}
+    # An account that is merely left out stays, as in Kubernetes: the deprecated field `serviceAccount` has it too.
+    pod["serviceAccountName"] = name if app.has_account else "default"
     return pod | ({"nodeSelector": {"kubernetes.io/os": "linx"}} if app.typo == "selector" else {})
 
 
