@@ -10,8 +10,9 @@ import subprocess
 import sys
 import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, suppress
 from functools import partial
+from pathlib import Path
 from typing import Any, TypeVar
 
 from balsa_cluster.balsa import COMMAND, TIMEOUT_S
@@ -132,11 +133,33 @@ def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClien
 
 
 def _tls(settings: Mapping[str, str]) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = _RenewingContext(ssl.PROTOCOL_TLS_CLIENT)
     if "CACERT" in settings:
         context.load_verify_locations(settings["CACERT"])
     else:
         context.load_default_certs()
     if "CERT" in settings:
-        context.load_cert_chain(settings["CERT"], settings.get("KEY"))
+        context.present(settings["CERT"], settings.get("KEY"))
     return context
+
+
+class _RenewingContext(ssl.SSLContext):
+    """A TLS context that loads its certificate again when that has changed. A cluster's own last only a week."""
+
+    _files: tuple[Path, Path | None] | None = None
+    _loaded = b""
+
+    def present(self, cert: str, key: str | None) -> None:
+        """Present this certificate to servers. Raises OSError."""
+        self._files = Path(cert).absolute(), Path(key).absolute() if key else None
+        self._loaded = self._files[0].read_bytes()
+        self.load_cert_chain(*self._files)
+
+    def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+        with suppress(OSError):  # the files are being replaced, and the last pair stays
+            if self._files and (found := self._files[0].read_bytes()) != self._loaded:
+                # A failure would leave a context without a key, so another one tries first.
+                ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(*self._files, password=b"")
+                self.load_cert_chain(*self._files)
+                self._loaded = found
+        return super().wrap_bio(*arguments, **options)

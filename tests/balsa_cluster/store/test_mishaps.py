@@ -1,12 +1,14 @@
 """The public client under blocking calls, compactions and a closed connection, in virtual time."""
 
 import asyncio
+import datetime
 from contextlib import AsyncExitStack
 
 import pytest
 
-from balsa_cluster.store import Compacted, Compare, StoreError, connect
+from balsa_cluster.store import Compacted, Compare, StoreError, Unavailable, connect
 from balsa_cluster.store._library import client as library
+from certs.ca import CertificateAuthority
 from tests.balsa_cluster.store import test_leases
 from tests.balsa_cluster.store.test_client import files_of
 from tests.virtual_time import block
@@ -127,3 +129,19 @@ async def test_a_list_that_takes_too_long_comes_in_pages_despite_a_compaction(
 
     monkeypatch.setattr(library.StoreClient, "range", only_single_keys)
     assert [each.key for each in await store.list(limit=limit)] == list("abc"[:count])
+
+
+async def test_a_renewed_certificate_is_used_for_new_connections(cluster, tls, tmp_path):
+    files = {"cacert": tls.ca, "cert": tmp_path / "own.crt", "key": tmp_path / "own.key"}
+    authority = CertificateAuthority.load(tls.ca, tls.directory / "ca.key")
+    expired = authority.issue_client("client", lifetime=datetime.timedelta(minutes=-1))
+    renewed = authority.issue_client("client")
+    expired.write(files["cert"], files["key"])
+    async with connect(cluster.urls, **files, timeout_s=0.1) as store:
+        with pytest.raises(Unavailable):
+            await store.get("a")
+        renewed.write(files["cert"], files["key"])
+        assert await store.get("a") is None
+        files["cert"].write_bytes(expired.cert_pem)  # without its key
+        async with store.watch("a"):
+            pass
