@@ -15,10 +15,6 @@ from control_plane.api.meta import Object
 
 _SERVICE, _INGRESS = ("", "Service"), ("networking.k8s.io", "Ingress")
 _ADMISSION = "admissionregistration.k8s.io"
-_OF_NODE_PORTS = (
-    *("externalTrafficPolicy", "healthCheckNodePort", "allocateLoadBalancerNodePorts"),
-    *("loadBalancerClass", "loadBalancerSourceRanges", "loadBalancerIP"),
-)
 
 
 def collides(objects: Objects, live: Object, wanted: Object) -> bool:
@@ -38,9 +34,8 @@ def without_node_ports(live: Object, rivals: Iterable[Object]) -> Object | None:
     for another kind, or if a rival needs its cluster IP."""
     if Key.of(live)[:2] != _SERVICE or any(_addresses(live) & _addresses(each) for each in rivals):
         return None
-    spec = {key: value for key, value in live["spec"].items() if key not in _OF_NODE_PORTS}
-    ports = [{key: value for key, value in each.items() if key != "nodePort"} for each in spec["ports"]]
-    return live | {"spec": spec | {"type": "ClusterIP", "ports": ports}}
+    # The API server drops the node ports, and the other fields that belong to the earlier type.
+    return live | {"spec": live["spec"] | {"type": "ClusterIP", "loadBalancerSourceRanges": None}}
 
 
 def restricts(live: Object, wanted: Iterable[Object]) -> bool:

@@ -46,7 +46,7 @@ class Doubts:
 
     @cached_property
     def _unread(self) -> dict[Path, set[Key | str]]:
-        return {each: _names_in(each) for each in sources.unread(self.described) if each.is_file()}
+        return {each: _names_in(each) for each in sources.unread(self.described)}
 
 
 def find(

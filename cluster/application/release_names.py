@@ -47,7 +47,7 @@ def _likeness(inventory: Inventory, chart: Chart, name: str, entry: ReleaseEntry
         entry.title == chart.title,
         entry.source == inventory.name_of(Path(chart.source)),
         not entry.source and name == helm.name_of(_by_folder(chart)),
-        name == helm.name_of(chart),
+        name == helm.name_of(chart),  # of two releases of one chart, the one that had no other name
     )
 
 

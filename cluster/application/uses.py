@@ -131,7 +131,7 @@ def _is_over(user: Object, users: dict[str, Object], going: Collection[str]) -> 
     return False
 
 
-def _references(user: Object) -> set[tuple[str, str]]:
+def _references(user: Object) -> set[tuple[str, object]]:
     """Return the kind and name of each object that a user refers to."""
     match user["kind"]:
         case "ServiceAccount":
@@ -147,7 +147,7 @@ def _references(user: Object) -> set[tuple[str, str]]:
     return found
 
 
-def _of_pod(pod: Object) -> set[tuple[str, str]]:
+def _of_pod(pod: Object) -> set[tuple[str, object]]:
     spec = pod["spec"]
     templates = (each.get("resourceClaimTemplateName") for each in spec.get("resourceClaims") or ())
     return {
@@ -162,8 +162,8 @@ def _of_pod(pod: Object) -> set[tuple[str, str]]:
     }
 
 
-def _of(kind: str, names: Iterable[object]) -> set[tuple[str, str]]:
-    return {(kind, each) for each in names if isinstance(each, str)}
+def _of(kind: str, names: Iterable[object]) -> set[tuple[str, object]]:
+    return {(kind, each) for each in names}
 
 
 def _backends(spec: Object) -> Iterator[object]:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+import stat
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from cluster.cluster_spec import ClusterSpec
@@ -16,6 +19,8 @@ from cluster.settings.kinds import (
     stays_inside,
 )
 from control_plane.apiserver.storage import prefix
+
+_MAX_FILE_BYTES = 16 << 20
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -47,8 +52,19 @@ def _etcd_file(name: str, meaning: str) -> Parsed:
         metavar="FILE",
         default="none",
         help=meaning,
-        convert=os.path.abspath,
+        convert=_regular_file,
     )
+
+
+def _regular_file(text: str) -> str:
+    """Return a file's absolute path. Raises ValueError for what could be read without end."""
+    with suppress(OSError):  # whoever reads the file says that it is missing
+        found = Path(text).stat()
+        if not stat.S_ISREG(found.st_mode):
+            raise ValueError(f"{text} is a directory, a device, a named pipe or a socket")
+        if found.st_size > _MAX_FILE_BYTES:
+            raise ValueError(f"{text} has more than {_MAX_FILE_BYTES >> 20} MiB")
+    return os.path.abspath(text)  # noqa: PTH100
 
 
 OF_ETCD: list[Setting] = [

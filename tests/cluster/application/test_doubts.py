@@ -163,6 +163,7 @@ def test_a_file_that_is_saved_while_it_is_read_is_refused(read, monkeypatch):
         {"balsa.yaml": "manifests: [odd.yaml]"},
         {"balsa.yaml": "manifests: [.]\n---\n"},
         {"balsa.yaml": "kind-config: odd.yaml"},
+        {"balsa.yaml": "etcd-password-file: odd.yaml"},
         {"balsa.yaml": "images: [./odd.yaml]"},
         {"balsa.yaml": "manifests: [{chart: ./odd.yaml, name: a}]"},
         {"balsa.yaml": "manifests: [{chart: a/b, values: odd.yaml}]"},
@@ -231,6 +232,9 @@ def test_a_new_release_is_named_after_its_chart_and_copies_after_their_folders(r
         pytest.param({"other/old": ("db", "folder")}, "", "db", id="another namespace"),
         pytest.param(
             {"default/x": ("other", "folder"), "default/y": ("db", "z")}, "", "y", id="swapped folders"
+        ),
+        pytest.param(
+            {"default/x": ("db", "folder"), "default/db": ("db", "folder")}, "", "db", id="one of two"
         ),
         pytest.param({"default/named": ("db", "folder")}, "", "db", id="another item names it"),
     ],

@@ -222,6 +222,16 @@ def test_a_renamed_object_gets_its_port_before_the_wait(project, place):
     assert project.objects.find(service(project, "a"))["spec"]["type"] == "ClusterIP"
 
 
+def test_a_load_balancer_gives_up_its_node_port_too(project):
+    spec = {
+        "type": "LoadBalancer",
+        "externalTrafficPolicy": "Local",
+        "loadBalancerSourceRanges": ["10.0.0.0/8"],
+    }
+    project.up(service(project, "a", **spec))
+    assert project.up(service(project, "b"))[0] == "service/a gave up its node ports"
+
+
 def test_a_renamed_service_gets_its_cluster_ip_and_one_that_moves_into_a_chart_is_made_again(project):
     project.up(old := service(project, "a"))
     address = project.objects.find(old)["spec"]["clusterIP"]

@@ -60,7 +60,8 @@ class Model:
             return 200, {"items": self.of_kind(kind)}
         if name not in self.objects:
             raise Refused(404, "not found")
-        if method == "PUT":  # always of a spec
+        if method == "PUT":  # always of a Service that becomes one of the type ClusterIP
+            body["spec"]["ports"][0].pop("nodePort")
             return 200, self.apply(
                 {key: body[key] for key in ("apiVersion", "kind", "spec")} | _only_name(body), "put"
             )
