@@ -239,3 +239,17 @@ def test_only_strings_that_would_be_misread_are_quoted() -> None:
 def test_an_error_says_what_was_being_read_if_that_is_known(text: str, end: str) -> None:
     with pytest.raises(BadYaml, match=end):
         load(text)
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("a: 1\n---\nb: 1\nb: 2\n", [(4, "b")]),
+        ('{"a": 1, "b": 2, "a": 3}', [(1, "a")]),
+        ("<<: {a: 1}\na: 2", []),
+    ],
+)
+def test_a_repeated_key_of_a_manifest_is_reported(text, expected):
+    found = []
+    list(load_all(text, lambda *each: found.append(each)))
+    assert found == expected

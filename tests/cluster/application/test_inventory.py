@@ -11,6 +11,7 @@ from cluster.application.helm import Release
 from cluster.application.inventory import Entry, Inventory, ReleaseEntry
 from cluster.errors import StateNewer
 from cluster.home import Home
+from cluster.lifecycle.objects import Key
 from control_plane.api.meta import Object
 from tests.builders import config_map
 
@@ -116,3 +117,18 @@ def test_an_entry_owns_only_the_release_that_was_installed_for_it(entry, status,
 )
 def test_an_object_is_unchanged_if_it_has_all_that_its_chart_says(found, wanted, contains):
     assert releases._contains(found, wanted) == contains
+
+
+def test_what_a_release_has_generated_is_known_by_the_object_or_else_by_the_release(tmp_path: Path):
+    known, made = Inventory(Home(tmp_path), tmp_path / "a.yaml"), helm.marked(live(), "default/db")
+    known.releases["default/db"] = ReleaseEntry(generated=[str(Key.of(made))])
+    known.put(made, "u", is_own=True)
+    assert known.is_generated(made)
+    known.objects[Key.of(made)].release = "default/db"
+    known.put(made, "u", is_own=True)
+    assert not known.is_generated(made)
+    known.put(made, "namesake", is_own=True)
+    assert known.is_generated(made)
+    known.save()
+    (tmp_path / "a.yaml").touch()
+    assert Inventory(Home(tmp_path), tmp_path / "b.yaml").earlier_releases() == {}

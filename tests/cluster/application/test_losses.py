@@ -107,3 +107,8 @@ def test_owners_are_followed_through_circles_and_past_those_that_are_gone():
 )
 def test_what_no_manifest_brings_back_counts_as_data(made, holds):
     assert losses.holds_data(made) == holds
+
+
+def test_only_secrets_and_config_maps_have_values():
+    made = config_map() | {"data": {"a": "b"}}
+    assert [losses.values_of(made | {"kind": each}) for each in ("Secret", "Other")] == [{"a": "b"}, {}]

@@ -5,12 +5,15 @@ from __future__ import annotations
 import base64
 import json
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from cluster.application import helm, inventory
+from cluster.application import helm, inventory, pruning
 from cluster.application.doubts import Doubts
+from cluster.application.outlines import Outline
 from cluster.errors import ClusterError
+from cluster.lifecycle import tools
 from cluster.lifecycle.progress import Progress
 from tests.cluster.application.conftest import Killed
 from tests.cluster.application.test_converge import claim, owned_by, settings
@@ -296,7 +299,16 @@ def test_a_quota_that_the_file_no_longer_has_goes_before_the_wait(project):
         lambda key: "strayed" if key.name == "strayed" else "",
     )
     deleted, left = project.up()
-    assert (deleted, left.startswith(LEFT)) == ("resourcequota/a deleted", True)
+    assert (deleted, left.startswith(LEFT), "quota" in left) == ("resourcequota/a deleted", True, False)
+
+
+@pytest.mark.parametrize("file", [None, "balsa.yaml"])
+def test_not_a_quota_of_standard_input_or_of_another_file(project, file):
+    project.up(quota := project.make("ResourceQuota", "a"), file=file)
+    project.up(*[quota] if file else (), file="other.yaml")
+    project.doubts = Doubts(outlines={"empty": Outline()})
+    assert project.up(file=file) == []
+    assert ("empty" in project.home.applied.read_text()) == bool(file)
 
 
 def test_a_claim_that_moves_into_a_chart_is_not_made_again(project):
@@ -309,3 +321,56 @@ def test_a_doubt_deletes_nothing_and_is_named_only_if_something_would_go(project
     project.doubts = Doubts("of a slip")
     assert project.up(settings(project), project.chart(settings(project, "b"))) == ["chart db"]
     assert project.up() == ["! nothing is deleted, because of a slip"]
+
+
+def test_room_is_made_only_for_what_comes_next_and_only_once_the_pods_are_gone(project, monkeypatch):
+    project.up(old := workload(project, "a", port=8080), settings(project))
+    new, room = workload(project, "b", port=8080), pruning.make_room
+    with pytest.raises(ClusterError, match="refused"):
+        project.up(project.chart(settings(project, "b")), new, settings(project, "Not a name"))
+    assert project.uid(old)
+    monkeypatch.setattr(pruning, "make_room", lambda *given: room(*given[:4]))  # as Balsa 0.3 called it
+    monkeypatch.setattr(project.objects, "delete", deleting := Mock(wraps=project.objects.delete))
+    project.up(project.chart(settings(project, "b")), new)
+    policies = {each.args[0]["kind"]: each.args[1] for each in deleting.call_args_list}
+    assert policies == {"Deployment": "Foreground", "ConfigMap": "Background"}
+
+
+def test_a_name_does_not_make_two_objects_the_same_but_a_namespace_does_not_part_them(project):
+    role = project.make("ClusterRole", project.namespace, "rbac.authorization.k8s.io/v1")
+    project.up(role | {"metadata": {"name": project.namespace}}, settings(project))
+    assert project.up(role, project.make("ServiceAccount", "a")) == ["configmap/a deleted"]
+
+
+def test_what_has_to_stay_in_the_way_of_a_chart_is_named_once(project):
+    project.up(project.chart(settings(project)), data := claim(project))
+    lines = project.up(project.chart(settings(project, data={})), project.chart(data, name="second"))
+    assert sum(STAYS in each for each in lines) == 1
+
+
+def test_nothing_is_said_of_a_release_of_the_users_before_the_wait(project):
+    tools.install(project.home, chart := project.chart(settings(project)))
+    project.up(chart)
+    project.works = lambda _: False
+    assert [each.startswith(LEFT) for each in project.up()] == [True]
+
+
+def test_a_release_in_the_way_stays_for_what_will_not_be_made_again(project):
+    project.up(
+        project.chart(settings(project), moved := settings(project, "b")), web := workload(project, uses="a")
+    )
+    assert "which is still in use" in project.up(web, moved)[-1]
+
+
+def test_not_even_a_yes_deletes_the_owner_of_a_listed_secret(project):
+    project.up(owner := settings(project))
+    project.by_hand(secret(project, "MQ==", metadata=owned_by(project.objects.find(owner))))
+    project.agrees = True
+    assert project.up(secret(project, ""))[0].endswith("secret/a is still in use")
+
+
+def test_a_filled_placeholder_is_replaced_only_with_a_yes(project):
+    project.up(secret(project, ""))
+    project.objects.apply(secret(project, "MQ=="), "kubectl")
+    with pytest.raises(ClusterError, match="what others have written into secret/a: key"):
+        project.up(secret(project, "", type="other"))
