@@ -56,13 +56,15 @@ class _Changes(AsyncIterator[Change]):
         if self._pid != os.getpid():
             raise StoreError("this watch belongs to the process that opened it")
         async with self._one_reader:
-            while not (self.unread or self._is_closed):
+            while not self.unread:
+                if self._is_closed:
+                    return False
                 try:
                     await self._receive()
                 except Compacted:
                     if not await self._resume_if_unchanged():
                         raise
-        return bool(self.unread) or not self._is_closed  # another thread may have taken it already
+        return True
 
     async def aclose(self) -> None:
         self._is_closed = True

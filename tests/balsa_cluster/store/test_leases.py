@@ -1,7 +1,7 @@
 """Leases, locks and elections of the public client, against one member in this process, in virtual time."""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 
 import pytest
 
@@ -209,3 +209,33 @@ async def test_the_end_of_the_connection_ends_its_holders_and_waiters(cluster, t
             assert lock.lease.is_lost
             with pytest.raises(StoreError):
                 await waiter
+
+
+async def test_a_forked_child_neither_confirms_nor_revokes_its_parents_lease(store, monkeypatch):
+    async with store.lease() as lease:
+        await store.put("a", "1", lease=lease)
+        lease.keeper.give_up()
+        monkeypatch.setattr(lease, "_pid", 0)
+    assert await store.get("a")
+
+
+async def test_a_waiter_that_stalls_after_its_turn_has_come_does_not_enter(store, monkeypatch):
+    txn, stalls_s = library.StoreClient.txn, [60, 0]
+
+    async def stalling(*arguments):
+        answer = await txn(*arguments)
+        block(stalls_s.pop())
+        return answer
+
+    monkeypatch.setattr(library.StoreClient, "txn", stalling)
+    with pytest.raises(LeaseLost, match="while it waited"):
+        await take(store)
+
+
+async def test_a_loss_is_told_at_once_in_the_keepers_loop_and_soon_in_another(store):
+    async with store.lease() as lease:
+        here = asyncio.create_task(lease.lost())
+        await asyncio.sleep(0.001)
+        with closing(asyncio.new_event_loop()) as other, pytest.raises(TimeoutError):
+            await asyncio.to_thread(other.run_until_complete, asyncio.wait_for(lease.lost(), 0.01))
+    assert here.done()

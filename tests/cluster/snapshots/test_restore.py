@@ -288,3 +288,16 @@ async def test_large_objects_are_read_from_a_store_that_answers_only_small_pages
     store.put(config_maps((f"large-{each}" for each in range(42)), "w" * 900))
     assert (await states.restore(state, "file")).size == 42
     assert (await states.lasting()).values == state.values
+
+
+async def test_a_state_has_the_revision_of_its_first_page(store, states, monkeypatch) -> None:
+    store.put(config_maps("abc"))
+    revision, operate = store.store.revision, store._operate
+
+    async def beside_writes(operation):
+        answer = await operate(operation)
+        store.put(config_maps("c", "new"))
+        return answer
+
+    monkeypatch.setattr(store, "_operate", beside_writes)
+    assert (await states.take()).revision == revision

@@ -58,3 +58,11 @@ async def test_a_lease_is_lost_after_a_sleep_of_this_machine_and_stays_so(monkey
 async def test_the_clock_of_a_system_that_cannot_tell_of_sleep(monkeypatch) -> None:
     monkeypatch.delattr(time, "CLOCK_BOOTTIME")
     assert now() == time.monotonic()
+
+
+@pytest.mark.usefixtures("virtual_time")
+async def test_the_ttl_counts_from_the_request_for_the_lease_unless_that_is_given_up() -> None:
+    late, given_up = (LeaseKeeper(lambda _: asyncio.sleep(60), 7, 9, now() - each) for each in (8, 0))
+    given_up.give_up()
+    assert (late.is_lost, given_up.is_lost) == (False, True)
+    await asyncio.wait_for(late.lost.wait(), 2)

@@ -224,11 +224,18 @@ async def test_a_read_that_is_slow_at_every_member_gets_longer_attempts() -> Non
 
 
 @pytest.mark.parametrize(
-    ("scripts", "error"),
-    [([SILENT], Unanswered), ([SILENT, REFUSED], Unanswered), ([REFUSED], Unavailable)],
+    ("first", "later", "error"),
+    [
+        (LOST, (0, OutcomeUnknown("timed out", 14)), Unanswered),
+        (LOST, REFUSED, Unanswered),
+        (LOST, NO_LEADER, Unavailable),
+        (REFUSED, REFUSED, Unavailable),
+    ],
 )
-async def test_a_read_says_whether_a_member_has_taken_it(scripts, error) -> None:
-    store = Store(*scripts)
+async def test_a_read_says_whether_a_member_has_taken_it(first, later, error) -> None:
+    async def attempt(_endpoint: Endpoint, number: int, *_: float) -> None:
+        raise (later if number else first)[1]
+
     with pytest.raises(Unavailable) as raised:
-        await store.failover.repeat(store.attempt)
+        await Store(first).failover.repeat(attempt)
     assert type(raised.value) is error

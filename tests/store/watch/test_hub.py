@@ -405,3 +405,13 @@ def test_a_compaction_brings_progress_once_to_quiet_watchers_that_want_it(bench:
     bench.compact(4)
     bench.hub.notify([])
     assert [each.watch_id for each in bench.stream.take()] == [1]
+
+
+def test_a_compaction_adds_nothing_to_a_full_outbox(bench: Bench, monkeypatch) -> None:
+    monkeypatch.setattr(stream_module, "MAX_OUTBOX_EVENTS", 1)
+    for key in b"quiet", b"busy":
+        bench.hub.create(bench.stream, Spec(key), 0, True)
+    bench.put(b"busy")
+    bench.compact(2)
+    bench.hub.notify([])
+    assert told(bench.drain()) == ["created", "created", "+busy@2"]

@@ -1,0 +1,67 @@
+"""Where a watch of the public client begins and ends. Its store is a script, and time is virtual."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from balsa_cluster.store import Compacted, Store, StoreError, Unavailable
+from balsa_cluster.store._library import client as library
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
+CREATED, UNCHANGED = SimpleNamespace(events=[]), SimpleNamespace(mod_revision=3)
+
+
+def events(*revisions):
+    kvs = (Mock(key=b"k", mod_revision=each) for each in revisions)
+    return SimpleNamespace(events=[SimpleNamespace(type="PUT", kv=each) for each in kvs])
+
+
+def scripted(*responses):
+    """Return a client of a store at revision 7, whose watches give these responses or errors."""
+    watch = Mock(__anext__=AsyncMock(side_effect=responses), close=AsyncMock())
+    read = AsyncMock(return_value=SimpleNamespace(revision=7, kvs=[UNCHANGED]))
+    return Mock(range=read, watch=Mock(return_value=watch))
+
+
+async def test_a_watch_from_now_skips_what_a_lagging_member_sends_and_ends_with_its_block():
+    client = scripted(CREATED, events(6, 7, 8))
+    async with Store(client).watch("k") as changes:
+        assert (await anext(changes)).revision == 8
+    assert await anext(changes, "ended") == "ended"
+    assert client.watch.call_args.kwargs == {"start_revision": 0}
+    client.watch().close.assert_awaited()
+
+
+async def test_a_watch_does_not_wait_for_ever_for_a_store_that_fails_as_it_opens():
+    client = scripted()
+    client.watch().__anext__.side_effect = asyncio.Event().wait
+    client.range.side_effect = [client.range.return_value, library.Unavailable("down")]
+    with pytest.raises(Unavailable):
+        async with Store(client).watch("k"):
+            pass
+
+
+async def test_an_unchanged_key_says_nothing_of_its_prefix():
+    async with Store(scripted(CREATED, library.Compacted(), events(8))).watch("k", prefix=True) as changes:
+        with pytest.raises(Compacted):
+            await anext(changes)
+
+
+async def test_a_watch_that_ends_while_it_resumes_is_not_opened_again():
+    client = scripted(CREATED, library.Compacted())
+    async with Store(client).watch("k") as changes:
+        client.range = Mock(return_value=asyncio.sleep(2, client.range.return_value))
+        reader = asyncio.ensure_future(anext(changes, "ended"))
+        await asyncio.sleep(1)
+    assert (await reader, client.watch.call_count) == ("ended", 1)
+
+
+async def test_a_forked_child_neither_reads_nor_closes_its_parents_watch():
+    async with Store(client := scripted(CREATED, events(8))).watch("k") as changes:
+        changes._pid = 0
+        with pytest.raises(StoreError, match="belongs to the process"):
+            await anext(changes)
+    client.watch().close.assert_not_awaited()
