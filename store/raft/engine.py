@@ -45,7 +45,7 @@ from store.raft.packed_entries import BlockFiles
 from store.raft.repair import answers, exchange, scrub
 from store.raft.replica import Replica
 from store.raft.storage import Storage, has_log, lock_directory, open_storage
-from store.raft.transport import AnswerHash, PeerTransport, Receiver, Transport
+from store.raft.transport import AnswerHash, PeerTransport, Transport
 from store.raft.turns import Turns
 
 DRAIN_S = 1.0
@@ -117,7 +117,10 @@ class RaftNode:
             self.transport = self._given_transport or self._make_transport(self._storage)
             self._make_replica()
             self._members_changed(self._replica.membership)
-            await self.transport.start(self._receiver())
+            log = self._storage.log
+            await self.transport.start(
+                HistoryCheck(self._replica, log, self._ask_entries, self._clock, self._fail)
+            )
         except BaseException:
             self._storage.log.wal.close()
             raise
@@ -144,11 +147,6 @@ class RaftNode:
         self._storage = open_storage(
             self._config, self.disk, may_lose_end=may_lose_end, restore=self._machine.restore
         )
-
-    def _receiver(self) -> Receiver:
-        if self._given_transport is not None:  # there is no way to ask a leader for its entries
-            return self._replica
-        return HistoryCheck(self._replica, self._storage.log, self._ask_entries, self._clock, self._fail)
 
     async def _ask_entries(self, peer: int, last: int) -> Message | None:
         member = self._replica.membership.members.get(peer)

@@ -29,18 +29,18 @@ _log = logs.get("store.raft")
 
 
 class HistoryCheck:
-    """A `Receiver` in front of the replica. `ask` requests a peer's entries up to an index."""
+    """A `Receiver` in front of the replica. `fetch` requests a peer's entries up to an index."""
 
     def __init__(
         self,
         receiver: Receiver,
         log: RaftLog,
-        ask: Callable[[int, int], Awaitable[Message | None]],
+        fetch: Callable[[int, int], Awaitable[Message | None]],
         clock: Callable[[], float],
         fail: Callable[[Diverged], None],
     ) -> None:
         self.greeter = receiver.greeter
-        self._receiver, self._log, self._ask, self._clock, self._fail = receiver, log, ask, clock, fail
+        self._receiver, self._log, self._fetch, self._clock, self._fail = receiver, log, fetch, clock, fail
         self._unchecked: dict[int, float] = {}  # peer → when it connected
         self._held: dict[int, list[Message]] = {}  # the leader's window and the request's timeout bound these
         self._checks: dict[int, asyncio.Task[None]] = {}
@@ -74,7 +74,7 @@ class HistoryCheck:
         return peer in self._held
 
     async def _check(self, peer: int, term: int) -> None:
-        reply = await self._ask(peer, self._log.last_index)
+        reply = await self._fetch(peer, self._log.last_index)
         if term >= self._log.term:  # a deposed leader is only told so, and is checked if it leads again
             try:
                 self._compare(reply, term)

@@ -7,6 +7,7 @@ import pytest
 from store.api import flags, rejoin
 from store.component.exits import EXIT_FORGOTTEN
 from store.component.process import FatalError
+from store.raft import Forgotten
 from tests.ports import free_port
 from tests.store.members import Member, client_context_of, running_cluster
 
@@ -22,6 +23,14 @@ async def test_a_member_that_has_lost_only_its_log_keeps_the_rest(tmp_path, tls)
         await member.start()
         status, why = await member.ended()
     assert (status, "is missing" in why, kept.exists()) == (EXIT_FORGOTTEN, True, True)
+
+
+async def test_the_word_of_other_members_alone_removes_no_data(tmp_path, tls):
+    async with running_cluster(tmp_path, tls) as cluster:
+        (member,) = cluster.members
+    with pytest.raises(FatalError, match="Or move"):
+        rejoin.make_room(flags.parser().parse(member.argv), Forgotten("they know other data"))
+    assert any(member.data_dir.glob("member/wal/*"))
 
 
 def newcomer(cluster, tmp_path, peer_url):

@@ -101,7 +101,7 @@ async def test_a_leader_with_another_history_is_never_heard():
     assert (member.heard, len(member.failures)) == ([], 1)
 
 
-async def test_a_deposed_leader_is_judged_only_when_it_leads_again():
+async def test_a_deposed_leader_is_checked_only_when_it_leads_again():
     member = Member()
     for term in (1, 3):
         await member.receive(term)

@@ -231,6 +231,10 @@ async def test_a_lone_member_whose_log_lost_its_end_does_not_go_on_without_it(di
     assert "waiting for a leader that has the entries" in caplog.text
 
 
+async def test_a_leader_that_was_removed_meanwhile_is_not_asked_for_its_entries(directory):
+    assert await (await directory.start())._ask_entries(9, 1) is None
+
+
 async def test_a_first_member_says_whom_it_waits_for(directory, caplog):
     node = await directory.start("AB")
     await asyncio.sleep(engine.AWAITED_S + 1)

@@ -51,7 +51,7 @@ def test_a_log_without_the_snapshot_that_it_follows():
     member = Stopped(snapshots=True)
     member.remove(member.files("snap"))
     for way in (member.start, member.read):
-        with pytest.raises(Corrupted, match="no snapshot"):
+        with pytest.raises(Corrupted, match=r"snap is corrupt.*no snapshot"):
             way()
 
 
@@ -160,8 +160,15 @@ def test_a_snapshot_that_ends_before_the_log_begins():
     add_snapshot(disk := with_entries(), 9, 1)
     disk.remove(open_storage(CONFIG, disk).snapshot)
     add_snapshot(disk, 8, 1)
-    with pytest.raises(Corrupted, match="the log begins after 9"):
+    with pytest.raises(Corrupted, match=r"8\.snap is corrupt.*ends at entry 8, but the log begins after 9"):
         open_storage(CONFIG, disk)
+    saved = offline.read(disk, CONFIG.data_dir, up_to_damage=True)
+    assert (saved.snapshot_index, saved.damage is not None) == (8, True)
+
+
+def test_a_torn_tail_is_no_damage_to_salvage_from():
+    (disk := with_entries()).append(MEMBER / "wal/0000000000000000.wal", 0).write(b"torn")
+    assert offline.read(disk, CONFIG.data_dir, up_to_damage=True).tail.size_bytes == 4
 
 
 def test_a_restored_directory_takes_part_at_once_and_a_new_one_does_not():
