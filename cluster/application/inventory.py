@@ -67,6 +67,7 @@ class ReleaseEntry(msgspec.Struct):
     underway: int = 0  # the revision that a running Helm command is making
     title: str = ""  # the name in a local Chart.yaml
     source: str = ""  # the path of that chart
+    is_named: bool = False  # the cluster file has chosen the release's name
     generated: list[str] | None = None  # the objects with values that no file has; None if that is not known
 
 

@@ -43,12 +43,13 @@ def resolve(
 
 def _likeness(inventory: Inventory, chart: Chart, name: str, entry: ReleaseEntry) -> tuple[bool, ...]:
     """Return the signs that a recorded release is that of a chart, the strongest first."""
-    return (
+    signs = (
         entry.title == chart.title,
         entry.source == inventory.name_of(Path(chart.source)),
         not entry.source and name == helm.name_of(_by_folder(chart)),
-        name == helm.name_of(chart),  # of two releases of one chart, the one that had no other name
     )
+    # A release that the file had named counts only if the chart has no other.
+    return any(signs) and not entry.is_named, *signs, name == helm.name_of(chart)
 
 
 def _unrecorded(chart: Chart, taken: set[str], exists: Callable[[str], bool]) -> Chart:

@@ -109,7 +109,8 @@ def _note(run: Run, chart: Chart, last: Release | None) -> ReleaseEntry:
     if last and last.status != "uninstalled":
         own = [each for each in run.inventory.release_entries(name) if is_own(each, last)]
         entry = ReleaseEntry(last.first_deployed, bool(own), generated=own[0].generated if own else None)
-    entry.title, entry.source = chart.title, run.inventory.name_of(Path(chart.source)) if chart.title else ""
+    entry.title, entry.is_named = chart.title, chart.is_named
+    entry.source = run.inventory.name_of(Path(chart.source)) if chart.title else ""
     run.inventory.releases[name] = entry
     return entry
 

@@ -248,6 +248,17 @@ def test_a_release_that_exists_keeps_its_name(tmp_path, recorded, in_cluster, ex
     assert [each.release for each in found] == [expected, "named"]
 
 
+def test_a_release_that_the_file_had_named_is_the_second_choice(tmp_path):
+    known, chart = (
+        Inventory(Home(tmp_path), None),
+        Chart("db", str(tmp_path / "a"), title="db", is_named=False),
+    )
+    known.releases["default/named"] = ReleaseEntry(title="db", source="a", is_named=True)
+    assert release_names.resolve(known, [chart])[0].release == "named"
+    known.releases["default/own"] = ReleaseEntry(title="renamed", source="a")
+    assert release_names.resolve(known, [chart])[0].release == "own"
+
+
 def test_no_chart_gets_the_release_of_another(tmp_path):
     known = Inventory(Home(tmp_path), None)
     moved, new = (Chart(each, str(tmp_path / "folder" / each), title=each, is_named=False) for each in "ab")

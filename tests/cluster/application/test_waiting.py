@@ -374,3 +374,9 @@ def test_a_filled_placeholder_is_replaced_only_with_a_yes(project):
     project.objects.apply(secret(project, "MQ=="), "kubectl")
     with pytest.raises(ClusterError, match="what others have written into secret/a: key"):
         project.up(secret(project, "", type="other"))
+
+
+def test_a_stray_object_is_looked_for_as_its_manifest_names_it(project):
+    project.up(project.make("ClusterRole", project.namespace, "rbac.authorization.k8s.io/v1"))
+    project.doubts.about = lambda key: "it has strayed" if key.namespace == project.namespace else ""
+    assert project.up()[0].endswith("it has strayed")

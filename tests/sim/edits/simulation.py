@@ -96,8 +96,12 @@ class Simulation:
             self._up("finished", edited := projects.repaired(edited))
             return edited
         self._up("undone", project)
-        # Which release a chart goes on with after it had another one is up to `balsa up`.
-        if edited.release == project.release and (other := self._differences(before, listed)):
+        # The name of a release comes back only if the file names none, and the release was not uninstalled.
+        passwords = {
+            uid for uid, name in before.uids.items() if name in listed and name[1].endswith("-password")
+        }
+        keeps_release = edited.release == project.release and passwords <= self._state.uids.keys()
+        if keeps_release and (other := self._differences(before, listed)):
             raise Violation("restored", f"{other} are not as they were")
         return project
 
