@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from cluster.application import helm
+from cluster.application.inventory import Inventory
 from cluster.errors import ClusterError
 from cluster.lifecycle import objects, tools
 from node.images.reference import normalise
@@ -145,3 +148,60 @@ def test_helm_does_not_run_while_an_object_of_its_chart_is_being_deleted(project
     project.objects.delete(held)
     with pytest.raises(ClusterError, match="is still being deleted"):
         project.up(project.chart(held, settings(project, "b")))
+
+
+def noted(project) -> Inventory:
+    return Inventory(project.home, project.directory / "balsa.yaml")
+
+
+@pytest.mark.parametrize("title", ["", "db"])
+def test_the_folder_of_a_local_chart_is_noted(project, title):
+    project.up(chart := replace(project.chart(settings(project)), title=title))
+    (entry,) = noted(project).releases.values()
+    assert (entry.source, entry.generated) == (Path(chart.source).name if title else "", [])
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_of_a_killed_helm_only_what_no_earlier_revision_has_is_noted(project, monkeypatch, is_first):
+    if not is_first:
+        project.up(project.chart(settings(project)))
+    project.intercept = lambda method, url: (
+        project.kill() if (method, url.path[-2:]) == ("PATCH", "/b") else None
+    )
+    with pytest.raises(Killed):
+        project.up(chart := project.chart(settings(project), settings(project, "b")))
+    assert noted(project).releases[helm.name_of(chart)].underway
+    monkeypatch.setattr(helm, "plan", Mock(side_effect=Killed))
+    with pytest.raises(Killed):
+        project.up(chart)
+    assert [each.name for each in noted(project).objects] == (["a", "b"] if is_first else ["b"])
+
+
+def test_only_what_helm_would_delete_is_taken_over_and_a_plain_secret_needs_no_yes(project, monkeypatch):
+    secret = project.make("Secret", "dropped", data={"a": "MQ=="})
+    project.up(project.chart(settings(project), kept := settings(project, "kept"), secret))
+    annotations = {"annotations": {"helm.sh/resource-policy": "keep"}}
+    project.objects.apply(project.make("ConfigMap", "kept", metadata=annotations), "kubectl")
+    with monkeypatch.context() as patch:
+        patch.setattr(helm, "upgrade", Mock(side_effect=Killed))
+        with pytest.raises(Killed):
+            project.up(project.chart(settings(project)))
+    assert [each.name for each in noted(project).objects] == ["dropped"]
+    assert project.up(project.chart(settings(project))) == [*UPGRADED, "secret/dropped deleted"]
+    assert project.uid(kept)
+
+
+def test_a_chart_gets_back_only_what_it_has_dropped_itself(project):
+    project.up(data := claim(project))
+    project.works = lambda _: False
+    project.up(project.chart(data))
+    assert [each.name for each in noted(project).objects] == ["data"]
+
+
+def test_a_hook_that_is_a_claim_is_made_again_with_a_yes(project):
+    project.agrees = True
+    for name in "ab":
+        assert (
+            project.up(project.chart(settings(project, data={"a": name}), hooks=(claim(project),)))
+            == UPGRADED
+        )
