@@ -26,7 +26,7 @@ def needs(pod: Object) -> set[Name]:
     """Return what a pod of this spec cannot start or work without."""
     found = {
         ("ConfigMap" if field == "configMapRef" else "Secret", each["name"])
-        for source in pod["containers"][0].get("envFrom", ())
+        for source in pod["containers"][0].get("envFrom") or ()
         for field, each in source.items()
     }
     if (account := pod.get("serviceAccountName", "default")) != "default":
