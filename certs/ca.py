@@ -101,12 +101,17 @@ class CertificateAuthority:
     def load(cls, cert_path: Path, key_path: Path) -> CertificateAuthority:
         try:
             certificate = x509.load_pem_x509_certificate(cert_path.read_bytes())
-            key = serialization.load_pem_private_key(key_path.read_bytes(), None)
         except (OSError, ValueError) as error:
             raise Unreadable(f"cannot read the CA {cert_path}: {error}") from error
-        if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise Unreadable(f"{key_path} does not hold an ECDSA key")
+        if (key := _authority_key(key_path)).public_key() != certificate.public_key():
+            raise Unreadable(f"{key_path} is not the key of the CA {cert_path}")
         return cls(certificate, key)
+
+    @classmethod
+    def of_key(cls, common_name: str, key_path: Path) -> CertificateAuthority:
+        """Make the certificate of a CA anew from its key, so that what it has signed stays valid. Raises
+        Unreadable."""
+        return cls._self_signed(x509.Name([_common_name(common_name)]), _authority_key(key_path))
 
     def write(self, cert_path: Path, key_path: Path) -> None:
         """Write the CA so that it survives a power loss. Unlike a leaf, it cannot be issued again."""
@@ -192,6 +197,16 @@ class CertificateAuthority:
         return builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
+def _authority_key(path: Path) -> ec.EllipticCurvePrivateKey:
+    try:
+        key = serialization.load_pem_private_key(path.read_bytes(), None)
+    except (OSError, ValueError) as error:
+        raise Unreadable(f"cannot read the CA's key {path}: {error}") from error
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        raise Unreadable(f"{path} does not hold an ECDSA key")
+    return key
+
+
 def new_request(common_name: str) -> tuple[bytes, bytes]:
     """Make a private key, and return a PKCS#10 request for it and the key, both PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
@@ -224,6 +239,14 @@ def private_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     forms = serialization.PrivateFormat
     form = forms.TraditionalOpenSSL if isinstance(key, ec.EllipticCurvePrivateKey) else forms.PKCS8
     return key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
+
+
+def as_pkcs8(key_pem: bytes) -> bytes:
+    """Encode a PEM private key again as PKCS #8, the only form that jetcd reads. Raises ValueError."""
+    key = serialization.load_pem_private_key(key_pem, None)
+    return key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
 
 
 def public_pem(key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey) -> bytes:

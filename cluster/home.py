@@ -6,6 +6,7 @@ to a directory beside those; see `state.project_link`.
 .balsa/cluster.json        what the cluster is made of, and its ports: stays the same over restarts
 .balsa/cluster.json.good   its copy as of the last start, for when it is damaged
 .balsa/components.json     the same about components that came after the first release, where there are any
+.balsa/components.json.good  its copy as of the last start
 .balsa/kubeconfig          the administrator's
 .balsa/pki/                authorities, leaves, service-account key
 .balsa/store/<member>/     write-ahead log and snapshots
@@ -77,6 +78,7 @@ class Home:
         self.spec = self.root / "cluster.json"
         self.good_spec = self.root / "cluster.json.good"
         self.components = self.root / "components.json"
+        self.good_components = self.root / "components.json.good"
         self.kubeconfig = self.root / "kubeconfig"
         self.pki = self.root / "pki"
         # `kubeconfig`, which the user may change, is made from this file.
@@ -202,6 +204,8 @@ class Home:
 
     def _unusable(self, error: OSError) -> WrongDirectory:
         text = f"cannot use {self.root} as the state directory: {error.strerror}"
+        if error.errno == errno.EACCES and os.path.lexists(self.lock):
+            text += f" for {error.filename}"
         if error.errno in (errno.EROFS, errno.EACCES) and not os.path.lexists(self.root):
             text += f"; set ${self._variable()} to a directory that you can write"
         return WrongDirectory(text)

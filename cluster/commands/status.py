@@ -18,6 +18,7 @@ from cluster.errors import REMOVED_SERVER, ClusterError, Unavailable
 from cluster.health import machine_status, shortages, store_damage
 from cluster.health.machine_status import Machine
 from cluster.home import Home
+from cluster.lifecycle import crash_loop
 from cluster.role import Role
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
@@ -51,6 +52,7 @@ def run(args: Namespace) -> int:
     taken = host_ports.taken(home.nodes / host_ports.LOCK)
     absent, mixture = instances.remarks(home), unfinished_restore.warning(home)
     members, of_etcd = _etcd(home, spec)
+    recovery = _store_recovery(home)
     problem = problem or machine_status.second_cluster(servers)
     problem = store_damage.alarm(home, status["processes"]) or problem
     problem = problem or next(
@@ -68,6 +70,7 @@ def run(args: Namespace) -> int:
             "trouble": problem,
             "shortages": shortages.measure(home),
             "etcd": members,
+            **({"store_recovery": recovery} if recovery else {}),
             **(
                 {
                     "machines": list(map(asdict, servers)),
@@ -83,7 +86,7 @@ def run(args: Namespace) -> int:
     remarks = [
         *absent,
         *of_etcd,
-        *store_damage.replacements(home),
+        *recovery,
         *displaced,
         *ports,
         *_ingress(status, ClusterClient(home, spec), asks_api=not problem),
@@ -122,6 +125,12 @@ def _ask(home: Home, spec: ClusterSpec) -> tuple[dict[str, str], list[str], str]
     except Unavailable as error:
         leading, displaced, problem = {}, [], str(error)
     return leading | targets.leaders(home, spec, ["store"]), displaced, problem
+
+
+def _store_recovery(home: Home) -> list[str]:
+    """Return a line for each store member that was repaired or replaced, or that has stopped and says why."""
+    silent = [f"{name} does not start: {why}" for name, why in crash_loop.silent_members(home).items()]
+    return [*store_damage.repairs(home), *store_damage.replacements(home), *silent]
 
 
 def _own_pods(client: ClusterClient) -> list[dict[str, Any]]:

@@ -56,6 +56,13 @@ def _flags(place: Place) -> tuple[str, ...]:
     )
 
 
+def restore_flags(spec: ClusterSpec, name: str) -> list[str]:
+    """Return the flags of `balsa store snapshot restore` for a member of a store that is on one machine."""
+    members = (f"{each}=https://127.0.0.1:{spec.ports[f'{each}/peer']}" for each in spec.store_names())
+    token = spec.store_token()
+    return [f"--name={name}", f"--initial-cluster={','.join(members)}", f"--initial-cluster-token={token}"]
+
+
 def _is_shared(spec: ClusterSpec, process: str) -> bool:
     return spec.role.is_server and process == SHARED_MEMBER
 

@@ -25,3 +25,12 @@ def replacements(home: Home) -> list[str]:
         f"its old files can be deleted: {kept}"
         for kept in sorted(home.stores.glob("*/damaged-*"))
     ]
+
+
+def repairs(home: Home) -> list[str]:
+    """Return a remark for each store member that has repaired its files, for as long as the old ones are kept."""
+    return [
+        f"{kept.parents[1].name} had damaged files, and has repaired them; the old ones can be deleted: {kept}"
+        for kept in sorted(home.stores.glob("store-*/member/damaged"))
+        if not kept.parents[1].suffix  # a directory that was moved aside is no member's
+    ]

@@ -12,13 +12,14 @@ from cluster.home import Home
 from cluster.state import spec_file
 
 RESTARTS = 3  # a process that ended so often is not coming up by itself
-MAX_WORDS = 600
+MAX_WORDS = 1200
 SILENT = "its log is empty"
 TAIL_BYTES = 64 * 1024
 _REPORT = re.compile(r"\S+Z (DEBUG|INFO|WARNING) ")
 _REASON = re.compile(r'\breason=("(?:[^"\\]|\\.)*"|\S+)')
-_DATA_LOST = "does not contain its data any more"  # a store member logs this; no other is left to copy from
-_START_OVER = ". With no other member left, restore its data, or start over with `balsa down --delete`"
+_AWAITS_REPAIR = re.compile(
+    r' WARNING \S+ the repair waits for other members needs="?(.+?)"? start="?([^"\s]+)'
+)
 
 
 def failing(home: Home) -> dict[str, str]:
@@ -27,9 +28,27 @@ def failing(home: Home) -> dict[str, str]:
     return {row["name"]: last_words(home, row["name"]) for row in rows(home) if _fails(row)}
 
 
+def silent_members(home: Home) -> dict[str, str]:
+    """Map the name of each store member that does not answer to the reason, if it has ended with an error or waits
+    in a repair. A member may try for a while before it ends again, so the number of its restarts says little."""
+    members = [row for row in rows(home) if row["component"] == "store"]
+    reasons = {row["name"]: _awaited_repair(home, row) or _last_error(home, row) for row in members}
+    answering = dict(health.store_statuses(home, members)) if any(reasons.values()) else {}
+    return {name: why for name, why in reasons.items() if why and name not in answering}
+
+
+def _last_error(home: Home, row: health.Row) -> str:
+    return last_words(home, row["name"]) if health.has_crashed(row) else ""
+
+
+def _awaited_repair(home: Home, row: health.Row) -> str:
+    found = _AWAITS_REPAIR.search("".join((_last_lines(home, row["name"]) or [])[-1:]))
+    return f"the repair of its files needs {found[1]}, and waits for {found[2]}" if found else ""
+
+
 def hopeless(home: Home) -> str:
-    """Say why the cluster cannot become ready: all processes of a component crash, or one keeps running out of
-    something. Return "" while it still can."""
+    """Say why the cluster cannot become ready: all processes of a component crash, most of the store's do, or one
+    keeps running out of something. Return "" while it still can."""
     processes = rows(home)
     if short := health.short_of_something(list(filter(_fails, processes))):
         return short
@@ -41,9 +60,17 @@ def hopeless(home: Home) -> str:
     for alike in by_component.values():
         if all(map(_fails, alike)):
             first = alike[0]["name"]
-            words = last_words(home, first)
-            return f"{first} cannot start: {words}{_START_OVER if _DATA_LOST in words else ''}"
-    return ""
+            return f"{first} cannot start: {last_words(home, first)}"
+    return _most_fail(home, by_component.get("store", []))
+
+
+def _most_fail(home: Home, members: list[health.Row]) -> str:
+    """Say why the store can have no majority, or return ""."""
+    failed = [row["name"] for row in members if _fails(row)]
+    if not failed or 2 * len(failed) < len(members):
+        return ""
+    reasons = silent_members(home)
+    return f"{failed[0]} cannot start: {reasons[failed[0]]}" if reasons.keys() >= set(failed) else ""
 
 
 def _has_other_members(home: Home) -> bool:
@@ -56,17 +83,22 @@ def last_words(home: Home, process: str) -> str:
     may have been restarted since."""
     if short := next((row.get("shortage") for row in rows(home) if row["name"] == process), ""):
         return short
-    try:
-        with home.log_of(process).open("rb") as file:
-            file.seek(max(0, file.seek(0, 2) - TAIL_BYTES))
-            lines = file.read().decode(errors="replace").splitlines()
-    except OSError:
+    if (lines := _last_lines(home, process)) is None:
         return "it did not write a log"
     for line in reversed(lines):
         if " ERROR " in line and (found := _REASON.search(line)):
             return _unquoted(found[1])[:MAX_WORDS]
     printed = [line.strip() for line in reversed(lines) if line.strip()] or [SILENT]
     return next((line for line in printed if not _REPORT.match(line)), printed[0])[:MAX_WORDS]
+
+
+def _last_lines(home: Home, process: str) -> list[str] | None:
+    try:
+        with home.log_of(process).open("rb") as file:
+            file.seek(max(0, file.seek(0, 2) - TAIL_BYTES))
+            return file.read().decode(errors="replace").splitlines()
+    except OSError:
+        return None
 
 
 def _unquoted(text: str) -> str:

@@ -151,6 +151,7 @@ def _check_directory(home: Home) -> None:
         layout.check_usable(home)
     except OSError as error:
         raise WrongDirectory(f"cannot read {error.filename or home.root}: {error.strerror}") from error
+    spec_file.check_own(home)
     home.create()
     git.hide(home)
     catalog.remember(home)
@@ -332,7 +333,7 @@ def _require_majority(
 
 
 def _warn_of_crashes(home: Home, progress: Progress) -> None:
-    for process, words in crash_loop.failing(home).items():
+    for process, words in (crash_loop.failing(home) | crash_loop.silent_members(home)).items():
         progress.warn(f"{process} does not start: {words}")
     for each in shortages.measure(home):
         progress.warn(each)
@@ -401,8 +402,7 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
         pki.ensure(home, spec)
     except CertsError as error:
         raise StateDamaged(
-            f"{error}; restore it, start over with `balsa down --delete`, "
-            "or make new certificates for the same data: "
+            f"{error}; restore it, or make new certificates for the same data: "
             f"mv {shlex.quote(str(home.pki))} {shlex.quote(f'{home.pki}.old')}"
         ) from error
     except OSError as error:

@@ -37,6 +37,7 @@ MADE: dict[str, tuple[str, ...]] = {
     "cluster.json": (),
     "cluster.json.good": (),
     "components.json": (),
+    "components.json.good": (),
     "kubeconfig": (),
     "kubeconfig.damaged": (),
     "control.sock": (),
@@ -93,7 +94,10 @@ def check_usable(home: Home) -> None:
             f"{home.root} is a symbolic link to {home.root.readlink()}, which does not exist; "
             f"create that directory, or set ${HOME_VARIABLE} to another one"
         )
-    if not home.root.exists() or holds_cluster(home):
+    if not home.root.exists():
+        return
+    if holds_cluster(home):
+        _check_readable(home)
         return
     if _has_data(home) and not home.role().has_joined and is_removable(home):
         raise WrongDirectory(
@@ -108,6 +112,13 @@ def check_usable(home: Home) -> None:
             f"{home.root} is not empty and does not contain a cluster (it contains "
             f"{_some(others)}); set ${HOME_VARIABLE} to a new or an empty directory"
         )
+
+
+def _check_readable(home: Home) -> None:
+    """Raise PermissionError for an entry that would otherwise stop a process which cannot even log why."""
+    for path in (home.kubeconfig, home.stores, home.nodes, home.logs, home.log_of("supervisor")):
+        with contextlib.suppress(FileNotFoundError):
+            os.close(os.open(path, os.O_RDONLY))
 
 
 def remove(home: Home) -> list[str]:

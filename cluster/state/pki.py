@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 
 from certs import serviceaccount
-from certs.ca import LEAF_LIFETIME, CertificateAuthority, KeyPair, Validity, public_pem
+from certs.ca import LEAF_LIFETIME, CertificateAuthority, KeyPair, Validity, as_pkcs8, public_pem
 from certs.errors import Unreadable
 from certs.files import PUBLIC_MODE, write_atomic
 from certs.kubeconfig import KubeConfig
@@ -56,6 +56,18 @@ def ensure(home: Home, spec: ClusterSpec) -> None:
             return
         _ensure_signing_key(home.pki / "sa.key", home.pki / "sa.pub")
     kubeconfigs.refresh(home, spec)
+
+
+def convert_key(key: Path) -> None:
+    """Rewrite a key of the store that an earlier release has written as PKCS #8, unless that cannot be done."""
+    with suppress(OSError), _locked(key.parent):
+        _convert(key)
+
+
+def _convert(key: Path) -> None:
+    with suppress(OSError, ValueError, TypeError):  # whoever uses a key that is damaged says so
+        if b"BEGIN EC PRIVATE KEY" in (found := key.read_bytes()):
+            write_atomic(key, as_pkcs8(found))
 
 
 def is_due(dates: Validity, now: datetime.datetime) -> bool:
@@ -105,19 +117,26 @@ def _require_keys(home: Home) -> None:
 
 
 def _ensure_signing_key(private: Path, public: Path) -> None:
-    """Create the key pair that signs service account tokens if it is missing. If only the public key is lost,
-    derive it from the private one, so that the tokens of pods stay valid."""
+    """Create the key pair that signs service account tokens if it is missing. If only the public key is lost
+    or wrong, derive it from the private one, so that the tokens of pods stay valid."""
     if not private.exists():
         serviceaccount.create_key(private, public)
-    elif not public.exists():
-        key = serviceaccount.load_private_key(private).public_key()
-        write_atomic(public, public_pem(key), PUBLIC_MODE)
+        return
+    key = serviceaccount.load_private_key(private).public_key()
+    with suppress(Unreadable):
+        if key in serviceaccount.load_public_keys(public):
+            return
+    write_atomic(public, public_pem(key), PUBLIC_MODE)
 
 
 def _authority(directory: Path, name: str, common_name: str) -> CertificateAuthority:
     cert, key = directory / f"{name}.crt", directory / f"{name}.key"
     if not cert.exists():
-        made = CertificateAuthority.create(common_name)
+        made = (
+            CertificateAuthority.of_key(common_name, key)
+            if key.exists()
+            else CertificateAuthority.create(common_name)
+        )
         made.write(cert, key)
         return made
     found = CertificateAuthority.load(cert, key)
@@ -130,11 +149,13 @@ def _authority(directory: Path, name: str, common_name: str) -> CertificateAutho
 def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server: str) -> None:
     cert, key = home.pki / f"{leaf.file}.crt", home.pki / f"{leaf.file}.key"
     config = home.pki / f"{leaf.file}.kubeconfig"
-    if not (key.exists() and _is_fresh(cert, authority, leaf.sans)):
+    if not _is_fresh(cert, key, authority, leaf.sans):
         if not key.exists():
             # Otherwise a kill could leave the old certificate, still fresh, beside a new key.
             cert.unlink(missing_ok=True)
         _issue(authority, leaf).write(cert, key)
+    if leaf.authority == "store-ca":  # the keys of kubeconfigs need the other form, for fabric8
+        _convert(key)
     if leaf.kubeconfig:
         wanted = KubeConfig(server, authority.cert_pem, cert.read_bytes(), key.read_bytes())
         if not _holds(config, wanted):
@@ -146,7 +167,9 @@ def _holds(config: Path, wanted: KubeConfig) -> bool:
         found = KubeConfig.load(config)
     except Unreadable:
         return False
-    return (found.server, found.ca_data, found.cert_data) == (wanted.server, wanted.ca_data, wanted.cert_data)
+    return all(
+        getattr(found, it) == getattr(wanted, it) for it in ("server", "ca_data", "cert_data", "key_data")
+    )
 
 
 def _issue(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
@@ -155,15 +178,16 @@ def _issue(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
     return authority.issue_client(leaf.common_name, leaf.organizations)
 
 
-def _is_fresh(cert: Path, authority: CertificateAuthority, sans: Sequence[str]) -> bool:
+def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, sans: Sequence[str]) -> bool:
     try:
         certificate = x509.load_pem_x509_certificate(cert.read_bytes())
         certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authority.cert_pem))
+        has_key = serviceaccount.load_private_key(key).public_key() == certificate.public_key()
     # InvalidSignature means that its CA was lost since.
-    except (OSError, ValueError, TypeError, InvalidSignature):
+    except (OSError, ValueError, TypeError, InvalidSignature, Unreadable):
         return False
     dates = Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
-    return not is_due(dates, _now()) and set(sans) <= _names_of(certificate)
+    return has_key and not is_due(dates, _now()) and set(sans) <= _names_of(certificate)
 
 
 def _now() -> datetime.datetime:

@@ -22,6 +22,8 @@ def keep(home: Home, name: str) -> Path:
     for each in (home.set_aside, folder, folder / home.stores.name):
         each.mkdir(mode=0o700, exist_ok=True)
     write_atomic(home.set_aside / git.FILE, b"*\n")  # this outlives the state directory's .gitignore
+    for each in (folder, home.set_aside, home.root):  # or a power failure could lose what is moved there
+        intents.sync_directory(each)
     for source in (home.spec, home.components, home.pki):
         if source.exists() and not (folder / source.name).exists():
             _copy(source, folder / source.name)

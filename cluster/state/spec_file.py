@@ -35,6 +35,7 @@ from cluster.cluster_spec import ClusterSpec
 from cluster.components import COMPONENTS
 from cluster.errors import NO_API, ClusterError, NotRunning, StateDamaged, StateNewer
 from cluster.home import Home
+from cluster.role import Role
 from cluster.state import intents, ports, roster
 
 T = TypeVar("T")
@@ -75,6 +76,8 @@ def write(home: Home, spec: ClusterSpec) -> None:
     changes_both = before not in (None, _encoded(first)) and _read(home.components) != _encoded(later)
     if changes_both or intents.Settings.read(home) is not None:
         intents.Settings(cluster=first, components=later).write(home)
+    if not later:
+        _write(home.good_components, later)
     _write(home.components, later)
     _write(home.spec, first)
     intents.Settings.clear(home)
@@ -82,8 +85,29 @@ def write(home: Home, spec: ClusterSpec) -> None:
 
 def keep_copy(home: Home, spec: ClusterSpec) -> None:
     """Save a backup of the specification with which the cluster has started, from which a damaged
-    cluster.json can be restored."""
+    cluster.json or components.json can be restored."""
     _write(home.good_spec, _documents(spec)[0])
+    if (later := _read(home.components)) and later != _copy_in(home.good_components):
+        write_atomic(home.good_components, later)
+
+
+def check_own(home: Home) -> None:
+    """Raise StateDamaged if cluster.json and its copy are of different clusters. A control-plane machine that joins
+    another cluster does change its token."""
+    tokens = [re.findall(rb'"token": "(\w+)"', _copy_in(each)) for each in (home.spec, home.good_spec)]
+    if all(tokens) and tokens[0] != tokens[1] and home.role() is Role.STANDALONE:
+        raise StateDamaged(
+            f"{home.spec} is of another cluster than the one that last ran here; {_way_back(home)}. "
+            f"If it is the right one, move {home.good_spec} away"
+        )
+
+
+def _copy_in(path: Path) -> bytes:
+    """Return the content of a file that the cluster can do without, or nothing if it cannot be read."""
+    try:
+        return path.read_bytes()
+    except OSError:
+        return b""
 
 
 def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -115,7 +139,7 @@ def _write(path: Path, document: dict[str, Any]) -> None:
     to store, delete the file instead."""
     if (data := _encoded(document)) is None:
         path.unlink(missing_ok=True)
-    elif not path.exists() or path.read_bytes() != data:
+    elif _copy_in(path) != data:
         write_atomic(path, data)
 
 
@@ -153,6 +177,10 @@ def load(home: Home) -> ClusterSpec | None:
 
 
 def _with_later_components(home: Home, spec: ClusterSpec, data: bytes | None) -> ClusterSpec:
+    if data is None and home.good_components.exists():
+        raise StateDamaged(
+            f"{home.components} is missing; {_copy_back(home.good_components, home.components)}"
+        )
     if data is None:
         return spec
     try:
@@ -160,11 +188,11 @@ def _with_later_components(home: Home, spec: ClusterSpec, data: bytes | None) ->
             raise _newer(home.components, written, COMPONENTS_FORMAT)
         later = msgspec.json.decode(data, type=ClusterSpec)
     except msgspec.MsgspecError as error:
-        raise StateDamaged(
-            f"{home.components} is damaged ({error}); restore or delete this file. Without it, the "
-            "components that it describes start with their defaults; the cluster's data are not "
-            "affected"
-        ) from error
+        remedy = _copy_back(home.good_components, home.components) or (
+            "restore or delete this file. Without it, the components that it describes start with their "
+            "defaults; the cluster's data are not affected"
+        )
+        raise StateDamaged(f"{home.components} is damaged ({error}); {remedy}") from error
     fields: dict[str, Any] = {name: {**getattr(later, name), **getattr(spec, name)} for name in _DIVIDED}
     # Earlier releases wrote "" for a default.
     fields |= {name: value for name in _LATER_FIELDS if (value := getattr(later, name)) != ""}
@@ -224,8 +252,7 @@ def require_api(what: str) -> None:
 def lost(home: Home) -> StateDamaged:
     """Make the error for a cluster that has its data but no specification."""
     return StateDamaged(
-        f"{home.spec} is missing, but {home.root} contains the data of a cluster; {_way_back(home)}. "
-        "To delete what is left instead: balsa down --delete"
+        f"{home.spec} is missing, but {home.root} contains the data of a cluster; {_way_back(home)}"
     )
 
 
@@ -259,10 +286,13 @@ def _reason(error: Exception) -> str:
 def _way_back(home: Home) -> str:
     """Return advice for the user on how to restore a lost or damaged cluster.json. The cluster's data are
     intact in that case."""
-    if home.good_spec.exists():
-        good, spec = shlex.quote(str(home.good_spec)), shlex.quote(str(home.spec))
-        return f"to restore it from the copy of the last start: cp {good} {spec}"
-    return f"restore this file; the cluster's data in {home.stores} are not affected"
+    otherwise = f"restore this file; the cluster's data in {home.stores} are not affected"
+    return _copy_back(home.good_spec, home.spec) or otherwise
+
+
+def _copy_back(copy: Path, path: Path) -> str:
+    command = shlex.join(("cp", str(copy), str(path)))
+    return f"to restore it from the copy of the last start: {command}" if copy.exists() else ""
 
 
 def completed(spec: ClusterSpec) -> ClusterSpec:

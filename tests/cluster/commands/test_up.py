@@ -300,21 +300,19 @@ def test_what_keeps_a_stopped_cluster_from_starting(sim):
         "starting the cluster in HOME\n"
         "2> balsa: the supervisor ended: the data of store-1 and store-3 is missing from "
         "HOME/store, and the store needs the data of most of its 3 members. Nothing was changed. "
-        "Restore the missing data, or save the data of the other members, as "
+        "Restore the missing data, or save that of the other members with `balsa store snapshot save`, as "
         "docs/guides/store-recovery.md describes under 'Lost quorum'\n"
         "exit 1\n"
     )
     (sim.home.pki / "ca.key").write_text("?")
     assert sim.balsa("up").partition("; ")[2] == (
-        "restore it, start over with `balsa down --delete`, or make new certificates for the same data: "
-        "mv HOME/pki HOME/pki.old\nexit 1\n"
+        "restore it, or make new certificates for the same data: mv HOME/pki HOME/pki.old\nexit 1\n"
     )
     sim.home.spec.unlink()
     assert sim.balsa("up") == (
         "starting the cluster in HOME\n"
         "2> balsa: HOME/cluster.json is missing, but HOME contains the data of a cluster; to "
-        "restore it from the copy of the last start: cp HOME/cluster.json.good HOME/cluster.json. "
-        "To delete what is left instead: balsa down --delete\n"
+        "restore it from the copy of the last start: cp HOME/cluster.json.good HOME/cluster.json\n"
         "exit 1\n"
     )
 

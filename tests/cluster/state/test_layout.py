@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 import subprocess
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from cluster.state import layout, pki, spec_file
 from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
 from node.agent.volumes import cleanup
+from tests.cluster.state.test_recognition import SPEC, having
 
 
 def stopped_cluster(root: Path) -> Home:
@@ -233,3 +235,9 @@ def test_files_of_pods_users_that_stay_are_explained(tmp_path: Path, monkeypatch
     monkeypatch.setattr(subordinate_ids, "find", lambda: ranges)
     with pytest.raises(ClusterError, match=r"not permitted; .*, and newuidmap is not installed"):
         layout.remove(home)
+
+
+def test_a_socket_in_a_folder_is_removed_too(tmp_path: Path) -> None:
+    home = having(tmp_path / "c", f"{SPEC} journal/")
+    os.mknod(home.journal / "recorder.sock", stat.S_IFSOCK)
+    assert (layout.remove(home), home.root.exists()) == ([], False)

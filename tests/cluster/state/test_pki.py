@@ -8,6 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import serialization
 
 from certs import ca
 from certs.ca import LEAF_LIFETIME, Validity
@@ -60,6 +61,23 @@ def test_a_start_writes_only_what_is_lost(home, lost, written):
     assert written_by_a_start(home) == written
 
 
+def test_a_lost_certificate_of_a_ca_is_made_from_its_key(home):
+    key, leaf = ((home.pki / each).read_bytes() for each in ("store-ca.key", "peer.crt"))
+    (home.pki / "store-ca.crt").unlink()
+    pki.ensure(home, SPEC)
+    assert ((home.pki / "store-ca.key").read_bytes(), (home.pki / "peer.crt").read_bytes()) == (key, leaf)
+
+
+@pytest.mark.parametrize("source", ["ca.key", "ca.crt", "lost"])
+@pytest.mark.parametrize(
+    ("wrong", "written"),
+    [("sa.pub", ["sa.pub"]), ("client.key", ["client.crt", "client.key", "client.kubeconfig"])],
+)
+def test_a_key_that_does_not_fit_is_written_anew(home, source, wrong, written):
+    (home.pki / wrong).write_bytes(b"" if source == "lost" else (home.pki / source).read_bytes())
+    assert written_by_a_start(home) == written
+
+
 @pytest.mark.parametrize(("days", "authorities"), [(4, []), (-400, sorted(pki.AUTHORITIES))])
 def test_what_is_due_is_renewed_and_an_authority_keeps_its_key(home, monkeypatch, days, authorities):
     monkeypatch.setattr(pki, "_now", lambda: NOW + datetime.timedelta(days))
@@ -95,3 +113,14 @@ def test_one_of_several_machines_never_makes_a_new_key(home, name):
         Unreadable, match=f"/{name} is missing, and the other control-plane machines have a copy"
     ):
         pki.ensure(home, spec)
+
+
+def test_the_store_has_keys_for_jetcd_and_a_kubeconfig_for_fabric8_also_in_an_existing_cluster(home):
+    key = home.pki / "peer.key"
+    assert [each.read_text().split("-----")[1] for each in (key, home.pki / "client.key")] == [
+        "BEGIN PRIVATE KEY",
+        "BEGIN EC PRIVATE KEY",
+    ]
+    today = key.read_bytes()
+    key.write_bytes(ca.private_pem(serialization.load_pem_private_key(today, None)))
+    assert (written_by_a_start(home), key.read_bytes()) == (["peer.key"], today)

@@ -145,3 +145,21 @@ def test_a_joined_machine_has_a_cluster_only_if_it_runs_the_control_plane(home):
         spec_file.existing()
     spec_file.write(home, spec := spec_file.create())
     assert spec_file.existing()[1] == spec
+
+
+def test_the_copy_of_the_components_follows_their_file(tmp_path, monkeypatch):
+    home, spec = Home(tmp_path), spec_file.create()
+    spec_file.write(home, spec)
+    spec_file.keep_copy(home, spec)
+    (tmp_path / "first").hardlink_to(home.good_components)
+    spec_file.keep_copy(home, spec)
+    assert home.good_components.samefile(tmp_path / "first")
+    home.components.write_text("")
+    spec_file.keep_copy(home, spec)
+    with pytest.raises(StateDamaged, match=f"cp {home.good_components} {home.components}"):
+        spec_file.load(home)
+    assert home.good_components.read_bytes()
+    first = spec_file._documents(spec)[0]
+    monkeypatch.setattr(spec_file, "_documents", lambda _: (first, {}))
+    spec_file.write(home, spec)
+    assert spec_file.load(home) is not None
