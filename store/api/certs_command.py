@@ -9,7 +9,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from certs.ca import CertificateAuthority
+from certs.ca import CertificateAuthority, KeyPair, as_pkcs8
 from certs.errors import CertsError
 from certs.files import PUBLIC_MODE, write_atomic
 
@@ -66,7 +66,9 @@ def _write(directory: Path, members: dict[str, str], lifetime: datetime.timedelt
     for name, pair in {**pairs, CLIENT: authority.issue_client("root", lifetime=lifetime)}.items():
         (directory / name).mkdir(mode=0o700, exist_ok=True)
         write_atomic(directory / name / "ca.crt", authority.cert_pem, PUBLIC_MODE)
-        pair.write(directory / name / "tls.crt", directory / name / "tls.key")
+        KeyPair(pair.cert_pem, as_pkcs8(pair.key_pem)).write(
+            directory / name / "tls.crt", directory / name / "tls.key"
+        )
 
 
 def _command(name: str, members: dict[str, str]) -> str:

@@ -1,7 +1,9 @@
 """`balsa up --store-only`, and the other commands on such a cluster."""
 
 import pytest
+from cryptography.hazmat.primitives import serialization
 
+from certs.ca import private_pem
 from tests.cluster.simulated.cluster import SMALL, names_in
 
 NO_API = "needs the Kubernetes API, and this cluster was made with --store-only"
@@ -103,3 +105,10 @@ def test_why_names_a_member_that_is_cut_off_in_a_whole_cluster(sim):
     sim.up(f"{SMALL} --stores 3 --nodes 0")
     sim.balsa("chaos inject partition store-2")
     assert "└─ store-2 is cut off" in sim.balsa("why")
+
+
+def test_env_rewrites_the_key_of_an_earlier_release_for_jetcd(store):
+    today = (key := store.home.pki / "store-client.key").read_bytes()
+    key.write_bytes(private_pem(serialization.load_pem_private_key(today, None)))
+    assert (key.name in store.balsa("env"), key.read_bytes()) == (True, today)
+    assert b"BEGIN PRIVATE KEY" in today

@@ -1,0 +1,28 @@
+<!-- Only for the class path: the program is one file, which `java` compiles when it starts it. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>balsa.peers</groupId>
+  <artifactId>store-clients</artifactId>
+  <version>0</version>
+  <packaging>pom</packaging>
+  <profiles>
+    <profile>
+      <id>Jetcd</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.etcd</groupId>
+          <artifactId>jetcd-core</artifactId>
+          <version>0.8.6</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+    </plugins>
+  </build>
+</project>

@@ -1,0 +1,58 @@
+"""The certificate and the key that `balsa env` names work in etcd's clients, also those of an earlier release."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives import serialization
+
+from balsa_cluster import Cluster
+from balsa_cluster.store.connection import _exported
+from certs.ca import private_pem
+from tests.peers import go_programs
+from tests.peers.clients import programs
+
+pytestmark = pytest.mark.timeout(1800)  # the first build in Rust takes minutes
+
+HERE = Path(__file__).parent
+STORY_TIMEOUT_S = 60.0
+
+
+def _node() -> list[str]:
+    copy = shutil.copytree(HERE / "node", programs.BUILT / "node", dirs_exist_ok=True)
+    subprocess.run(["npm", "install", "--silent", "--ignore-scripts", "--no-audit"], cwd=copy, check=True)
+    return ["node", str(copy / "story.js")]
+
+
+# Each client has the programs that it needs, and a function that builds it and returns its command.
+CLIENTS: dict[str, tuple[list[str], Callable[[], list[str]]]] = {
+    "go": (["go"], lambda: [go_programs.built("story")]),
+    "java": (["mvn"], lambda: programs.java("Jetcd", HERE)),
+    "rust": (["cargo", "protoc"], lambda: programs.rust("store-clients", HERE)),
+    "node": (["npm"], _node),
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster("--store-only", "--stores=1") as started:
+        yield started
+
+
+@pytest.mark.parametrize("name", CLIENTS)
+def test_a_client_with_the_variables_of_env(cluster: Cluster, name: str) -> None:
+    needs, build = CLIENTS[name]
+    if missing := [each for each in needs if shutil.which(each) is None]:
+        pytest.skip(f"{missing[0]} is not installed")
+    key = Path(_exported(cluster.balsa("env"))["ETCDCTL_KEY"])
+    today = key.read_bytes()
+    key.write_bytes(private_pem(serialization.load_pem_private_key(today, None)))  # as earlier releases did
+    variables = os.environ | _exported(cluster.balsa("env"))
+    told = subprocess.check_output([*build(), name], env=variables, text=True, timeout=STORY_TIMEOUT_S)
+    assert told.splitlines() == ["get: hello", "watch: hello", "after the lease: 0"]
+    assert key.read_bytes() == today
