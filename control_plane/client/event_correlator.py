@@ -20,6 +20,7 @@ AGGREGATE_AFTER = 10
 AGGREGATE_INTERVAL_S = 600.0
 SPAM_BURST = 25
 SPAM_REFILL_PER_S = 1 / 300
+_SWEEP_INTERVAL_S = 60.0
 COMBINED_PREFIX = "(combined from similar events): "
 
 V = TypeVar("V")
@@ -67,6 +68,9 @@ class _Lru(Generic[V]):
         self._entries.move_to_end(key)
         return self._entries[key]
 
+    def forget(self, is_idle: Callable[[V], bool]) -> None:
+        self._entries = OrderedDict((key, each) for key, each in self._entries.items() if not is_idle(each))
+
 
 class EventCorrelator:
     """Combines, counts and rate-limits events.
@@ -78,17 +82,28 @@ class EventCorrelator:
         self._similar: _Lru[_Similar] = _Lru()
         self._seen: _Lru[_Seen] = _Lru()
         self._allowances: _Lru[_Allowance] = _Lru()
+        self._swept_at_s = 0.0
 
     def correlate(self, event: Object, now_s: float) -> Verdict:
         """Combine an event with similar ones, count repeats and apply the rate limit.
 
         `event` is a new core/v1 Event with count 1, and may be modified.
         """
+        if now_s - self._swept_at_s > _SWEEP_INTERVAL_S:
+            self._sweep(now_s)
         about = _about(event)
         combined = self._combine(event, about, now_s)
         message = "" if combined else event["message"]
         verdict = self._count(hash((about, event["type"], event["reason"], message, combined)), event)
         return verdict if self._allowed(hash((about, event["type"])), now_s) else Verdict(None)
+
+    def _sweep(self, now_s: float) -> None:
+        """Forget the entries that are by now as good as new ones."""
+        self._swept_at_s = now_s
+        self._similar.forget(lambda each: now_s - each.last_s > AGGREGATE_INTERVAL_S)
+        self._allowances.forget(
+            lambda each: each.tokens + (now_s - each.at_s) * SPAM_REFILL_PER_S >= SPAM_BURST
+        )
 
     def _combine(self, event: Object, about: Hashable, now_s: float) -> bool:
         similar = self._similar.get(hash((about, event["type"], event["reason"])), lambda: _Similar(now_s))

@@ -57,6 +57,8 @@ class Backends:
         for each in (service, *self._aliases.pop(service, ())):
             for port, balancer in self._balancers.get(each, {}).items():
                 balancer.update(self._rule(each, port))
+        if self._services.get(*service.split("/")) is None:
+            self._balancers.pop(service, None)
 
     def _rule(self, service: str, port: int | str) -> Rule:
         found = self._services.get(*service.split("/"))

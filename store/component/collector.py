@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 _LARGE_HEAP_BLOCKS = 2_000_000  # about 200 MiB, which a full collection visits in half a second
 _MIDDLE_GENERATION = 1
+_SUSPECT_BLOCKS = 2000  # about 200 KiB
 
 
 class Freezer:
@@ -20,6 +21,16 @@ class Freezer:
         """Create a freezer. `blocks` counts the blocks of Python's allocator that are in use."""
         self._blocks = blocks
         self._has_frozen = False
+        self._fewest_blocks = 0  # since the last collection of ours
+
+    def collect_if_grown(self) -> None:
+        """Free the cycles that have gathered in a small heap. Under a light load, Python's own thresholds would keep
+        those of ended pods and connections for days."""
+        blocks = self._blocks()
+        self._fewest_blocks = min(self._fewest_blocks, blocks)
+        if self._fewest_blocks + _SUSPECT_BLOCKS < blocks < _LARGE_HEAP_BLOCKS // 2:
+            gc.collect()
+            self._fewest_blocks = self._blocks()
 
     def on_collection(self, phase: str, info: dict[str, int]) -> None:
         """Exempt a large heap's survivors from later garbage collections. This is a `gc.callbacks` hook."""

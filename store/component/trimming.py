@@ -61,9 +61,11 @@ class Trimmer:
         while True:
             since_s, cpu_s = time.monotonic(), time.process_time()
             has_ended = await _end_of_load(interval_s)
-            self._trim()
             is_busy = time.process_time() - cpu_s > _BUSY_SHARE * (time.monotonic() - since_s)
-            if (has_ended or not is_busy) and self._heap().may_have_free_pages(released):
+            if has_time := has_ended or not is_busy:
+                self._freezer.collect_if_grown()
+            self._trim()
+            if has_time and self._heap().may_have_free_pages(released):
                 await self._release()
                 released = self._heap()
 

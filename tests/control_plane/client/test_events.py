@@ -187,6 +187,14 @@ def test_similar_events_are_folded() -> None:
     assert verdicts[11].event["metadata"]["name"] == "p.m9"
 
 
+def test_only_the_counts_of_past_objects_are_kept() -> None:
+    correlator = EventCorrelator()
+    for number in range(100):
+        correlator.correlate(event("same", uid=str(number)), 60.0 * number)
+    assert len(correlator._similar._entries) + len(correlator._allowances._entries) < 20
+    assert correlator.correlate(event("same", uid="0"), 6000.0).patch["count"] == 2
+
+
 def test_folding_forgets_after_ten_minutes() -> None:
     correlator = EventCorrelator()
     for number in range(12):

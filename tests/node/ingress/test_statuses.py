@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
+import weakref
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any
@@ -268,6 +269,16 @@ async def api(virtual_time: Clock) -> AsyncIterator[Any]:
     await made.informers.start()
     yield made
     await made.informers.stop()
+
+
+async def test_a_deleted_service_is_forgotten(api: Any) -> None:
+    known = backends.Backends(api.informers, time.monotonic, lambda *_: True)
+    api.create(gvr.SERVICES, service("web", "10.96.0.5", ports=[port(80, "m")]))
+    await asyncio.sleep(0.1)
+    balancer = weakref.ref(known.balancer(Destination("shop", "web", 80)))
+    api.delete(gvr.SERVICES, "web", "shop")
+    await asyncio.sleep(0.1)
+    assert balancer() is None
 
 
 async def test_backends_follow_slices_also_through_an_external_name(

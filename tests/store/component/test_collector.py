@@ -40,3 +40,17 @@ def test_what_was_frozen_is_collected_once_when_the_heap_is_small_again(calls):
     freezer.thaw_if_small()
     freezer.thaw_if_small()
     assert calls == ["freeze", "unfreeze", "collect"]
+
+
+@pytest.mark.parametrize(
+    ("sizes", "collections"),
+    [([500_000, 501_000], 1), ([500_000, 503_000], 2), ([500_000, 400_000, 403_000], 2), ([1_500_000], 0)],
+    ids=["level", "grown", "grown from a low", "too large to visit"],
+)
+def test_a_small_heap_is_collected_when_it_has_grown(calls, sizes, collections):
+    freezer = Freezer(lambda: heap[-1])
+    heap = []
+    for each in sizes:
+        heap.append(each)
+        freezer.collect_if_grown()
+    assert calls == ["collect"] * collections
