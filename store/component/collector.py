@@ -24,7 +24,7 @@ class Freezer:
         self._fewest_blocks = 0  # since the last collection of ours
 
     def collect_if_grown(self) -> None:
-        """Free the cycles that have gathered in a small heap. Under a light load, Python's own thresholds would keep
+        """Free the cycles that have gathered in a small heap. Under a light load, Python's thresholds would keep
         those of ended pods and connections for days."""
         blocks = self._blocks()
         self._fewest_blocks = min(self._fewest_blocks, blocks)
