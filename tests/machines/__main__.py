@@ -1,4 +1,4 @@
-"""Run the scenarios in an emulated Debian machine, and print their transcript."""
+"""Run the scenarios in Debian machines, emulated or made of namespaces, and print their transcript."""
 
 from __future__ import annotations
 
@@ -11,12 +11,31 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.machines import arm, debian, emulator, payload
-from tests.machines.emulator import Failed
-from tests.machines.scenarios import SCENARIOS, Laptop
+from tests.machines import (
+    arm,
+    container,
+    debian,
+    emulator,
+    hosts,
+    images,
+    laptops,
+    payload,
+    sandbox,
+    scenarios,
+)
+from tests.machines.debian import Base
+from tests.machines.scenarios import Laptop, Scenario
+from tests.machines.shell import Failed, Shell
 
 BASES = {"amd64": debian.laptop, "arm64": arm.bare}
-EVIDENCE = "tail -n 12 /home/*/.balsa/logs/*.log /root/.balsa/logs/*.log; systemd-cgls --no-pager; true"
+SCENARIOS: dict[str, dict[str, Scenario]] = {
+    "amd64": {**hosts.IN_NAMESPACES, **laptops.EMULATED, **container.EMULATED, **scenarios.FIRST_HOUR},
+    "arm64": {"runtime": scenarios.runtime},
+}
+EVIDENCE = (
+    "find /home /root -path '*/logs/*.log' -not -path '*/nodes/*' | xargs grep -v ' INFO ' | tail -n 40; "
+    "tail /var/log/outside.log; systemd-cgls --no-pager; true"
+)
 
 
 def main() -> int:
@@ -24,14 +43,32 @@ def main() -> int:
     base = BASES[args.arch](args.cache)
     results: dict[str, str] = {}
     with tempfile.TemporaryDirectory(prefix="balsa-machine-") as work:
-        disk = payload.build(args.arch, Path(work), args.cache)
+        files = payload.build(args.arch, base, Path(work))
         waiting = args.scenarios or list(SCENARIOS[args.arch])
-        while waiting:  # after a failure the machine is in no known state, so the rest get a new one
-            with emulator.boot(args.arch, base, disk, Path(work, "console.log")) as shells:
-                while waiting and _passes(args.arch, waiting.pop(0), Laptop(shells), results):
-                    pass
-    print(*("", *(f"{name:<12} {result}" for name, result in results.items())), sep="\n")
+        if not scenarios.FIRST_HOUR.keys() >= set(waiting):
+            images.build(base, files / "registry", args.entry_points)
+        if container.EMULATED.keys() & waiting:
+            container.build(args.cache, files)
+        while waiting:
+            with _boot(args.arch, waiting[0], base, files) as shells:
+                _run_on_one_machine(args.arch, waiting, Laptop(shells), results)
+    print(*("", *(f"{name:<22} {result}" for name, result in results.items())), sep="\n")
     return 0 if all(each.startswith("passed") for each in results.values()) else 1
+
+
+def _boot(
+    arch: str, name: str, base: Base, files: Path
+) -> contextlib.AbstractContextManager[dict[str, Shell]]:
+    if name in hosts.IN_NAMESPACES:
+        return sandbox.boot(base, files)
+    return emulator.boot(arch, base, payload.as_disk(files), files.with_name("console.log"))
+
+
+def _run_on_one_machine(arch: str, waiting: list[str], laptop: Laptop, results: dict[str, str]) -> None:
+    """Take scenarios from the list. Only those of the first hour, if they pass, leave the machine as it was."""
+    while _passes(arch, name := waiting.pop(0), laptop, results):
+        if not waiting or not scenarios.FIRST_HOUR.keys() >= {name, waiting[0]}:
+            return
 
 
 def _passes(arch: str, name: str, laptop: Laptop, results: dict[str, str]) -> bool:
@@ -57,13 +94,16 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--cache", type=Path, default=cache, help="where the base disks are kept (%(default)s)"
     )
+    parser.add_argument(
+        "--entry-points", type=Path, metavar="DIR", help="put the files of DIR/NAME on top of the image NAME"
+    )
     args = parser.parse_args()
     if unknown := [each for each in args.scenarios if each not in SCENARIOS[args.arch]]:
         parser.error(f"{args.arch} has no scenario {', '.join(unknown)}")
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    programs = (emulator.EMULATORS[args.arch][0].split()[0], "debootstrap", "mkfs.ext4")
+    programs = (emulator.EMULATORS[args.arch][0].split()[0], "debootstrap", "mkfs.ext4", "buildah")
     if missing := [each for each in programs if shutil.which(each) is None]:
-        packages = "qemu-system-x86 qemu-system-arm debootstrap e2fsprogs"
+        packages = "qemu-system-x86 qemu-system-arm debootstrap e2fsprogs buildah"
         parser.error(f"{', '.join(missing)} not found: sudo apt install {packages}")
     return args
 

@@ -6,7 +6,6 @@ Each shell reads its commands from a virtio serial port, whose other end is a so
 from __future__ import annotations
 
 import contextlib
-import secrets
 import signal
 import socket
 import subprocess
@@ -16,10 +15,9 @@ from pathlib import Path
 
 from node import linux
 from tests.machines.debian import Base
+from tests.machines.shell import PORTS, Failed, Shell
 
-PORTS = ("root", "login", "terminal")
 MEMORY_MIB = 4096
-COMMAND_TIMEOUT_S = 900.0  # only ends a run that has failed
 CONSOLE_TAIL_BYTES = 4000
 # These make emulation faster and change nothing that Balsa uses. With fixed addresses, translated code is reused.
 FASTER = "mitigations=off tsc=reliable cryptomgr.notests norandmaps init_on_alloc=0 nowatchdog"
@@ -36,53 +34,6 @@ EMULATORS = {
 }
 
 
-class Failed(Exception):
-    """The machine did not do what a scenario expects."""
-
-
-class Shell:
-    """Prints every command with its output and its duration: that is the transcript."""
-
-    def __init__(self, prompt: str, port: socket.socket) -> None:
-        self.prompt = prompt
-        self._port = port
-        self._lines = port.makefile("r", errors="replace")
-        port.settimeout(COMMAND_TIMEOUT_S)
-
-    def run(self, command: str, *expected: str) -> str:
-        """Return the command's output. It must succeed and print each of `expected`."""
-        print(f"{self.prompt} {command}", flush=True)
-        began, mark = time.monotonic(), secrets.token_hex(8)
-        self.send(f"{{ {command}\n}} </dev/null 2>&1; echo {mark} $?")
-        output, status = self.read_until(mark)
-        print(f"  [{time.monotonic() - began:.0f} s]", flush=True)
-        if status != "0":
-            raise Failed(f"exit status {status}: {command}")
-        if missing := [each for each in expected if each not in output]:
-            raise Failed(f"{missing} not in the output of: {command}")
-        return output
-
-    def until(self, command: str, *expected: str) -> str:
-        """Repeat a command until it succeeds, and show its last output."""
-        return self.run(f"retry {command}", *expected)
-
-    def send(self, line: str) -> None:
-        self._port.sendall(f"{line}\n".encode())
-
-    def read_until(self, mark: str) -> tuple[str, str]:
-        """Print and return what comes before `mark`, and return the rest of its line."""
-        output = ""
-        with contextlib.suppress(OSError):
-            for line in self._lines:
-                before, found, rest = line.partition(mark)
-                output += before
-                if before.strip():
-                    print(f"  {before.rstrip()}", flush=True)
-                if found:
-                    return output, rest.strip()
-        raise Failed(f"the machine has ended, or was silent for {COMMAND_TIMEOUT_S:.0f} s")
-
-
 @contextlib.contextmanager
 def boot(arch: str, base: Base, payload: Path, console: Path) -> Iterator[dict[str, Shell]]:
     """Yield a shell for each port; only root's runs yet. Nothing that the machine writes is kept."""
@@ -97,7 +48,10 @@ def boot(arch: str, base: Base, payload: Path, console: Path) -> Iterator[dict[s
     for _, end in pairs.values():
         end.close()
     try:
-        shells = {name: Shell(f"{name}$", pair[0]) for name, pair in pairs.items()}
+        shells = {
+            name: Shell(f"{name}$", pair[0], f"<>/dev/virtio-ports/{name} >&0 2>&0")
+            for name, pair in pairs.items()
+        }
         _await_boot(shells["root"], console)
         yield shells
     finally:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from tests.machines.emulator import Shell
+from tests.machines.shell import Shell
 
 USER = "ada"
 SMALLEST = (
@@ -36,9 +36,9 @@ class Laptop:
             "terminal", f"ssh {USER}@localhost systemd-run --user --scope --quiet --unit=terminal"
         )
 
-    def start_service(self) -> Shell:
+    def start_service(self, wrapper: str = "") -> Shell:
         """Return a shell of the user in a service of the system, without a login. `log_out` ends it."""
-        return self._open("login", f"runuser --user {USER} --")
+        return self._open("login", f"{wrapper} runuser --user {USER} --")
 
     def log_out(self) -> None:
         self._shells["login"].send("exit")
@@ -62,11 +62,11 @@ class Laptop:
         self.root.until("test ! -e /run/user/1000")
 
     def _open(self, port: str, wrapper: str) -> Shell:
-        self.root.run(f"{wrapper} bash /opt/guest/shell.sh <>/dev/virtio-ports/{port} >&0 2>&0 & {port}=$!")
         shell = self._shells[port]
+        self.root.run(f"{wrapper} bash /opt/guest/shell.sh {shell.redirection} & {port}=$!")
         shell.read_until("READY")
         shell.prompt = f"{USER}@{port}$"
-        shell.run("cat /proc/self/cgroup")
+        shell.run("grep ^0: /proc/self/cgroup")
         return shell
 
 
@@ -248,15 +248,12 @@ def _exceed_limit(shell: Shell) -> None:
 
 
 Scenario = Callable[[Laptop], None]
-SCENARIOS: dict[str, dict[str, Scenario]] = {
-    "amd64": {
-        "terminal": terminal,
-        "ssh": ssh,
-        "memory-pids": memory_pids,
-        "root": root,
-        "service": service,
-        "runtime": runtime,
-        "reboot": reboot,
-    },
-    "arm64": {"runtime": runtime},
+FIRST_HOUR: dict[str, Scenario] = {
+    "terminal": terminal,
+    "ssh": ssh,
+    "memory-pids": memory_pids,
+    "root": root,
+    "service": service,
+    "runtime": runtime,
+    "reboot": reboot,
 }

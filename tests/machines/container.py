@@ -1,0 +1,79 @@
+"""Build the checkout's Containerfile on the host, with Buildah, and run the image in the emulated machine."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import ssl
+import tempfile
+from pathlib import Path
+
+from tests.machines import debian, hosts
+from tests.machines.debian import Base, call
+from tests.machines.payload import CHECKOUT
+from tests.machines.scenarios import ENFORCED, Laptop
+from tests.machines.shell import Shell
+
+_GUIDE = CHECKOUT / "docs/guides/container.md"
+_ARCHIVE = "balsa-image.tar"
+# The guide's machine trusts a public CA; this one's registry has a CA of its own.
+_TRUSTING = "--volume /srv/public.crt:/etc/ssl/certs/ca-certificates.crt:ro"
+
+
+def build(cache: Path, files: Path) -> None:
+    """Put the image among the machine's files. A minimal Debian stands in for that of a registry."""
+    smallest = debian.cached(cache, "smallest", (), _install_smallest)
+    (lowest,) = set(re.findall(r"^FROM (\S+)", (CHECKOUT / "Containerfile").read_text(), re.MULTILINE))
+    with tempfile.TemporaryDirectory(dir=cache) as work:
+        buildah = ("buildah", f"--root={work}/storage", f"--runroot={work}/run", "--storage-driver=vfs")
+        call(*buildah, "from", "--name=smallest", "scratch")
+        call(*buildah, "copy", "smallest", smallest.root, "/")
+        call(*buildah, "commit", "smallest", lowest)
+        call(*buildah, "build", "--isolation=chroot", "--pull-never", "--tag=balsa", CHECKOUT)
+        call(*buildah, "push", "balsa", f"docker-archive:{files / _ARCHIVE}:docker.io/library/balsa:latest")
+
+
+def _install_smallest(root: Path, _: Base) -> None:
+    call("unshare", "--mount", "debootstrap", "--variant=minbase", debian.SUITE, root)
+    call("chroot", root, "apt-get", "clean")
+    for each in ("usr/share/doc", "usr/share/locale", "usr/share/man"):
+        shutil.rmtree(root / each)
+    shutil.copy(ssl.get_default_verify_paths().cafile, root / "etc/host-ca.crt")
+    (root / "etc/pip.conf").write_text("[global]\ncert = /etc/host-ca.crt\n")
+
+
+def docker(laptop: Laptop) -> None:
+    """The guide's commands with Docker: first without `--privileged`, as the message then asks with it."""
+    shell = _with_image(laptop, "docker")
+    unprivileged = 'docker run --rm --volume "$PWD:/project" balsa'
+    shell.fails(unprivileged, "this container may not make namespaces", "--privileged", hosts.STOPPED)
+    _follow_the_guide(shell, "docker")
+
+
+def podman(laptop: Laptop) -> None:
+    """The guide's commands with rootless Podman."""
+    _follow_the_guide(_with_image(laptop, "podman"), "podman")
+
+
+def _with_image(laptop: Laptop, engine: str) -> Shell:
+    laptop.root.run("loginctl enable-linger ada && systemctl start user@1000")
+    shell = hosts.at_the_shop(laptop)
+    shell.run(f"export XDG_RUNTIME_DIR=/run/user/1000; {engine} load --quiet --input /opt/{_ARCHIVE}")
+    return shell
+
+
+def _follow_the_guide(shell: Shell, engine: str) -> None:
+    hosts.add_servers(shell)
+    block = re.search(r"```\n(docker run .*?)```", _GUIDE.read_text(), re.DOTALL)
+    for line in block[1].replace("\\\n", "").splitlines():
+        typed = re.sub(r"^docker run (.*)", rf"docker run {_TRUSTING} \1 {hosts.SMALL}", line)
+        shell.run(typed.replace("docker ", f"{engine} ", 1))
+    shell.run(f"{engine} logs balsa; {engine} exec balsa balsa doctor", hosts.ANSWERS, ENFORCED)
+    hosts.check_servers(shell)
+    made = hosts.database_was_made(shell)
+    shell.run(f"{engine} restart --time 60 balsa && {engine} exec balsa kubeconfig | cmp - $KUBECONFIG")
+    hosts.check_database(shell, made)
+    shell.run(f"{engine} rm --force balsa && {engine} volume rm balsa")
+
+
+EMULATED = {each.__name__: each for each in (docker, podman)}

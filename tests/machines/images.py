@@ -1,0 +1,150 @@
+"""Build the images that the machine's own registry serves, from the programs of its Debian.
+
+Like those of Docker Hub, the servers start as root, give their files to another user, and become that user.
+`layers/` has their entry points and configuration.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import io
+import json
+import re
+import subprocess
+import tarfile
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.machines.debian import PYTHON, Base
+
+_LAYERS = Path(__file__).with_name("layers")
+_POSTGRES = "usr/lib/postgresql/17"
+_OCI = "application/vnd.oci.image"
+_TOOLS = (
+    "sh awk bash basename cat chmod chown cut dirname env find getent grep id install locale ls md5sum mkdir "
+    "mktemp mountpoint printf sed setpriv sleep sort stat touch tr"
+)
+_DIRECTORIES = (
+    "tmp run/postgresql data var/lib/nginx var/log/nginx var/lib/postgresql/data docker-entrypoint-initdb.d"
+)
+_LINKS = {"bin": "usr/bin", "sbin": "usr/sbin", "lib": "usr/lib", "lib64": "usr/lib64", "var/run": "/run"}
+
+
+class _Image(NamedTuple):
+    tag: str
+    paths: Sequence[str]  # patterns of files and directories; the libraries of their programs are added
+    config: dict
+
+
+_COMMON = [*(f"usr/bin/{each}" for each in _TOOLS.split()), "usr/sbin/gosu", "usr/lib64/ld-*"]
+_PATH = f"PATH=/usr/sbin:/usr/bin:/{_POSTGRES}/bin"
+_SERVER = {"Entrypoint": ["/docker-entrypoint.sh"], "Env": [_PATH]}
+_IMAGES = {
+    "python": _Image(
+        "3-alpine", ["usr/bin/python3", f"usr/lib/python{PYTHON}"], {"Cmd": ["python3"], "Env": [_PATH]}
+    ),
+    "nginx": _Image("latest", ["usr/sbin/nginx"], {**_SERVER, "Cmd": ["nginx", "-g", "daemon off;"]}),
+    "redis": _Image(
+        "latest",
+        ["usr/bin/redis-server", "usr/bin/redis-cli"],
+        {**_SERVER, "Cmd": ["redis-server"], "WorkingDir": "/data", "Volumes": {"/data": {}}},
+    ),
+    "postgres": _Image(
+        "latest",
+        [
+            *(f"{_POSTGRES}/bin/{each}" for each in ("postgres", "initdb", "pg_ctl", "psql")),
+            *(f"{_POSTGRES}/lib/{each}.so" for each in ("plpgsql", "dict_snowball")),
+            *("usr/share/postgresql/17", "usr/share/zoneinfo"),
+        ],
+        {
+            **_SERVER,
+            "Cmd": ["postgres"],
+            "Env": [_PATH, "PGDATA=/var/lib/postgresql/data"],
+            "Volumes": {"/var/lib/postgresql/data": {}},
+            "StopSignal": "SIGINT",
+        },
+    ),
+}
+
+
+def build(base: Base, storage: Path, replacements: Path | None) -> None:
+    """Write the images as the registry stores them, each with the files of `replacements`/NAME on top."""
+    root = storage / "docker/registry/v2"
+    common = _layer(base, _COMMON, [_LAYERS / "common"], is_lowest=True)
+    for name, image in _IMAGES.items():
+        folders = [each / name for each in (_LAYERS, replacements) if each and (each / name).exists()]
+        _store(root, name, image, [common, _layer(base, image.paths, folders)])
+
+
+def _layer(base: Base, patterns: Iterable[str], folders: Iterable[Path], is_lowest: bool = False) -> bytes:
+    found = [each for pattern in patterns for each in base.root.glob(pattern)]
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as layer:
+        if is_lowest:
+            _add_skeleton(layer)
+        for each in sorted({*found, *_libraries(base, found)}):
+            layer.add(_resolved(base, each), each.relative_to(base.root))
+        for each in (child for folder in folders for child in folder.iterdir()):
+            layer.add(each, each.name, filter=_as_root_owns_it)
+    return packed.getvalue()
+
+
+def _as_root_owns_it(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid = entry.gid = 0
+    entry.mode = 0o755
+    return entry
+
+
+def _resolved(base: Base, path: Path) -> Path:
+    """Follow links as the machine does, for which an absolute one begins at its own root."""
+    while path.is_symlink():
+        target = path.readlink()
+        path = base.root / target.relative_to("/") if target.is_absolute() else path.parent / target
+    return path
+
+
+def _add_skeleton(layer: tarfile.TarFile) -> None:
+    for name in (*_DIRECTORIES.split(), *_LINKS):
+        entry = tarfile.TarInfo(name)
+        entry.type = tarfile.SYMTYPE if name in _LINKS else tarfile.DIRTYPE
+        entry.linkname, entry.mode = _LINKS.get(name, ""), 0o1777
+        layer.addfile(entry)
+
+
+def _libraries(base: Base, paths: Iterable[Path]) -> Iterable[Path]:
+    for path in paths:
+        for each in path.glob("lib-dynload/*.so") if path.is_dir() else [path]:
+            words = base.program(str(_resolved(base, each).relative_to(base.root)), "--list")
+            listed = subprocess.run(words, capture_output=True, text=True, check=False).stdout
+            yield from map(Path, re.findall(rf"=> ({re.escape(str(base.root))}\S+)", listed))
+
+
+def _store(root: Path, name: str, image: _Image, layers: Sequence[bytes]) -> None:
+    repository = root / "repositories/library" / name
+
+    def blob(kind: str, data: bytes, links: str = "_layers") -> dict:
+        digest = hashlib.sha256(data).hexdigest()
+        _write(root / f"blobs/sha256/{digest[:2]}/{digest}/data", data)
+        _write(repository / f"{links}/sha256/{digest}/link", f"sha256:{digest}".encode())
+        return {"mediaType": f"{_OCI}.{kind}", "digest": f"sha256:{digest}", "size": len(data)}
+
+    unpacked = {
+        "type": "layers",
+        "diff_ids": [f"sha256:{hashlib.sha256(each).hexdigest()}" for each in layers],
+    }
+    config = {"architecture": "amd64", "os": "linux", "config": image.config, "rootfs": unpacked}
+    manifest = {
+        "schemaVersion": 2,
+        "mediaType": f"{_OCI}.manifest.v1+json",
+        "config": blob("config.v1+json", json.dumps(config).encode()),
+        "layers": [blob("layer.v1.tar+gzip", gzip.compress(each, 1, mtime=0)) for each in layers],
+    }
+    digest = blob("manifest.v1+json", json.dumps(manifest).encode(), "_manifests/revisions")["digest"]
+    _write(repository / f"_manifests/tags/{image.tag}/current/link", digest.encode())
+
+
+def _write(path: Path, data: bytes) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(data)

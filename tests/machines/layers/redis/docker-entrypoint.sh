@@ -1,0 +1,3 @@
+#!/bin/sh -e
+chown -R redis /data
+exec gosu redis "$@"
