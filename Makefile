@@ -10,7 +10,7 @@ ARGS ?=
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help up down status check test coverage guards test-integration test-e2e test-changed test-upgrade test-all test-peers test-machines
-.PHONY: sim sim-membership sim-edits chaos interruptions shortages gallery gallery-chaos fuzz mutants pictures kubernetes-api format bench clean
+.PHONY: sim sim-membership sim-edits chaos interruptions shortages soak gallery gallery-chaos fuzz mutants pictures kubernetes-api format bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -133,6 +133,9 @@ interruptions: .venv/.dev ## kill each command at each of its steps, and check t
 
 shortages: .venv/.dev ## take disk space, PIDs, memory and more from real clusters; needs root (ARGS="-k inodes")
 	@BALSA_TEST_EVERY_SHORTAGE=1 $(BIN)/python -m pytest -n $(WORKERS) tests/shortages $(ARGS)
+
+soak: .venv/.dev ## work on one cluster for an hour, and fail if anything grows; needs root (ARGS=--minutes=10)
+	@$(BIN)/python -m tests.soak $(ARGS)
 
 gallery: .venv/.dev ## sweep the example operators, each with its bug (the repaired ones: ARGS="--twins 1")
 	@$(BIN)/python -m tests.examples.operators.gallery $(ARGS)

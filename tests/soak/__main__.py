@@ -1,0 +1,98 @@
+"""Work on one cluster for an hour, and fail if anything grows in the second half. It needs root."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import os
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from balsa_cluster import Cluster
+from tests import isolation
+from tests.node.images.registry import Registry
+from tests.soak import levels, load
+from tests.soak.levels import Sample
+
+# What takes hours or days by default happens every few minutes.
+_FLAGS = (
+    "store=--snapshot-count=1000",
+    "store=--corrupt-check-time=60s",
+    "apiserver=--etcd-compaction-interval=30s",
+    "apiserver=--event-ttl=2m",
+    "apiserver=--journal-max-age=5m",
+    "node=--ended-logs-max-age=2m",
+)
+_ROUND_S = 30.0
+_RENEWAL_ROUNDS = (2, 4, 6)  # these restart processes, and so come early
+_BOUNDED = (
+    "disk: KiB in logs"  # it grows until each log has 16 MiB, and is shown but not held against the run
+)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
+    parser.add_argument("--minutes", type=float, default=60.0)
+    parser.add_argument("--samples", type=Path, default=Path("build/reports/soak.jsonl"), help="%(default)s")
+    args = parser.parse_args()
+    if os.geteuid() != 0:
+        parser.error("it needs root, to enter the cluster's namespaces")
+    isolation.enter_own_network()
+    args.samples.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="balsa-soak-") as work, _registry() as registry:
+        os.environ |= {"BALSA_OFFLINE": "1", "XDG_DATA_HOME": work}
+        with Cluster("--ports=8080:80", *(f"--flag={each}" for each in _FLAGS)) as cluster:
+            work_load = load.Load(cluster, registry.push("soak:1", load.image()))
+            try:
+                samples = _soak(cluster, work_load, 60 * args.minutes, args.samples)
+            finally:
+                cluster.export(args.samples.with_suffix(""))
+    return _report(samples)
+
+
+def _soak(cluster: Cluster, work: load.Load, length_s: float, file: Path) -> list[Sample]:
+    """Return the samples of the second half, each taken between two rounds."""
+    work.begin()
+    began, number, samples = time.monotonic(), 0, []
+    with file.open("w") as out:
+        while (due_s := time.monotonic() + _ROUND_S) < began + length_s:
+            if (number := number + 1) in _RENEWAL_ROUNDS:
+                work.renew_everything()
+            work.round(number)
+            time.sleep(max(3.0, due_s - time.monotonic()))  # the pace, and a rest for what ends by itself
+            sample, at_s = levels.measure(Path(cluster.environment["BALSA_HOME"])), time.monotonic() - began
+            print(json.dumps({"seconds": round(at_s), **sample}), file=out, flush=True)
+            print(f"round {number} ended after {at_s / 60:.1f} minutes", flush=True)
+            if at_s > length_s / 2:
+                samples.append(sample)
+    return samples
+
+
+def _report(samples: list[Sample]) -> int:
+    found = levels.trends(samples)
+    grown = [each for each in found if each.has_grown and each.name != _BOUNDED]
+    for each in found:
+        print(f"{'GREW' if each in grown else '':<5}{each.name:<56}{each.before:>10.0f}{each.after:>10.0f}")
+    print(f"{len(found) - len(grown)} passed, {len(grown)} failed")
+    return 1 if grown else 0
+
+
+@contextmanager
+def _registry() -> Iterator[Registry]:
+    loop, registry = asyncio.new_event_loop(), Registry()
+    threading.Thread(target=loop.run_forever, daemon=True).start()
+    asyncio.run_coroutine_threadsafe(registry.start(), loop).result()
+    try:
+        yield registry
+    finally:
+        asyncio.run_coroutine_threadsafe(registry.stop(), loop).result()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,116 @@
+"""What a cluster holds at one moment, and whether that has stayed level."""
+
+from __future__ import annotations
+
+import os
+import re
+import statistics
+import subprocess
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+MOST_GROWTH = 0.05
+_DISK_SLACK_KIB = 256  # a few files more or less, in a folder that is almost empty
+_LISTINGS = {"links": "ip -oneline link", "routes": "ip route show table all", "rules": "nft list ruleset"}
+
+Sample = Mapping[str, int]  # by "WHOSE: WHAT"
+
+
+class Trend(NamedTuple):
+    name: str
+    before: float
+    after: float
+
+    @property
+    def has_grown(self) -> bool:
+        slack = _DISK_SLACK_KIB if self.name.startswith("disk") else 0
+        return self.after > self.before * (1 + MOST_GROWTH) + slack
+
+
+def trends(samples: Sequence[Sample]) -> list[Trend]:
+    """Compare the beginning with the end, for all that every sample has: a restarted process has another name.
+
+    That is the medians of the first and the last quarter. Files are rotated, so for the disk it is the peaks of
+    the two halves."""
+    found = []
+    for name in sorted(set.intersection(*map(set, samples))):
+        typical, parts = (max, 2) if name.startswith("disk") else (statistics.median, 4)
+        length = max(1, len(samples) // parts)
+        values = [each[name] for each in samples]
+        found.append(Trend(name, typical(values[:length]), typical(values[-length:])))
+    return found
+
+
+def measure(home: Path) -> Sample:
+    pids = list(_tree(int((home / "lock").read_text())))
+    found: Counter[str] = Counter({"cluster: processes": len(pids)})
+    for pid in pids:
+        with suppress(OSError, KeyError):  # it has ended
+            found.update(_of_process(Path(f"/proc/{pid}")))
+    for each in _namespaces(pids, "mnt"):
+        with suppress(OSError):
+            found["cluster: mounts"] += (each.parents[1] / "mountinfo").read_bytes().count(b"\n")
+    for each in _namespaces(pids, "net"):
+        found["cluster: network namespaces"] += 1
+        for what, command in _LISTINGS.items():
+            listed = subprocess.run(["nsenter", f"--net={each}", *command.split()], capture_output=True)
+            found[f"cluster: {what}"] += listed.stdout.count(b"\n")
+    found["cluster: cgroups"] = _cgroups(pids)
+    return found | Counter(_disk(home))
+
+
+def _tree(pid: int) -> Iterator[int]:
+    yield pid
+    with suppress(OSError):
+        for children in Path(f"/proc/{pid}/task").glob("*/children"):
+            for each in children.read_text().split():
+                yield from _tree(int(each))
+
+
+def _of_process(process: Path) -> Sample:
+    lines = [
+        line for each in ("status", "smaps_rollup") for line in (process / each).read_text().splitlines()
+    ]
+    status = dict(each.split(":", 1) for each in lines)
+    title = (process / "cmdline").read_text().partition("\0")[0].strip()
+    name = title.removeprefix("balsa: ") if title.startswith("balsa") else status["Name"].strip()
+    whose = f"{name} {process.name}"
+    return {
+        # Forks share most of what is resident in them, beside which a leak would look small.
+        f"{whose}: KiB": sum(int(status[each].split()[0]) for each in ("Pss_Anon", "Pss_Shmem", "SwapPss")),
+        f"{whose}: resident KiB": int(status["RssAnon"].split()[0]),
+        f"{whose}: descriptors": len(list((process / "fd").iterdir())),
+        f"{whose}: threads": int(status["Threads"]),
+    }
+
+
+def _namespaces(pids: Sequence[int], kind: str) -> list[Path]:
+    """Return one path of each namespace that these processes are in, or keep open."""
+    found: dict[str, Path] = {}
+    for pid in pids:
+        with suppress(OSError):
+            kept = Path(f"/proc/{pid}/fd").iterdir() if kind == "net" else ()
+            for each in (Path(f"/proc/{pid}/ns/{kind}"), *kept):
+                with suppress(OSError):
+                    found.setdefault(str(each.readlink()), each)
+    return [path for name, path in found.items() if name.startswith(f"{kind}:")]
+
+
+def _cgroups(pids: Sequence[int]) -> int:
+    """Count the cgroups below those of Balsa's in which these processes are; other clusters have others."""
+    names: set[str] = set()
+    for pid in pids:
+        with suppress(OSError):
+            names.update(re.findall(r"/(balsa-[^/\n]+)", Path(f"/proc/{pid}/cgroup").read_text()))
+    return sum(not names.isdisjoint(path.split("/")) for path, _, _ in os.walk("/sys/fs/cgroup"))
+
+
+def _disk(home: Path) -> Sample:
+    folders = [each for each in home.iterdir() if each.is_dir()]
+    listed = subprocess.run(["du", "-skx", *folders], capture_output=True, text=True).stdout
+    return {
+        f"disk: KiB in {Path(path).name}": int(size) for size, path in map(str.split, listed.splitlines())
+    }
