@@ -126,12 +126,12 @@ async def _release(link: _Link, lease: _KeptLease) -> None:
         await client.lease_revoke(lease.id)
 
 
-async def _confirm(lease: _KeptLease, ask: Callable[[], Awaitable[object]]) -> None:
+async def _confirm(lease: _KeptLease, send: Callable[[], Awaitable[object]]) -> None:
     """Raise LeaseLost unless the lease has lasted until now, which `ask` checks in the store."""
     if lease.is_inherited:
         return
     try:
-        if not lease.is_lost and await ask():
+        if not lease.is_lost and await send():
             return
     except Unavailable as error:
         raise LeaseLost(f"no member has confirmed that the lease lasted: {error}") from error

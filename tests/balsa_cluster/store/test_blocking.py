@@ -69,8 +69,11 @@ async def test_threads_share_a_watch_and_are_told_when_the_connection_ends(url, 
                 written = [store.txn([lock.held], [Put("a", each)]).revision for each in "123"]
                 assert sorted(each.result().revision for each in readers) == written
                 reader = threads.submit(next, changes)
-                told = threads.submit(lock.lease.wait_lost), threads.submit(asyncio.run, lock.lease.lost())
-            assert [each.result() for each in told] == [True, None]
+                reported = (
+                    threads.submit(lock.lease.wait_lost),
+                    threads.submit(asyncio.run, lock.lease.lost()),
+                )
+            assert [each.result() for each in reported] == [True, None]
             assert isinstance(reader.exception(), StoreError)
             with pytest.raises(LeaseLost):
                 later.close()

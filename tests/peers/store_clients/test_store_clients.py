@@ -53,6 +53,6 @@ def test_a_client_with_the_variables_of_env(cluster: Cluster, name: str) -> None
     today = key.read_bytes()
     key.write_bytes(private_pem(serialization.load_pem_private_key(today, None)))  # as earlier releases did
     variables = os.environ | _exported(cluster.balsa("env"))
-    told = subprocess.check_output([*build(), name], env=variables, text=True, timeout=STORY_TIMEOUT_S)
-    assert told.splitlines() == ["get: hello", "watch: hello", "after the lease: 0"]
+    reported = subprocess.check_output([*build(), name], env=variables, text=True, timeout=STORY_TIMEOUT_S)
+    assert reported.splitlines() == ["get: hello", "watch: hello", "after the lease: 0"]
     assert key.read_bytes() == today

@@ -45,8 +45,6 @@ def _copy_attributes(source: str, target: str) -> None:
     os.chmod(target, stat.S_IMODE(status.st_mode))
     with contextlib.suppress(OSError):  # a file system without them
         for name in os.listxattr(source):
-            with contextlib.suppress(
-                OSError
-            ):  # one that we may not set, such as SELinux's label
+            with contextlib.suppress(OSError):  # one that we may not set, such as SELinux's label
                 os.setxattr(target, name, os.getxattr(source, name))
     os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))
