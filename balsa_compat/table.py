@@ -176,6 +176,7 @@ NAMES = {
     "cluster.commands.doctor": {"examine": "cluster.commands.doctor.checks"},
     "cluster.commands.doctor.checks": {
         "run": "cluster.commands.doctor",
+        "RESTRICTIONS": "node.network.fabric",
         "OLDEST_KUBECTL": "cluster.commands.doctor.kubectl_version",
         "KUBECTL_TIMEOUT_S": "cluster.commands.doctor.kubectl_version",
     },

@@ -127,7 +127,7 @@ async def _release(link: _Link, lease: _KeptLease) -> None:
 
 
 async def _confirm(lease: _KeptLease, send: Callable[[], Awaitable[object]]) -> None:
-    """Raise LeaseLost unless the lease has lasted until now, which `ask` checks in the store."""
+    """Raise LeaseLost unless the lease has lasted until now, which `send` checks in the store."""
     if lease.is_inherited:
         return
     try:

@@ -46,8 +46,8 @@ class Options:
     # The socket of the supervisor, which starts programs at their first use. Empty if there is none.
     supervisor_socket: str = ""
     ingress_nginx: bool = False  # whether the built-in ingress controller stands in for that class
-    default_ingress_class: bool = True  # whether the class balsa is created as the default one
     skips_time: bool = False  # whether this process carries out users' requests to skip time
+    default_ingress_class: bool = True  # whether the class balsa is created as the default one
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from pathlib import Path
 from tests.machines import debian
 from tests.machines.debian import Base, call
 
+SUITE, PYTHON = "bookworm", "3.11"  # later kernels have compressed modules, which BusyBox does not load
 PACKAGES = "python3,busybox-static,linux-image-arm64"
 # In the order of loading. Those that the kernel has built in have no file.
 MODULES = [
@@ -35,13 +36,13 @@ exec /busybox switch_root /new /bin/sh /opt/guest/bare.sh
 
 
 def bare(cache: Path) -> Base:
-    return debian.cached(cache, "arm64", (PACKAGES, INIT), _install)
+    return debian.cached(cache, "arm64", (SUITE, PACKAGES, INIT), _install)
 
 
 def _install(root: Path, base: Base) -> None:
     downloads = base.directory / "downloads"
     options = ["--arch=arm64", "--download-only", "--variant=minbase", f"--include={PACKAGES}"]
-    call("debootstrap", *options, debian.SUITE, downloads)
+    call("debootstrap", *options, SUITE, downloads)
     for package in downloads.glob("var/cache/apt/archives/*.deb"):
         call("dpkg-deb", "--extract", package, root)
     shutil.rmtree(downloads)

@@ -15,10 +15,12 @@ import tomllib
 from importlib import metadata
 from pathlib import Path
 
-from tests.machines.debian import PYTHON, Base, call
+from tests.machines import arm, debian
+from tests.machines.debian import Base, call
 
 CHECKOUT = Path(__file__).parents[2]
-GLIBC_MINORS = range(17, 42)
+PYTHONS = {"amd64": debian.PYTHON, "arm64": arm.PYTHON}
+GLIBC_MINORS = range(17, 37)
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 DISK_SIZE = "3G"
 WITHOUT_WHEEL = "pysyncobj"  # pure Python, but pip builds nothing when it installs for another machine
@@ -28,7 +30,7 @@ PIP = (sys.executable, "-m", "pip")
 def build(arch: str, base: Base, work: Path) -> Path:
     """Return the directory."""
     root = work / "opt"
-    packages = root / f"venv/lib/python{PYTHON}/site-packages"
+    packages = root / f"venv/lib/python{PYTHONS[arch]}/site-packages"
     shutil.copytree(Path(__file__).with_name("guest"), root / "guest")
     shutil.copytree(CHECKOUT / "examples/shop", root / "shop", ignore=shutil.ignore_patterns(".balsa"))
     pure = [] if MACHINES[arch] == platform.machine() else ["BALSA_PURE_PYTHON=1"]
@@ -38,7 +40,7 @@ def build(arch: str, base: Base, work: Path) -> Path:
     _install(arch, packages, "--no-deps", wheel)
     _compile(arch, base, packages)
     call("cp", "--archive", f"{_dependencies(arch, base)}/.", packages)
-    _make_venv(root / "venv", packages)
+    _make_venv(arch, root / "venv", packages)
     if arch == "amd64":
         shutil.copy(_kubectl(), root / "venv/bin/kubectl")
         shutil.copy(base.root / "usr/bin/busybox", root / "guest/shop")
@@ -56,7 +58,7 @@ def as_disk(root: Path) -> Path:
 
 def _dependencies(arch: str, base: Base) -> Path:
     wanted, cache = _project()["dependencies"], base.directory.parent
-    key = hashlib.sha256(repr((wanted, PYTHON)).encode()).hexdigest()[:12]
+    key = hashlib.sha256(repr((wanted, PYTHONS[arch])).encode()).hexdigest()[:12]
     finished = cache / f"packages-{arch}-{key}"
     if not finished.exists():
         with tempfile.TemporaryDirectory(dir=cache) as work:
@@ -73,23 +75,22 @@ def _project() -> dict:
 
 
 def _compile(arch: str, base: Base, packages: Path) -> None:
-    """Compile with the machine's own Python where that runs here; otherwise the machine does it as it imports."""
-    if arch == "amd64":
-        python = ["env", f"PYTHONHOME={base.root}/usr", *base.program(f"usr/bin/python{PYTHON}")]
-        call(*python, "-m", "compileall", "-q", packages)
+    """Compile with the machine's own Python where that runs here. Ours is of use only if it has the same version."""
+    own = ["env", f"PYTHONHOME={base.root}/usr", *base.program(f"usr/bin/python{PYTHONS[arch]}")]
+    call(*(own if arch == "amd64" else [sys.executable]), "-m", "compileall", "-q", packages)
 
 
 def _install(arch: str, target: Path, *arguments: str | Path) -> None:
     tags = ["linux", "manylinux2014", *(f"manylinux_2_{each}" for each in GLIBC_MINORS)]
     platforms = [f"--platform={tag}_{MACHINES[arch]}" for tag in tags]
-    options = [f"--target={target}", f"--python-version={PYTHON}", "--only-binary=:all:", *platforms]
+    options = [f"--target={target}", f"--python-version={PYTHONS[arch]}", "--only-binary=:all:", *platforms]
     call(*PIP, "install", "--no-compile", *options, *arguments)
 
 
-def _make_venv(venv: Path, packages: Path) -> None:
+def _make_venv(arch: str, venv: Path, packages: Path) -> None:
     (venv / "pyvenv.cfg").write_text("home = /usr/bin\n")
     (venv / "bin").mkdir()
-    (venv / "bin/python").symlink_to(f"/usr/bin/python{PYTHON}")
+    (venv / "bin/python").symlink_to(f"/usr/bin/python{PYTHONS[arch]}")
     script = (packages / "bin/balsa").read_text()
     (venv / "bin/balsa").write_text("#!/opt/venv/bin/python\n" + script.partition("\n")[2])
     (venv / "bin/balsa").chmod(0o755)
