@@ -63,6 +63,8 @@ class Trimmer:
             has_ended = await _end_of_load(interval_s)
             is_busy = time.process_time() - cpu_s > _BUSY_SHARE * (time.monotonic() - since_s)
             if has_time := has_ended or not is_busy:
+                for forget in before_release:
+                    forget()
                 self._freezer.collect_if_grown()
             self._trim()
             if has_time and self._heap().may_have_free_pages(released):
@@ -70,8 +72,6 @@ class Trimmer:
                 released = self._heap()
 
     async def _release(self) -> None:
-        for forget in before_release:
-            forget()
         for _ in self._pages.release():
             await asyncio.sleep(0)
         self._trim()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import subprocess
 import sys
 import textwrap
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -133,3 +135,20 @@ async def test_the_end_of_a_load_is_noticed_before_the_interval_is_over(
 )
 def test_pages_are_looked_for_only_after_a_change_that_is_worth_the_work(released, now, expected):
     assert now.may_have_free_pages(released) is expected
+
+
+async def test_caches_are_tidied_also_while_memory_grows_too_slowly_for_a_release(monkeypatch):
+    async def end_of_load(_):
+        if tidied:
+            raise asyncio.CancelledError
+        return True
+
+    tidied = []
+    monkeypatch.setattr(trimming, "_end_of_load", end_of_load)
+    monkeypatch.setattr(trimming, "before_release", [lambda: tidied.append(True)])
+    monkeypatch.setattr(trimming, "Freezer", Mock())
+    monkeypatch.setattr(
+        Heap, "may_have_free_pages", lambda *_: False if tidied else pytest.fail("not tidied")
+    )
+    with pytest.raises(asyncio.CancelledError):
+        await trimming.Trimmer().run(0, 0)
