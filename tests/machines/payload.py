@@ -75,7 +75,7 @@ def _project() -> dict:
 
 
 def _compile(arch: str, base: Base, packages: Path) -> None:
-    """Compile with the machine's own Python where that runs here. Ours is of use only if it has the same version."""
+    """Compile with the machine's own Python where that runs here. Ours helps only if it has that version."""
     own = ["env", f"PYTHONHOME={base.root}/usr", *base.program(f"usr/bin/python{PYTHONS[arch]}")]
     call(*(own if arch == "amd64" else [sys.executable]), "-m", "compileall", "-q", packages)
 

@@ -408,7 +408,7 @@ def test_a_cluster_file_with_manifests(sim):
     file.write_text("manifests: [b.yaml]")
     assert sim.balsa("up -f balsa.yaml --delete-data").endswith("exit 1\n")
     assert (sim.names("configmaps"), sim.names("namespaces")) == (["a"], ["b"])
-    file.write_text("nodes: 0")
+    file.write_text("manifests: []")
     assert "✓ namespace/b deleted" in sim.balsa("up -f balsa.yaml --delete-data")
     assert (sim.names("configmaps"), sim.names("namespaces")) == ([], [])
 
