@@ -271,7 +271,10 @@ def test_rm_that_stopped_half_way(seed: int, own: Victim) -> None:
         if not path.is_dir() and (rng.random() < share or any(map(path.is_relative_to, gone))):
             path.unlink()
     output = own.balsa("up", *SMALL, check=False)
-    assert READY in output or "balsa down --delete" in output, output
+    last = output.rpartition("balsa: ")[2]
+    assert READY in output or (str(own.home) in last and "Traceback" not in output), (
+        output
+    )  # it names the file
     own.balsa("down", "--delete", "--now")
     assert not own.home.exists()
 
