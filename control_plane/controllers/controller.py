@@ -109,7 +109,7 @@ class Controller(ABC):
             on_delete=self.enqueue,
         )
 
-    def reconcile_owner(self, informer: Informer, kind: str) -> None:
+    def reconcile_owner(self, informer: Informer, kind: str, *, when_added: bool = True) -> None:
         """Register handlers that enqueue an object's controlling owner of this `kind` whenever the object is
         added, changed or deleted. If the owner changes, both are enqueued."""
 
@@ -122,7 +122,7 @@ class Controller(ABC):
             enqueue(new)
             enqueue(old)
 
-        informer.add_handler(on_add=enqueue, on_update=update, on_delete=enqueue)
+        informer.add_handler(on_add=enqueue if when_added else None, on_update=update, on_delete=enqueue)
 
     def enqueue(self, obj: Object) -> None:
         self.queue.add(meta.key_of(obj))

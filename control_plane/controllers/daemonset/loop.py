@@ -82,7 +82,8 @@ class DaemonSetController(Controller):
         self.reconcile_each(self.daemon_sets)
         self.daemon_sets.add_handler(on_delete=lambda gone: self.patience.forget(meta.uid_of(gone)))
         self.pods.add_handler(self._pods_seen, self._pods_seen, self._pods_seen)
-        self.reconcile_owner(self.revisions, "DaemonSet")
+        # As in Kubernetes, whose conformance test adds a duplicate revision and expects it to stay for the moment.
+        self.reconcile_owner(self.revisions, "DaemonSet", when_added=False)
         selecting = SelectorIndex(self.daemon_sets, of_label_selector)
         ownership.wake_for_orphans(self.pods, selecting, self.enqueue)
         ownership.wake_for_orphans(self.revisions, selecting, self.enqueue)

@@ -170,6 +170,10 @@ async def test_orphans_and_changes_of_its_revisions_wake_a_set() -> None:
         loop.add(DAEMON_SETS, web())
         await loop.step()
         await loop.woken()
+        owned = recorded("twin", 2)
+        owned["metadata"]["ownerReferences"] = [meta.controller_reference(loop.list(DAEMON_SETS)[0])]
+        loop.add(CONTROLLER_REVISIONS, owned)
+        assert not await loop.woken()
         loop.drop(CONTROLLER_REVISIONS, loop.names(CONTROLLER_REVISIONS)[0])
         assert await loop.woken() == WEB
         loop.add(CONTROLLER_REVISIONS, recorded("r", 1))
