@@ -71,7 +71,9 @@ def _follow_the_guide(shell: Shell, engine: str) -> None:
     shell.run(f"{engine} logs balsa; {engine} exec balsa balsa doctor", hosts.ANSWERS, ENFORCED)
     hosts.check_servers(shell)
     made = hosts.database_was_made(shell)
-    shell.run(f"{engine} restart --time 60 balsa && {engine} exec balsa kubeconfig | cmp - $KUBECONFIG")
+    shell.run(f"{engine} stop --time 60 balsa")
+    shell.until(f"{engine} start balsa")  # Podman's earlier pasta keeps the ports for a moment
+    shell.run(f"{engine} exec balsa kubeconfig | cmp - $KUBECONFIG")
     hosts.check_database(shell, made)
     shell.run(f"{engine} rm --force balsa && {engine} volume rm balsa")
 
