@@ -69,3 +69,12 @@ def test_a_job_keeps_its_pods_and_quick_polls_count_as_one():
     job = {**WEB, "kind": "Job"}
     assert looks(*[[pod(UNTRUSTED, owner=("Job", "web"))]] * 3, workload=job) == ([False] * 3, [])
     assert looks([], *[[pod(UNTRUSTED)]] * 4, apart_s=0.25)[0] == [False] * 5
+
+
+def test_the_pod_of_a_stateful_set_is_deleted_in_its_own_namespace():
+    paths, stuck = [], pod(UNTRUSTED, owner=("StatefulSet", "db"), namespace="shop")
+    client = SimpleNamespace(
+        api=lambda _: ({"items": [stuck]}, ""), change=lambda _, path, __: paths.append(path)
+    )
+    Watch(client).hindered([builders.workload("StatefulSet", "db", namespace="shop")], 0)
+    assert paths == ["/api/v1/namespaces/shop/pods/p"]
