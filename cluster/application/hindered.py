@@ -11,19 +11,11 @@ from contextlib import suppress
 from urllib.parse import quote
 
 from cluster.client import FAILURES, ClusterClient
+from cluster.why import images
 from control_plane.api import meta, selectors
 from control_plane.api.meta import Object
 from node.runtime.process.shim import one_user
 
-_OF_THIS_MACHINE = (
-    "pods are not isolated from the host",
-    "overlays cannot be mounted",
-    "proxyconnect tcp",
-    "Proxy Authentication Required",
-    "certificate signed by unknown authority",
-    one_user.WHY,
-    one_user.WHY_NO_OWNER,
-)
 _INTERVAL_S = 1.0
 _REPLACE_THEIR_PODS = ("Deployment", "StatefulSet", "DaemonSet")  # a Job would count a deleted pod as failed
 
@@ -78,7 +70,13 @@ def _is_part(owner: Object, workload: Object) -> bool:
 def _is_hindered(pod: Object) -> bool:
     status = pod.get("status") or {}
     containers = (*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ()))
-    return any(words in _failure(each) for each in containers for words in _OF_THIS_MACHINE)
+    return any(map(_is_of_machine, map(_failure, containers)))
+
+
+def _is_of_machine(message: str) -> bool:
+    return images.is_of_machine(message) or any(
+        each in message for each in (one_user.WHY, one_user.WHY_NO_OWNER)
+    )
 
 
 def _failure(container: Object) -> str:

@@ -32,9 +32,10 @@ _PROXY = (
     "and start the cluster again: balsa down && balsa up"
 )
 _CONTAINER_NAME = re.compile(r"(?!localhost:)[\w-]+:\d+/")  # such a host resolves only in a network of Docker
+_FIX, _DOCTOR = "let this machine run images: balsa doctor --fix", "see what this machine lacks: balsa doctor"
 ADVICE = (  # the advice by the error of the registry or its client; the first match is used
-    ("pods are not isolated from the host", "let this machine run images: balsa doctor --fix"),
-    ("overlays cannot be mounted", "see what this machine lacks: balsa doctor"),
+    ("pods are not isolated from the host", _FIX),
+    ("overlays cannot be mounted", _DOCTOR),
     ("proxyconnect tcp", _PROXY),
     ("Proxy Authentication Required", _PROXY),
     ("429 Too Many Requests", _LOGIN),
@@ -61,6 +62,13 @@ def remedy(image: str, message: str) -> str:
     with suppress(InvalidName):
         return advice.replace("REGISTRY", split(normalise(image))[0])
     return advice
+
+
+def is_of_machine(message: str) -> bool:
+    """Tell whether a pull has failed for a cause in this machine or its proxy, which no waiting removes."""
+    return any(
+        words in message for words, advice in ADVICE if advice in (_FIX, _DOCTOR, _PROXY, _CERTIFICATE)
+    )
 
 
 def _steps(image: str, reason: str, message: str) -> tuple[str, ...]:
