@@ -90,9 +90,8 @@ class NftTable:
         self._here = packed(place.node_ip)
         self._chains: set[str] = set()
         self._guards: dict[tuple[str, tuple[Network, ...]], str] = {}  # by the chain behind, and its clients
-        self._pods: Counter[bytes] = (
-            Counter()
-        )  # this node's pods, and of how many listeners each is a backend
+        # This node's pods, and of how many listeners each is a backend.
+        self._pods: Counter[bytes] = Counter()
         # Client, server and backend lie in adjacent registers, so that one lookup can take several of them as its
         # key.
         self._client = WORDS
