@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import subprocess
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,26 +10,16 @@ import pytest
 
 from tests.e2e.conftest import Kubectl
 from tests.node.images.build import Entry, Image, layer
-from tests.node.images.registry import Registry
-from tests.waiting import stretched, until
+from tests.node.images.registry import Registry, in_a_thread
+from tests.waiting import until
 
 SHELL = "/bin/sh"
 
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[Registry]:
-    """In a thread of its own: what asks it are other processes."""
-    loop, made = asyncio.new_event_loop(), Registry()
-    thread = threading.Thread(target=loop.run_forever, daemon=True)
-    thread.start()
-    asyncio.run_coroutine_threadsafe(made.start(), loop).result(10)
-    try:
+    with in_a_thread() as made:
         yield made
-    finally:
-        asyncio.run_coroutine_threadsafe(made.stop(), loop).result(10)
-        loop.call_soon_threadsafe(loop.stop)
-        thread.join(stretched(10))
-        loop.close()
 
 
 def files_of_shell() -> list[Entry]:

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import asyncio
 import json
 import os
 import sys
 import tempfile
-import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from balsa_cluster import Cluster
 from tests import isolation
-from tests.node.images.registry import Registry
+from tests.node.images.registry import in_a_thread
 from tests.soak import levels, load
 from tests.soak.levels import Sample
 
@@ -45,7 +41,7 @@ def main() -> int:
         parser.error("it needs root, to enter the cluster's namespaces")
     isolation.enter_own_network()
     args.samples.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="balsa-soak-") as work, _registry() as registry:
+    with tempfile.TemporaryDirectory(prefix="balsa-soak-") as work, in_a_thread() as registry:
         os.environ |= {"BALSA_OFFLINE": "1", "XDG_DATA_HOME": work}
         with Cluster("--ports=8080:80", *(f"--flag={each}" for each in _FLAGS)) as cluster:
             work_load = load.Load(cluster, registry.push("soak:1", load.image()))
@@ -81,17 +77,6 @@ def _report(samples: list[Sample]) -> int:
         print(f"{'GREW' if each in grown else '':<5}{each.name:<56}{each.before:>10.0f}{each.after:>10.0f}")
     print(f"{len(found) - len(grown)} passed, {len(grown)} failed")
     return 1 if grown else 0
-
-
-@contextmanager
-def _registry() -> Iterator[Registry]:
-    loop, registry = asyncio.new_event_loop(), Registry()
-    threading.Thread(target=loop.run_forever, daemon=True).start()
-    asyncio.run_coroutine_threadsafe(registry.start(), loop).result()
-    try:
-        yield registry
-    finally:
-        asyncio.run_coroutine_threadsafe(registry.stop(), loop).result()
 
 
 if __name__ == "__main__":

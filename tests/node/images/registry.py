@@ -5,14 +5,18 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
-from collections.abc import Awaitable, Callable
+import threading
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from aiohttp import web
 
 from tests.node.images.build import Image
+from tests.waiting import stretched
 
 Answer = web.StreamResponse | None
 Interceptor = Callable[[web.Request], Awaitable[Answer]]
@@ -102,3 +106,19 @@ class Registry:
         if self.password and not self._is_me(request.headers.get("Authorization", "")):
             return web.Response(status=401)
         return web.json_response({"token": self.token, "scope": request.query["scope"]})
+
+
+@contextmanager
+def in_a_thread() -> Iterator[Registry]:
+    """Serve a registry from a thread of its own, for clients that are other processes."""
+    loop, made = asyncio.new_event_loop(), Registry()
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
+    thread.start()
+    asyncio.run_coroutine_threadsafe(made.start(), loop).result(10)
+    try:
+        yield made
+    finally:
+        asyncio.run_coroutine_threadsafe(made.stop(), loop).result(10)
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join(stretched(10))
+        loop.close()
