@@ -15,6 +15,14 @@ CLOCK_SKEW_S, LOOK_TIMEOUT_S, LOOK_DELAY_S = 10, 5.0, 0.1
 MAX_DURATION_NS, MAX_MESSAGE_CHARS, LOAD_PAGE_OBJECTS = (1 << 63) - 1, 5 * 1024, 1000
 TAKES_MIXED, RANGES = "format", b"/registry/ranges/"
 ACCESS_MODES = frozenset({"ReadWriteOnce", "ReadWriteOncePod"})
+AGGREGATED_VERSIONS = ("v2", "v2beta1")
+SCALE_GVK = ("autoscaling", "v1", "Scale")
+JWKS_CONTENT_TYPE = "application/jwk-set+json"
+DISCOVERY_CONTENT_TYPE = "application/json"
+CACHE_CONTROL = "public, max-age=3600"
+DEFAULT_HAND_SIZE = 8
+NS_PER_S = 1_000_000_000
+ACCEPTED_PROTOCOLS = "X-Accepted-Stream-Protocol-Versions"
 
 # node
 MAX_HEADER_BYTES, BUFFER_BYTES, WRITABLE_LAYER_BYTES = 64 * 1024, 256 * 1024, 1024**3

@@ -167,6 +167,8 @@ MODULES = {
 }
 
 NAMES = {
+    "cluster.log_view.process_logs": {"arguments": "balsa_compat.unused_cluster"},
+    "cluster.saved.save": {"OF_THIS_MACHINE": "balsa_compat.unused_cluster"},
     "cluster.settings": {
         "EtcdServers": "cluster.settings.etcd",
         "MAX_NAME_LENGTH": "cluster.settings.table",
@@ -201,6 +203,32 @@ NAMES = {
     },
     "cluster.chaos.settings": {"arguments": "cluster.commands.chaos", "EPILOG": "cluster.commands.chaos"},
     "cluster.chaos.store_check": {"StoreCheck.judge": "cluster.chaos.store_check:StoreCheck.verify"},
+    "cluster.state.urls": {
+        "Urls.of_ingress": "balsa_compat.unused_cluster",
+        "Urls.of_published_ports": "balsa_compat.unused_cluster",
+    },
+    "cluster.sweep.stage": {"prepared": "balsa_compat.unused_cluster"},
+    "control_plane.api.discovery": {"AGGREGATED_VERSIONS": "balsa_compat.constants"},
+    "control_plane.api.sources": {"KUBERNETES_MINOR": "control_plane.api.version:RELEASE"},
+    "control_plane.api.validation.devices": {
+        "MAX_ATTRIBUTES": "control_plane.api.validation.device_slices",
+        "MAX_DEVICES": "control_plane.api.validation.device_slices",
+    },
+    "control_plane.apiserver.admission.priority_classes": {
+        "ensure_system_priority_classes": "balsa_compat.unused_control_plane",
+        "Storage": "balsa_compat.unused_control_plane",
+    },
+    "control_plane.apiserver.admission.versions": {"SCALE_GVK": "balsa_compat.constants"},
+    "control_plane.apiserver.authn.oidc_discovery": {
+        "CACHE_CONTROL": "balsa_compat.constants",
+        "DISCOVERY_CONTENT_TYPE": "balsa_compat.constants",
+        "JWKS_CONTENT_TYPE": "balsa_compat.constants",
+    },
+    "control_plane.apiserver.flowcontrol.levels": {"DEFAULT_HAND_SIZE": "balsa_compat.constants"},
+    "control_plane.apiserver.node_usage": {"NS_PER_S": "balsa_compat.constants"},
+    "control_plane.client.causes": {"because_of": "balsa_compat.unused_control_plane"},
+    "control_plane.client.streams.handshake": {"ACCEPTED_PROTOCOLS": "balsa_compat.constants"},
+    "control_plane.controllers.job.backoff": {"of_job": "balsa_compat.unused_control_plane"},
     "node.ingress.listeners": {
         "Doors": "node.ingress.listeners:Listeners",
         "STEP": "control_plane.api.protocols:UNPRIVILEGED_STEP",
@@ -845,6 +873,7 @@ NAMES = {
     "store.raft.compaction": {"LOOKED_AT_ONCE": "store.raft.compaction:SCANNED_AT_ONCE"},
     "store.raft.disk": {"OsFile.reserve": "balsa_compat.store"},
     "store.raft.greeting": {"Greeter.judge": "store.raft.greeting:Greeter.verdict_on"},
+    "store.raft.identity": {"TEMPORARY_SUFFIX": "store.raft.small_file"},
     "store.raft.replica": {"Replica.can_apply": "balsa_compat.store"},
     "store.raft.replication": {"COMMIT_DELAY_S": "balsa_compat.constants"},
     "store.raft.transport": {"PeerTransport.sent": "balsa_compat.store"},

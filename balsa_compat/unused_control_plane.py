@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, Protocol
 
 from control_plane.api import errors, meta, protobuf, selectors, strategy
 from control_plane.apiserver import codecs, conversion, negotiation
+from control_plane.apiserver.admission import priority_classes
 from control_plane.apiserver.handlers import respond
 from control_plane.apiserver.handlers.list import Page, list_kind
 from control_plane.apiserver.messages import JSON, PROTOBUF
+from control_plane.client import causes
 
 if TYPE_CHECKING:
     from control_plane.api.meta import Object
@@ -154,3 +157,44 @@ def runtime_class(obj: Object) -> None:
     from control_plane.api.defaults.registry import resource_lists
 
     resource_lists(obj.get("overhead"), "podFixed")
+
+
+@contextmanager
+def because_of(resource_version: str) -> Iterator[None]:
+    """Mark the API writes within the block as triggered by the change with this resourceVersion.
+
+    This is for controllers without a workqueue.
+    """
+    token = causes.CAUSE.set(resource_version)
+    try:
+        yield
+    finally:
+        causes.CAUSE.reset(token)
+
+
+class Storage(Protocol):
+    async def get(self, group: str, resource: str, namespace: str, name: str) -> Object | None: ...
+
+    async def create(self, group: str, resource: str, obj: Object) -> Object: ...
+
+
+async def ensure_system_priority_classes(storage: Storage) -> None:
+    """Create the built-in PriorityClasses that are missing, and leave existing ones alone.
+    Replicas may do so at once."""
+    for wanted in priority_classes.system_priority_classes():
+        if (
+            await storage.get(priority_classes.GROUP, "priorityclasses", "", wanted["metadata"]["name"])
+            is None
+        ):
+            try:
+                await storage.create(priority_classes.GROUP, "priorityclasses", wanted)
+            except errors.StatusError as error:
+                if not errors.is_already_exists(error):
+                    raise
+
+
+def of_job(job: Object, owned: Sequence[Object], now: float) -> float:
+    """Return the seconds of backoff before a job may create its next pod, computed from its existing pods alone."""
+    from control_plane.controllers.job.backoff import Streak
+
+    return Streak(job, owned).wait_s(now)

@@ -17,10 +17,10 @@ def elapsed(seconds: float) -> str:
     return " ".join(f"{number} {unit}" for number, unit in parts if number) or "0 s"
 
 
-def some(names: list[str]) -> str:
+def some(names: list[str], most: int = _MAX_NAMED) -> str:
     """Join the first few names with commas, and add "and N more" for the others."""
-    more = len(names) - _MAX_NAMED
-    return ", ".join(names[:_MAX_NAMED]) + (f" and {more} more" if more > 0 else "")
+    more = len(names) - most
+    return ", ".join(names[:most]) + (f" and {more} more" if more > 0 else "")
 
 
 def brief(text: str) -> str:
@@ -30,3 +30,8 @@ def brief(text: str) -> str:
     return "\n".join(
         each if len(each) <= _MAX_LINE_CHARS else f"{each[:half]} … {each[-half:]}" for each in lines
     )
+
+
+def mib(size_bytes: int) -> str:
+    """Write a size in MiB, with one decimal."""
+    return f"{size_bytes / 2**20:.1f} MiB"

@@ -109,7 +109,7 @@ class Log:
             self._file.close()
             self._file = self.path.open("rb")
         elif status.st_size < self._file.tell():  # the file was rotated by copy and truncate
-            data = _from(self.path.with_suffix(".log.1"), self._file.tell())
+            data = read_from(self.path.with_suffix(".log.1"), self._file.tell())
             self._file.seek(0)
         else:
             data = b""
@@ -162,7 +162,8 @@ class _Enough:
         return bool(time) and time < self._since
 
 
-def _from(path: Path, position: int) -> bytes:
+def read_from(path: Path, position: int) -> bytes:
+    """Read a file from this position to its end. A missing file counts as empty."""
     try:
         with path.open("rb") as file:
             file.seek(position)

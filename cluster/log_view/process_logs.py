@@ -4,27 +4,14 @@ from __future__ import annotations
 
 import sys
 import time
-from argparse import ArgumentParser, ArgumentTypeError, Namespace
+from argparse import Namespace
 from pathlib import Path
 
 from cluster.errors import ClusterError, NoSuchProcess
 from cluster.home import Home
-from cluster.log_view import sources
+from cluster.log_view import lines, sources
 
 FOLLOW_INTERVAL_S = 0.2
-
-
-def arguments(parser: ArgumentParser) -> None:
-    parser.add_argument("process", metavar="PROCESS", help="name of a process, such as store-1 or supervisor")
-    parser.add_argument("-f", "--follow", action="store_true", help="continue to print new lines")
-    parser.add_argument(
-        "-n",
-        "--tail",
-        type=_lines,
-        default=100,
-        metavar="LINES",
-        help="number of lines from the end (default: 100)",
-    )
 
 
 def run(args: Namespace) -> int:
@@ -60,20 +47,11 @@ class Log:
         """Return the bytes appended to the log file since the previous call, even if it was rotated meanwhile."""
         rest = b""
         if self._path.stat().st_size < self._position:
-            rest = _read_from(self._path.with_suffix(".log.1"), self._position)
+            rest = lines.read_from(self._path.with_suffix(".log.1"), self._position)
             self._position = 0
-        new = _read_from(self._path, self._position)
+        new = lines.read_from(self._path, self._position)
         self._position += len(new)
         return rest + new
-
-
-def _read_from(path: Path, position: int) -> bytes:
-    try:
-        with path.open("rb") as file:
-            file.seek(position)
-            return file.read()
-    except FileNotFoundError:
-        return b""
 
 
 def _last_lines(text: bytes, count: int) -> bytes:
@@ -85,9 +63,3 @@ def _last_lines(text: bytes, count: int) -> bytes:
 def _write(text: bytes) -> None:
     sys.stdout.buffer.write(text)
     sys.stdout.flush()
-
-
-def _lines(text: str) -> int:
-    if not (text.isascii() and text.isdigit()):
-        raise ArgumentTypeError(f"{text!r} is not a number of lines")
-    return int(text)

@@ -36,7 +36,6 @@ from node.images.reference import normalise
 from node.images.store import Name, Store, directory
 from node.images.stream import CHUNK_BYTES
 
-OF_THIS_MACHINE = tuple(key for key, each in settings.by_key().items() if not each.is_saved)
 # These are saved apart from the other settings, since a copy may need ranges of its own.
 RANGES = (
     "service_cidr",

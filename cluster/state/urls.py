@@ -82,14 +82,8 @@ class Urls:
         }
         self._classes = list(classes)
 
-    def of_ingress(self, ingress: Object) -> Iterator[str]:
-        return _for_browsers(self.ingress_endpoints(ingress))
-
     def of_service(self, service: Object) -> Iterator[str]:
         return _for_browsers(self.service_endpoints(service))
-
-    def of_published_ports(self) -> list[str]:
-        return list(_for_browsers(self.published_endpoints()))
 
     def holder(self, endpoint: Endpoint) -> Object | None:
         """Return the pod to which an Ingress's endpoint leads, or None if it leads to Balsa's controller."""

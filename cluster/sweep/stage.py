@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 
 from cluster import control
@@ -181,20 +181,6 @@ class Stage:
         if self._injection is None:
             raise ConnectionResetError("no run has begun")
         return self._injection
-
-
-@asynccontextmanager
-async def prepared(
-    home: Home,
-    settings: Settings,
-    environment: Mapping[str, str],
-    setup: Sequence[Manifest],
-    steps: Sequence[Step],
-) -> AsyncIterator[Stage]:
-    async with AsyncExitStack() as stack:
-        stage = Stage(home, settings, steps, stack)
-        await stage.prepare(environment, setup)
-        yield stage
 
 
 def is_named(manifest: Manifest, deployment: str) -> bool:

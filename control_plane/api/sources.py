@@ -21,7 +21,6 @@ import orjson
 
 from control_plane.api import version
 
-KUBERNETES_MINOR = version.RELEASE
 KUBERNETES_VERSION = version.UPSTREAM
 _SCHEMA_PACKAGE = "kubernetes-validate"
 

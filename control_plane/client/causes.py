@@ -7,8 +7,7 @@ adds to a work queue keeps that version, and the worker that takes the key sends
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from contextvars import ContextVar
 
 HEADER = "Balsa-Cause"
@@ -30,16 +29,3 @@ def tell(resource_version: str) -> None:
 def headers() -> Mapping[str, str]:
     cause = CAUSE.get()
     return {HEADER: cause} if cause else NONE
-
-
-@contextmanager
-def because_of(resource_version: str) -> Iterator[None]:
-    """Mark the API writes within the block as triggered by the change with this resourceVersion.
-
-    This is for controllers without a workqueue.
-    """
-    token = CAUSE.set(resource_version)
-    try:
-        yield
-    finally:
-        CAUSE.reset(token)

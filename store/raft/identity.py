@@ -23,7 +23,6 @@ from store.raft.disk import Disk
 from store.raft.errors import Corrupted
 
 NAME = "identity"
-TEMPORARY_SUFFIX = small_file.TEMPORARY_SUFFIX
 
 
 @dataclass(slots=True)

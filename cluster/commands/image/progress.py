@@ -10,6 +10,7 @@ import time
 from typing import TextIO
 
 from cluster.lifecycle.progress import MovingLine
+from cluster.wording import mib
 
 INTERVAL_S = 0.1
 WIDTH = 24
@@ -38,7 +39,3 @@ class Bar(MovingLine):
         amount = f"{here / 2**20:.1f} of {mib(whole)}"
         room = shutil.get_terminal_size().columns - WIDTH - len(amount) - 5
         return f"{self._name[-max(room, 10) :]}  {'━' * filled}{'─' * (WIDTH - filled)}  {amount}"
-
-
-def mib(size_bytes: int) -> str:
-    return f"{size_bytes / 2**20:.1f} MiB"

@@ -13,11 +13,12 @@ from pathlib import Path
 
 from cluster.client import ClusterClient, other_servers
 from cluster.commands.hints import as_typed
-from cluster.commands.image.progress import Bar, mib
+from cluster.commands.image.progress import Bar
 from cluster.errors import ClusterError
 from cluster.home import Home
 from cluster.state import pod_rights, spec_file
 from cluster.state.images import decided_for_host
+from cluster.wording import mib
 from component_base.program import output
 from control_plane.api.machines import Server
 from node.images import uses

@@ -16,9 +16,6 @@ from certs.serviceaccount import PublicKey, algorithm, key_id
 
 DISCOVERY_PATH = "/.well-known/openid-configuration"
 JWKS_PATH = "/openid/v1/jwks"
-JWKS_CONTENT_TYPE = "application/jwk-set+json"
-DISCOVERY_CONTENT_TYPE = "application/json"
-CACHE_CONTROL = "public, max-age=3600"
 
 _CURVES = {256: "P-256", 384: "P-384", 521: "P-521"}
 

@@ -10,7 +10,6 @@ from control_plane.client.streams.errors import NotAnUpgrade
 
 SPDY = "SPDY/3.1"
 STREAM_PROTOCOL = "X-Stream-Protocol-Version"
-ACCEPTED_PROTOCOLS = "X-Accepted-Stream-Protocol-Versions"
 WEBSOCKET_PROTOCOL = "Sec-WebSocket-Protocol"
 TUNNELED_PORT_FORWARD = "SPDY/3.1+portforward.k8s.io"  # a WebSocket whose messages are a SPDY connection
 PORT_FORWARD = "portforward.k8s.io"

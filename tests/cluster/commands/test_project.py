@@ -311,7 +311,11 @@ def test_the_urls_of_an_ingress(sim):
     rules = [{"host": "a.localhost", "http": paths}, {"host": "*.b.localhost"}, {"host": "c.d.localhost"}]
     ingress = {"metadata": {}, "spec": {"rules": rules, "tls": [{"hosts": ["*.d.localhost"]}]}}
     plain, secure = ingress_controller.ports(sim.spec)
-    assert list(urls.Urls(sim.spec, [ingress_classes.made()]).of_ingress(ingress)) == [
+    assert [
+        each.url
+        for each in urls.Urls(sim.spec, [ingress_classes.made()]).ingress_endpoints(ingress)
+        if each.is_for_browsers
+    ] == [
         f"http://a.localhost:{plain}/api",
         f"http://a.localhost:{plain}",
         f"http://any.b.localhost:{plain}",

@@ -57,7 +57,7 @@ def finished(phase: str, number: int, seconds_ago: float) -> Object:
 def test_after_failures(succeeded: list[float], failed: list[float], expected: float) -> None:
     owned = [finished("Succeeded", number, at) for number, at in enumerate(succeeded)]
     owned += [finished("Failed", number, at) for number, at in enumerate(failed)]
-    assert backoff.of_job(job(), owned, NOW) == expected
+    assert backoff.Streak(job(), owned).wait_s(NOW) == expected
 
 
 def test_the_next_pod_is_made_when_the_wait_is_over() -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from balsa_compat.unused_control_plane import ensure_system_priority_classes
 from control_plane.api.errors import StatusError
 from control_plane.api.meta import Object
 from control_plane.apiserver.admission.plugins.always_pull_images import AlwaysPullImages
@@ -16,10 +17,7 @@ from control_plane.apiserver.admission.plugins.pod_node_selector import PodNodeS
 from control_plane.apiserver.admission.plugins.priority import Priority
 from control_plane.apiserver.admission.plugins.runtime_class import RuntimeClass
 from control_plane.apiserver.admission.plugins.service_account import ServiceAccount
-from control_plane.apiserver.admission.priority_classes import (
-    ensure_system_priority_classes,
-    system_priority_classes,
-)
+from control_plane.apiserver.admission.priority_classes import system_priority_classes
 from tests import builders
 from tests.control_plane.apiserver.admission.helpers import UPDATE, dependencies, request
 from tests.control_plane.apiserver.authn.fakes import FakeReader, WithoutStore, obj
