@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product
 
+from cluster.chaos.calls import directory
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
@@ -120,9 +121,13 @@ def budgets(client: ClusterClient, pod: Object) -> list[Object]:
 
 def leads_to(service: Object, workload: Object) -> bool:
     """Tell whether a Service selects the pods of a workload."""
-    wanted, labels = service["spec"].get("selector"), meta.labels(workload["spec"]["template"])
-    is_beside = meta.namespace_of(service) == meta.namespace_of(workload)
-    return is_beside and bool(wanted) and wanted.items() <= labels.items()
+    pod = {
+        "metadata": {
+            "namespace": meta.namespace_of(workload),
+            "labels": meta.labels(workload["spec"]["template"]),
+        }
+    }
+    return directory.selects(service, pod)
 
 
 def checks(workload: Object, services: list[Object], is_strict: bool = True) -> list[str]:

@@ -11,7 +11,7 @@ from cluster.chaos.elections import Election
 from cluster.chaos.planned import EXPECTED_OUTAGE_S
 from cluster.chaos.verdicts import Verdict
 from cluster.errors import EXIT_INTERRUPTED
-from cluster.wording import elapsed
+from cluster.wording import elapsed, some
 
 EXIT_HELD, EXIT_VIOLATED, EXIT_BAD_PLAN, EXIT_UNPROVEN = range(4)
 MAX_OUTAGES = 10_000  # a check records this many; after that, its last outage grows
@@ -211,12 +211,7 @@ class InjectedFault:
         lasted = f" for {self.to_s - self.from_s:.1f} s" if self.to_s > self.from_s else ""
         text = f"{self.fault} {', '.join(self.struck)}{' (the leader)' if self.leader else ''}{lasted}"
         is_news = self.stopped_pods and "/" not in self.struck[0]
-        return f"{text}, which stopped {_named(self.stopped_pods)}" if is_news else text
-
-
-def _named(pods: list[str]) -> str:
-    more = len(pods) - _MAX_NAMED_PODS
-    return ", ".join(pods[:_MAX_NAMED_PODS]) + (f" and {more} more" if more > 0 else "")
+        return f"{text}, which stopped {some(self.stopped_pods, _MAX_NAMED_PODS)}" if is_news else text
 
 
 @dataclass(slots=True)
@@ -384,7 +379,7 @@ class Outcome:
             return "It stopped none of your pods; `balsa chaos deployment/NAME` aims at them."
         if self.verdicts and len(stopped) > 1:  # the rounds have named them
             return f"It stopped {len(stopped)} pods."
-        return f"It stopped {_named(list(stopped))}."
+        return f"It stopped {some(list(stopped), _MAX_NAMED_PODS)}."
 
     def _failures(self) -> list[Felt]:
         return [felt for each in self.rounds for felt in each.felt if felt.tolerate_s is not None]

@@ -5,7 +5,6 @@ A pod that a fault has silenced does not count, although it stays Ready until it
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -17,8 +16,6 @@ from control_plane.api import meta, selectors
 from control_plane.client.client import Client
 from control_plane.client.gvr import PODS
 from control_plane.client.informer import InformerFactory
-
-_SYNC_TIMEOUT_S = 30.0
 
 
 @asynccontextmanager
@@ -36,13 +33,8 @@ async def opened(
         count = sum(_can_work(each, traffic) for each in pods.list())
         return "" if count >= wanted else f"{count or 'none'} of its pods can work"
 
-    try:
-        await informers.start()
-        async with asyncio.timeout(_SYNC_TIMEOUT_S):
-            await informers.wait_synced()
+    async with informers.running():
         yield probe
-    finally:
-        await informers.stop()
 
 
 def _can_work(pod: meta.Object, traffic: Traffic) -> bool:

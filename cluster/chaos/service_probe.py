@@ -20,7 +20,6 @@ from control_plane.client.gvr import ENDPOINT_SLICES
 from control_plane.client.informer import InformerFactory
 
 _POLL_INTERVAL_S = 0.1  # this often, a request under way is checked for a fault on its pod
-_SYNC_TIMEOUT_S = 30.0
 
 
 @asynccontextmanager
@@ -41,14 +40,8 @@ async def opened(
 
     slices.add_handler(changed, changed, changed)
     connector = aiohttp.TCPConnector(force_close=True, socket_factory=lambda address: source(address[0]))
-    try:
-        async with http_get.session(connector) as session:
-            await informers.start()
-            async with asyncio.timeout(_SYNC_TIMEOUT_S):
-                await informers.wait_synced()
-            yield _Probe(check, router, session, source)
-    finally:
-        await informers.stop()
+    async with http_get.session(connector) as session, informers.running():
+        yield _Probe(check, router, session, source)
 
 
 def _port_name(check: Check, service: meta.Object) -> str:

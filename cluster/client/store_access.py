@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from certs import tls
 from certs.errors import CertsError
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from store.client.login import Login
 
 REQUEST_TIMEOUT_S = 5.0
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,3 +86,14 @@ class StoreAccess:
         return StoreClient(
             self.endpoints, context, timeout_s, renaming=prefix.renaming(self.prefix), login=self.login()
         )
+
+    def run(self, work: Callable[[StoreClient], Awaitable[_T]], timeout_s: float) -> _T:
+        """Run `work` with a client of the store in a new event loop, and return its result. Raises StoreError,
+        ClusterError."""
+        import asyncio  # most commands do without it
+
+        async def with_client() -> _T:
+            async with self.client(timeout_s) as client:
+                return await work(client)
+
+        return asyncio.run(with_client())

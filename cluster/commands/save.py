@@ -14,7 +14,7 @@ from cluster.lifecycle import launch
 from cluster.lifecycle.progress import Progress
 from cluster.saved import save
 from cluster.state import spec_file
-from cluster.wording import counted
+from cluster.wording import counted, mib
 
 
 def arguments(parser: ArgumentParser) -> None:
@@ -33,7 +33,7 @@ def run(args: Namespace) -> int:
     finally:
         progress.clear()
     content = ", ".join(counted(getattr(summary, f"{each}s"), each) for each in ("object", "volume", "image"))
-    print(f"saved {content} in {args.file} ({args.file.stat().st_size / 2**20:.1f} MiB)")
+    print(f"saved {content} in {args.file} ({mib(args.file.stat().st_size)})")
     if summary.previous:
         progress.warn(
             f"the file that had this name is no earlier state of this cluster, and is now {summary.previous}"

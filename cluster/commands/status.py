@@ -22,6 +22,7 @@ from cluster.lifecycle import crash_loop
 from cluster.role import Role
 from cluster.state import images, instances, spec_file, unfinished_restore
 from cluster.supervisor import process_table
+from cluster.wording import mib
 from component_base.program import output
 from control_plane.api import load_balancers, machines, meta
 from node.proxy import host_ports
@@ -232,7 +233,7 @@ def _print_processes(processes: list[health.Row], leaders: set[str], memory: dic
         (
             row["name"], _role(row, leading.get(row["component"])), row["state"], str(row["pid"] or "-"),
             str(row["port"]), f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-",
-            _mib(memory[row["name"]]),
+            mib(memory[row["name"]]),
         )
         for row in processes
     ]  # fmt: skip
@@ -276,7 +277,7 @@ def _print_summary(
     if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:
         print(f"still to be restarted, for new code or certificates: {', '.join(outdated)}")
     print(
-        f"supervisor: {_supervisor(status)}, {_mib(memory[control.SUPERVISOR])}; all: {_mib(sum(memory.values()))}"
+        f"supervisor: {_supervisor(status)}, {mib(memory[control.SUPERVISOR])}; all: {mib(sum(memory.values()))}"
     )
 
 
@@ -301,7 +302,3 @@ def _role(row: health.Row, leader: str | None) -> str:
     if component.leader:
         return "leader" if row["name"] == leader else component.follower if leader else "-"
     return "active" if row["state"] == "running" else "-"
-
-
-def _mib(size_bytes: int) -> str:
-    return f"{size_bytes / 2**20:.1f} MiB"

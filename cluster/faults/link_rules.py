@@ -37,13 +37,13 @@ def side(selector: str, pods: Iterable[meta.Object], services: Iterable[meta.Obj
     living = [each for each in pods if meta.nested(each, "status", "phase") not in ("Succeeded", "Failed")]
     chosen = [each for each in living if wanted.matches(meta.labels(each))]
     others = [each for each in living if not wanted.matches(meta.labels(each))]
-    own = (each for each in services if _selects(each, chosen) and not _selects(each, others))
+    own = (each for each in services if _selects_any(each, chosen) and not _selects_any(each, others))
     return Side(
         chosen, frozenset(ip for each in own for ip in each["spec"].get("clusterIPs") or ()) - {"None"}
     )
 
 
-def _selects(service: meta.Object, pods: Iterable[meta.Object]) -> bool:
+def _selects_any(service: meta.Object, pods: Iterable[meta.Object]) -> bool:
     wanted = service["spec"].get("selector")
     return bool(wanted) and any(wanted.items() <= meta.labels(each).items() for each in pods)
 

@@ -48,13 +48,8 @@ CAUSES = {  # explanations, by a part of the error's text
 
 def ask(access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
     """Run `work` with a client of the etcd, and return its result. Raises ClusterError with the cause."""
-
-    async def run() -> T:
-        async with access.client(stretched(TIMEOUT_S)) as client:
-            return await work(client)
-
     try:
-        return asyncio.run(run())
+        return access.run(work, stretched(TIMEOUT_S))
     except StoreError as error:
         raise ClusterError(f"cannot use the etcd at {access.servers}: {explained(access, error)}") from error
 

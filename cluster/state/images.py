@@ -8,6 +8,7 @@ from typing import Any
 from cluster import control
 from cluster.errors import ClusterError
 from cluster.home import Home
+from cluster.wording import some
 from node.images.store import Store, directory
 from node.offline import is_offline
 from node.runtime.interface import ImageError
@@ -15,7 +16,6 @@ from node.runtime.process import decisions, set_images
 from node.runtime.process.set_images import normalise
 
 _OWN_RUNTIME = "process://"  # begins the id of a container; simulated nodes run nothing
-_MAX_NAMED = 5
 
 
 def decided_for_host(home: Home) -> dict[str, str]:
@@ -61,10 +61,7 @@ def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool
     names = sorted(
         filter(runs_host_files, {each["image"] for each in started if "sha256:" not in each["imageID"]})
     )
-    shown = ", ".join(names[:_MAX_NAMED]) + (
-        f" and {len(names) - _MAX_NAMED} more" if names[_MAX_NAMED:] else ""
-    )
-    return f"containers run the programs of this machine in place of {shown}" if names else ""
+    return f"containers run the programs of this machine in place of {some(names)}" if names else ""
 
 
 def situation(home: Home) -> str:

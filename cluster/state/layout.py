@@ -21,6 +21,7 @@ from pathlib import Path
 from cluster.errors import ClusterError, NotRunning, WrongDirectory
 from cluster.home import DEFAULT_NAME, HOME_VARIABLE, Home
 from cluster.state import catalog, git, intents, project_link
+from cluster.wording import some
 from component_base.program import durability
 from node import linux, subordinate_ids
 from node.agent.errors import VolumeError
@@ -112,7 +113,7 @@ def check_usable(home: Home) -> None:
     if others := _not_of_a_first_start(home):
         raise WrongDirectory(
             f"{home.root} is not empty and does not contain a cluster (it contains "
-            f"{_some(others)}); set ${HOME_VARIABLE} to a new or an empty directory"
+            f"{some(others, MAX_NAMED)}); set ${HOME_VARIABLE} to a new or an empty directory"
         )
 
 
@@ -284,8 +285,3 @@ def _check_mounts(home: Home) -> None:
     for mounted in (Path(mount_point) for mount_point, _ in linux.mounts()):
         if root in mounted.parents and mounted.parent != root:
             raise ClusterError(f"{mounted} is a mount point; unmount it first, so that its files are safe")
-
-
-def _some(names: list[str]) -> str:
-    more = len(names) - MAX_NAMED
-    return ", ".join(names[:MAX_NAMED]) + (f" and {more} more" if more > 0 else "")

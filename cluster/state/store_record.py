@@ -7,7 +7,6 @@ the machines have.
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
@@ -51,13 +50,8 @@ class Record(msgspec.Struct, frozen=True):
 
 def run(home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T]]) -> T:
     """Run `work` with a client of the store, and return its result. Raises ClusterError."""
-
-    async def with_client() -> T:
-        async with StoreAccess.of(home, spec).client(stretched(TIMEOUT_S)) as client:
-            return await work(client)
-
     try:
-        return asyncio.run(with_client())
+        return StoreAccess.of(home, spec).run(work, stretched(TIMEOUT_S))
     except StoreError as error:
         raise Unavailable(f"the store does not answer: {error}") from error
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import ipaddress
-
 from cluster.why.cause import Cause
+from cluster.why.containers.hosts import is_address
 from cluster.why.world import World
 from control_plane.api import meta
 from control_plane.api.meta import Object
@@ -40,7 +39,7 @@ def alias(world: World, service: Object) -> Cause:
     """Diagnose a Service of the type ExternalName. It is unhealthy if it names an IP address, or a missing
     Service of its own namespace."""
     about, target = f"service/{meta.name_of(service)}", str(service["spec"].get("externalName"))
-    if _is_address(target):
+    if is_address(target):
         return Cause(
             about,
             f"has the address {target} as its external name, which does not resolve",
@@ -51,11 +50,3 @@ def alias(world: World, service: Object) -> Cause:
         step = f"create service/{name}, or correct externalName"
         return Cause(about, f"is an alias of {target}, and there is no service/{name}", do=(step,))
     return Cause(about, f"is an alias of {target} and has no endpoints", healthy=True)
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True

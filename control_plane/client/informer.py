@@ -25,8 +25,8 @@ going back in time later), watch from there with bookmarks, and again from the l
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 
 from component_base.program import logs
@@ -409,6 +409,17 @@ class InformerFactory:
     async def wait_synced(self) -> None:
         for informer in list(self._informers.values()):
             await informer.wait_synced()
+
+    @asynccontextmanager
+    async def running(self, sync_timeout_s: float = 30.0) -> AsyncIterator[None]:
+        """Run the informers during a block, which begins when they have synced. Raises TimeoutError."""
+        try:
+            await self.start()
+            async with asyncio.timeout(sync_timeout_s):
+                await self.wait_synced()
+            yield
+        finally:
+            await self.stop()
 
     async def stop(self) -> None:
         self._started = False

@@ -19,7 +19,6 @@ from control_plane.client.gvr import PODS, SERVICES
 from control_plane.client.informer import InformerFactory
 
 _POLL_INTERVAL_S = 0.25
-_SYNC_TIMEOUT_S = 30.0
 _MAX_NEW_PODS = 50  # the sockets of so many new pods are read at once
 
 
@@ -77,13 +76,8 @@ async def opened(
 ) -> AsyncIterator[Observer]:
     """Yield an observer that has seen the connections which exist. Raises ClusterError, TimeoutError."""
     informers = InformerFactory(client)
-    try:
-        async with capture.opened(home.network) as sample:
-            observer = Observer(sample, informers, namespaces, clock)
-            await informers.start()
-            async with asyncio.timeout(_SYNC_TIMEOUT_S):
-                await informers.wait_synced()
+    async with capture.opened(home.network) as sample:
+        observer = Observer(sample, informers, namespaces, clock)
+        async with informers.running():
             await observer.poll()
             yield observer
-    finally:
-        await informers.stop()

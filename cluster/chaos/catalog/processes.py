@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import random
-import time
 from collections.abc import Collection, Iterator, Mapping
 
 from cluster import control
@@ -19,6 +18,7 @@ from cluster.client import ClusterClient, other_servers
 from cluster.components import COMPONENTS
 from cluster.errors import ClusterError
 from cluster.faults.kinds import KINDS, MAX_LEASE_S
+from component_base.program.waiting import Polls
 from control_plane.api import meta
 
 ELECTION_TIMEOUT_S = 5.0
@@ -168,11 +168,11 @@ def _pods_of_dependencies(client: ClusterClient, entry: Entry, scene: Scene | No
 def _leader(client: ClusterClient, component: str, spare: Collection[str]) -> str:
     find = COMPONENTS[component].leader
     assert find is not None
-    deadline = time.monotonic() + ELECTION_TIMEOUT_S
-    while not (name := find(client)):
-        if time.monotonic() > deadline:
-            raise ClusterError(f"no leader of {component} was found within {ELECTION_TIMEOUT_S:g} s")
-        time.sleep(ELECTION_INTERVAL_S)
+    for _ in Polls(ELECTION_TIMEOUT_S, ELECTION_INTERVAL_S, stretch=False):
+        if name := find(client):
+            break
+    else:
+        raise ClusterError(f"no leader of {component} was found within {ELECTION_TIMEOUT_S:g} s")
     if name in spare:
         raise ClusterError(f"{name} leads, and is spared")
     return name
