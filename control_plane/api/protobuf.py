@@ -80,7 +80,7 @@ def _decode(body: bytes, decode_bare: Callable[[wire.Message, bytes], Object]) -
         if message is None:
             raise ProtobufError(f'no kind "{kind}" is registered for version "{api_version}"')
         obj = decode_bare(message, unknown.get("-", b""))
-    except (IndexError, struct.error, UnicodeDecodeError, ValueError, OverflowError, RecursionError) as error:
+    except (IndexError, ValueError, OverflowError, RecursionError) as error:
         raise ProtobufError(f"proto: {error}") from None
     return api_version, kind, {"apiVersion": api_version, "kind": kind, **obj}
 

@@ -17,7 +17,9 @@ from component_base.encodings.protobuf import (
     FIXED32,
     FIXED64,
     VARINT,
+    Malformed,
     delimited,
+    fields,
     packed,
     read_varint,
     varint,
@@ -27,15 +29,11 @@ from control_plane.api.meta import Object
 from control_plane.api.sources import protobuf_messages
 
 MAX_DEPTH = 100  # the deepest nesting of messages
-
-
 SMALL_VALUES = 8192  # the cache size for times, quantities and the like
 
-
 _SIGN_64 = 1 << 63
-
-
 _EMPTY: tuple[Any, ...] = ("", 0, False)
+_FLOATS = {FIXED64: struct.Struct("<d"), FIXED32: struct.Struct("<f")}
 
 
 class TooDeep(ValueError):
@@ -64,10 +62,9 @@ class Message:
     def __init__(self, name: str, rows: list[list[Any]]) -> None:
         self.name = name
         self.special = special.CODECS.get(name) or special.for_shape(name, rows)
-        fields = [Field(row) for row in rows]
-        self.by_number = {field.number: field for field in fields}
-        self.by_name = {field.name: field for field in fields if not field.inline}
-        self.inlined = [field for field in fields if field.inline]
+        self.by_number = {field.number: field for field in map(Field, rows)}
+        self.by_name = {field.name: field for field in self.by_number.values() if not field.inline}
+        self.inlined = [field for field in self.by_number.values() if field.inline]
         self.linked = False
 
     def link(self) -> Message:
@@ -110,7 +107,7 @@ def is_declared(name: str) -> bool:
 def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -> Any:
     if depth > MAX_DEPTH:
         raise TooDeep("exceeded max depth")
-    fields = (message if message.linked else message.link()).by_number
+    by_number = (message if message.linked else message.link()).by_number
     out: Object = {}
     position, end = 0, len(data)
     while position < end:
@@ -126,7 +123,7 @@ def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -
             if length > 127:
                 length, position = read_varint(data, position - 1)
             if position + length > end:
-                raise ValueError("unexpected EOF")
+                raise Malformed("unexpected EOF")
             content = data[position : position + length]
             position += length
         elif wire == VARINT:
@@ -134,15 +131,14 @@ def decode(message: Message, data: bytes, depth: int, raw_bytes: bool = False) -
             position += 1
             if content > 127:
                 content, position = read_varint(data, position - 1)
-        elif wire == FIXED64:
-            (content,) = struct.unpack_from("<d", data, position)
-            position += 8
-        elif wire == FIXED32:
-            (content,) = struct.unpack_from("<f", data, position)
-            position += 4
+        elif number := _FLOATS.get(wire):
+            if position + number.size > end:
+                raise Malformed("unexpected EOF")
+            (content,) = number.unpack_from(data, position)
+            position += number.size
         else:
-            raise ValueError(f"illegal wireType {wire}")
-        field = fields.get(tag >> 3)
+            raise Malformed(f"illegal wireType {wire}")
+        field = by_number.get(tag >> 3)
         if field is None:
             continue
         if field.kind == "string" and type(content) is bytes:  # most fields are strings
@@ -212,43 +208,28 @@ def _value(field: Field, content: Any, depth: int) -> Any:
     match field.type:
         case "string":
             return _bytes(content).decode()
-        case "bool":
+        case "bool" if type(content) is int:
             return bool(content)
         case "bytes":
             return b2a_base64(_bytes(content), newline=False).decode("ascii")
-        case "double":
-            return int(content) if isinstance(content, float) and content.is_integer() else content
-    if not isinstance(content, int):
-        raise ValueError(f"wrong wireType for field {field.name}")
-    return content - (1 << 64) if content & _SIGN_64 else content
+        case "double" if type(content) is float:
+            return int(content) if content.is_integer() else content
+        case "int32" | "int64" if type(content) is int:
+            return content - (1 << 64) if content & _SIGN_64 else content
+    raise Malformed(f"wrong wireType for field {field.name}")
 
 
 def _bytes(content: Any) -> bytes:
     if type(content) is not bytes:
-        raise ValueError("wrong wireType")
+        raise Malformed("wrong wireType")
     return content
 
 
 def _entry(field: Field, content: Any, depth: int) -> tuple[str, Any]:
     """Decode one entry of a map, which is a message with the key in field 1 and the value in field 2."""
-    key, value = "", None
-    data, position = _bytes(content), 0
-    while position < len(data):
-        tag, position = read_varint(data, position)
-        if tag & 7 == VARINT:
-            part: Any
-            part, position = read_varint(data, position)
-        else:
-            length, position = read_varint(data, position)
-            part = data[position : position + length]
-            position += length
-        if tag >> 3 == 1:
-            key = _bytes(part).decode()
-        else:
-            value = _value(field, part, depth)
-    if value is None:
-        value = _value(field, b"", depth) if field.type not in ("int32", "int64", "bool") else 0
-    return key, value
+    parts = dict(fields(_bytes(content)))
+    unset = 0 if field.type in ("int32", "int64", "bool") else b""
+    return _bytes(parts.get(1, b"")).decode(), _value(field, parts.get(2, unset), depth)
 
 
 def encode(message: Message, obj: Any) -> bytes:
@@ -257,10 +238,10 @@ def encode(message: Message, obj: Any) -> bytes:
     if message.special:
         obj = message.special.to_message(obj)
     out = bytearray()
-    fields = message.by_name
+    by_name = message.by_name
     rest: Object | None = {} if message.inlined else None
     for key, value in obj.items():
-        field = fields.get(key)
+        field = by_name.get(key)
         if value is None:
             continue
         if field is None:

@@ -132,6 +132,10 @@ def test_zeros_of_pointers_stay() -> None:
         pytest.param(body(b"v1", b"Pod", b"\x0a\x03\x0a\x01\xff"), id="not utf-8"),
         pytest.param(body(b"v1", b"Pod", b"\xff" * 12), id="endless varint"),
         pytest.param(body(b"v1", b"Pod", b"") + b"\x10\x00", id="a number for the object"),
+        pytest.param(body(b"v1", b"ConfigMap", b"\x12\x06\x0a\x01k\x12\x05v"), id="a value beyond its entry"),
+        pytest.param(body(b"v1", b"ConfigMap", b"\x12\x03\x0a\x05k"), id="a key beyond its entry"),
+        pytest.param(body(b"v1", b"ConfigMap", b"\x12\x03\x0f\x01k"), id="no wire type in an entry"),
+        pytest.param(body(b"v1", b"ConfigMap", b"\x22\x01x"), id="a text for a boolean"),
     ],
 )
 def test_bad_input(raw: bytes) -> None:
@@ -179,6 +183,18 @@ def test_a_schema_replaces_the_boolean_that_was_sent_before_it() -> None:
     props = b"".join(delimited(b"\xf2\x01", each) for each in (allows, of_type))
     name = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
     assert protobuf.decode_message(name, props) == {"additionalProperties": {"type": "string"}}
+
+
+def test_unknown_fields_of_a_map_entry_are_skipped() -> None:
+    entry = b"\x0a\x01k\x12\x01v\x1a\x01x\x25abcd"
+    assert protobuf.decode(body(b"v1", b"ConfigMap", delimited(b"\x12", entry)))[2]["data"] == {"k": "v"}
+
+
+@pytest.mark.parametrize("raw", [b"\x4a\x01x", b"\x49abc", b"\x4dabc"], ids=["a text", "3 of 8", "3 of 4"])
+def test_a_double_that_is_none(raw: bytes) -> None:
+    name = "k8s.io.apiextensions_apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps"
+    with pytest.raises(ValueError, match=r"wireType|EOF"):
+        protobuf.decode_message(name, raw)
 
 
 def test_a_null_time_in_a_map_is_gos_zero_time() -> None:
