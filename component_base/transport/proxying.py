@@ -18,9 +18,10 @@ HOP_BY_HOP = frozenset(
 
 def end_to_end(headers: Mapping[str, str], without: Collection[str] = ()) -> list[tuple[str, str]]:
     """Return the headers that a proxy passes on, in order and with their repetitions. `without` names those that
-    it drops or sets itself, in lower case.
+    it drops or sets itself, in lower case. The headers that `Connection` names end here too (RFC 9110 §7.6.1).
     """
-    dropped = HOP_BY_HOP.union(without)
+    options = ",".join(value for name, value in headers.items() if name.lower() == "connection")
+    dropped = HOP_BY_HOP.union(without, map(str.strip, options.lower().split(",")))
     return [(str(name), value) for name, value in headers.items() if name.lower() not in dropped]
 
 

@@ -8,7 +8,7 @@ server's origin to other sites.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
 
@@ -28,7 +28,7 @@ from control_plane.client.streams.duplex import Duplex
 
 MAX_BODY_BYTES = 32 * 1024 * 1024  # the limit for a request; responses are streamed
 CORS = {f"access-control-allow-{name}" for name in ("credentials", "headers", "methods", "origin")}
-_OF_OURS = HOP_BY_HOP | CORS | {"content-type", "location"}
+_OF_OURS = HOP_BY_HOP | CORS | {"content-type"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,21 +122,21 @@ def add_forwarded(headers: CIMultiDict[str], request: Request, path: str) -> Non
 
 def _answered(request: Request, answer: aiohttp.ClientResponse, target: Target) -> Response:
     rewrite = partial(rewritten, target=target, asked_host=request.headers.get("Host", ""))
-    repeated = end_to_end(answer.headers, _OF_OURS)
-    location = answer.headers.get("Location")
-    if location:
-        repeated.append(("Location", rewrite(location)))
-    response = Response(
-        answer.status,
-        content_type=answer.headers.get("Content-Type", ""),
-        repeated=repeated,
-    )
+    response = response_head(answer, without=("location",))
+    if location := answer.headers.get("Location"):
+        response.repeated = [*response.repeated, ("Location", rewrite(location))]
     if request.method == "HEAD" or answer.status in WITHOUT_BODY:
         answer.release()
         return response
     has_links = not location and is_page(answer.status, answer.headers)
     response.stream = partial(copy_body, answer, rewrite=rewrite if has_links else None)
     return response
+
+
+def response_head(answer: aiohttp.ClientResponse, without: Collection[str] = ()) -> Response:
+    """Return a response with a backend's status and the headers that are passed on, but no body yet."""
+    headers = end_to_end(answer.headers, _OF_OURS.union(without))
+    return Response(answer.status, content_type=answer.headers.get("Content-Type", ""), repeated=headers)
 
 
 async def copy_body(

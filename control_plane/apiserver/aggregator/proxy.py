@@ -14,24 +14,20 @@ import aiohttp
 from multidict import CIMultiDict
 
 from component_base.program import logs
-from component_base.transport.proxying import end_to_end
 from control_plane.apiserver.aggregator.remote import Remote, RemoteClient, Unusable, user_headers
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.core import Core
 from control_plane.apiserver.dial_errors import describe
 from control_plane.apiserver.egress import SERVICE_SUFFIX
 from control_plane.apiserver.messages import TEXT, Request, Response
-from control_plane.apiserver.proxy import CORS, add_forwarded, copy_body
+from control_plane.apiserver.proxy import add_forwarded, copy_body, response_head
 from control_plane.apiserver.tracing.context import outgoing
+from control_plane.apiserver.tunnels import passed_on
 from control_plane.client.streams.handshake import upgrade_of
 
 MAX_PROXIED_BODY_BYTES = 32 * 1024 * 1024
 
 log = logs.get("apiserver.aggregator")
-
-_NOT_HANDED_ON = {"host", "content-length", "authorization"}
-_OF_OURS = CORS | {"content-type", "content-length"}
-_PREFIXES_NOT_HANDED_ON = ("x-remote-", "impersonate-")
 
 
 async def serve(
@@ -75,8 +71,7 @@ def target_of(request: Request) -> str:
 
 
 def request_headers(request: Request, user: UserInfo) -> CIMultiDict[str]:
-    lowered = [(name.lower(), value) for name, value in end_to_end(request.headers, _NOT_HANDED_ON)]
-    headers = CIMultiDict(each for each in lowered if not each[0].startswith(_PREFIXES_NOT_HANDED_ON))
+    headers = CIMultiDict(passed_on(request.headers))
     add_forwarded(headers, request, target_of(request).partition("?")[0])
     headers.extend(user_headers(user))
     headers.update(outgoing())
@@ -92,9 +87,9 @@ def response_of(answer: aiohttp.ClientResponse) -> Response:
         answer.close()
         why = b"the backend attempted to redirect this request, which is not permitted"
         return Response(502, why, TEXT)
-    headers, stream = end_to_end(answer.headers, _OF_OURS), partial(copy_body, answer)
-    content_type = answer.headers.get("Content-Type", "")
-    return Response(answer.status, content_type=content_type, repeated=headers, stream=stream)
+    response = response_head(answer)
+    response.stream = partial(copy_body, answer)
+    return response
 
 
 def _unavailable(why: str = "service unavailable") -> Response:

@@ -223,6 +223,17 @@ def test_what_the_backend_learns_of_the_client(api) -> None:
     }
 
 
+def test_headers_that_connection_names_end_at_the_proxy(api) -> None:
+    headers = {"Connection": "keep-alive, X-Hop, x-forwarded-proto", "x-hop": "1", "X-Mine": "1"}
+    arrived = {
+        name.lower() for name in api.request("PUT", f"{PODS}/one/proxy", b"a", headers).body["headers"]
+    }
+    assert arrived & {"x-hop", "x-mine", "x-forwarded-proto"} == {"x-mine", "x-forwarded-proto"}
+    pairs = [("Connection", "X-A"), ("Connection", "x-b"), ("X-A", "1"), ("X-B", "1"), ("X-C", "1")]
+    api.answer = web.Response(headers=pairs)
+    assert set(api.request("GET", f"{PODS}/one/proxy/").headers) & {"x-a", "x-b", "x-c"} == {"x-c"}
+
+
 def test_answers_lead_through_the_proxy_again(api) -> None:
     prefix, page = f"{PODS}/one/proxy", '<a href="/next">'
     headers = {"Location": "/login", "Access-Control-Allow-Origin": "*", "X-Theirs": "1"}
