@@ -19,7 +19,7 @@ from typing import cast
 from component_base.program import faults
 from component_base.transport.frames import FrameReader, FrameTooLarge
 from component_base.transport.http_parser import Data, End, Head, HttpEvent, ResponseParser
-from component_base.transport.http_syntax import ProtocolError
+from component_base.transport.http_syntax import ProtocolError, chunk
 
 MAX_RESPONSE_BYTES = 512 * 1024 * 1024
 STREAM_HIGH_WATER_BYTES = 4 * 1024 * 1024  # reading pauses above it, so a slow consumer holds the server back
@@ -104,12 +104,10 @@ class Connection(asyncio.Protocol):
         """POST the body `first`, and return a stream of the response's lines. With `keep_sending`,
         `LineStream.send` adds more to the request. A response of the content type `framed_type` has frames in
         place of lines.
-
-        A response of the content type `framed_type` has frames in place of lines.
         """
         if keep_sending:
             framing = b"Transfer-Encoding: chunked\r\n\r\n"
-            body = _chunk(first)
+            body = chunk(first)
         else:
             framing = f"Content-Length: {len(first)}\r\n\r\n".encode()
             body = first
@@ -307,7 +305,7 @@ class LineStream(BodyStream):
         super().begin(head)
 
     def send(self, message: bytes) -> None:
-        self._connection.write(_chunk(message))
+        self._connection.write(chunk(message))
 
     def _take(self) -> bytes:
         return self._pieces.popleft()
@@ -340,7 +338,3 @@ class LineStream(BodyStream):
         if self._partial and not self._ended:
             super().feed(bytes(self._partial))  # the error body of a refused request has no line end
         super().end()
-
-
-def _chunk(data: bytes) -> bytes:
-    return f"{len(data):x}\r\n".encode() + data + b"\r\n"

@@ -17,15 +17,23 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import lru_cache, partial
+from http import HTTPStatus
 from typing import Any, Protocol
 
 import httptools
 
+MAX_REQUEST_HEAD_BYTES = 32 * 1024  # as in nginx; the API server has a limit of its own
 MAX_CHUNK_LINE_BYTES = 1024
 MAX_KNOWN_STATUS_LINES = 32
 MAX_TRAILER_BYTES = 32 * 1024
 CHUNKED, UNTIL_CLOSE = -1, -2  # special values of a body's length
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+LAST_CHUNK = b"0\r\n\r\n"
 
+# Not left to llhttp: it knows a fixed list of methods and only ASCII targets, and Go and nginx take more.
+_REQUEST_LINE = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+) ([\x21-\x7e\x80-\xff]+) HTTP/1\.([01])")
+_ABSOLUTE = re.compile(rb"https?://([^/?#]+)([^#]*)", re.IGNORECASE)
+_PHRASES = {each.value: each.phrase for each in HTTPStatus}
 _EMPTY_LINE = b"\r\n\r\n"
 _LAX_EMPTY_LINE = re.compile(rb"\n\r?\n")
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
@@ -87,15 +95,51 @@ class ParsedHead:
             return [self.headers[name]] if name in self.headers else []
         return [value for each, value in self.fields() if each.lower() == name]
 
+    def options(self) -> frozenset[bytes]:
+        return connection_options(b",".join(self.values(b"connection")))
+
+    def keeps_alive(self) -> bool:
+        """Tell whether the connection may carry another message after this one (RFC 9112 §9.3)."""
+        return b"keep-alive" in self.options() if self.is_http_10 else b"close" not in self.options()
+
+
+def request_head_end(data: bytes | bytearray) -> int:
+    """Return where the empty line after a request's head begins, or -1 if it has not come. Raises BadMessage."""
+    end = data.find(_EMPTY_LINE)
+    if (len(data) if end < 0 else end) > MAX_REQUEST_HEAD_BYTES:
+        raise BadMessage(431, "the head of the request is too long")
+    return end
+
 
 def parse_request_head(raw: bytes) -> ParsedHead:
     """Parse an HTTP request line and headers, given without the final empty line. Raises BadMessage."""
     line = raw.partition(b"\r\n")[0]
-    parser, target = _start_line(httptools.HttpRequestParser, line)
-    head = parse_headers(raw[len(line) :], parser.get_http_version() == "1.0")
+    method, _, target, is_http_10 = parse_request_line(line)
+    head = parse_request_headers(raw[len(line) :], is_http_10)
+    head.method, head.target = method, target
+    return head
+
+
+def parse_request_line(line: bytes) -> tuple[bytes, bytes, bytes, bool]:
+    """Return a request's method, the authority of an absolute target or b"", its path with the query, and whether
+    it is HTTP/1.0. Raises BadMessage.
+    """
+    found = _REQUEST_LINE.fullmatch(line)
+    if found is None:
+        raise BadMessage(400, "the request line is malformed")
+    method, target, minor = found.groups()
+    if target.startswith(b"/") or target == b"*":
+        return method, b"", target, minor == b"0"
+    found = _ABSOLUTE.fullmatch(target)
+    if found is None:
+        raise BadMessage(400, "the target of the request is no path")
+    return method, found[1], b"/" + found[2].removeprefix(b"/"), minor == b"0"
+
+
+def parse_request_headers(block: bytes, is_http_10: bool) -> ParsedHead:
+    head = parse_headers(block, is_http_10)
     if len(head.values(b"host")) > 1:
         raise BadMessage(400, "the header Host is repeated")
-    head.method, head.target = parser.get_method(), target
     return head
 
 
@@ -153,6 +197,15 @@ def connection_options(value: bytes) -> frozenset[bytes]:
     return frozenset(map(bytes.strip, value.lower().split(b",")))
 
 
+def status_line(status: int) -> str:
+    return f"HTTP/1.1 {status} {_PHRASES.get(status, '')}"
+
+
+def chunk(data: bytes) -> bytes:
+    """Frame data as one chunk. No data gives no chunk, since an empty one would end the body."""
+    return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
+
+
 def _validate(block: bytes) -> None:
     """Check the syntax of an HTTP header block with llhttp. The block is parsed as part of a 304 response, which
     never has a body, so that one parser can be reused. Raises BadMessage.
@@ -179,21 +232,16 @@ def _strict_response_head(raw: bytes) -> ParsedHead:
 
 @lru_cache(MAX_KNOWN_STATUS_LINES)
 def _status_line(line: bytes) -> tuple[int, bytes, bool]:
-    parser, reason = _start_line(httptools.HttpResponseParser, line)
-    if parser.get_status_code() < 100 or not line.startswith(b"HTTP/"):  # llhttp knows RTSP too
-        raise BadMessage(400, f"malformed HTTP response {line[:40]!r}")
-    return parser.get_status_code(), _CONTROL.sub(b"", reason), parser.get_http_version() == "1.0"
-
-
-def _start_line(kind: Any, line: bytes) -> tuple[Any, bytes]:
-    """Parse an HTTP request or status line. Return the parser, and the request target or the reason phrase."""
-    callbacks, text = Callbacks(), bytearray()
-    callbacks.on_url = callbacks.on_status = text.extend
-    parser = kind(callbacks)
+    """Parse an HTTP status line into its status, its reason phrase, and whether it is HTTP/1.0."""
+    callbacks, reason = Callbacks(), bytearray()
+    callbacks.on_status = reason.extend
+    parser = httptools.HttpResponseParser(callbacks)
     _feed_head(parser, line + b"\r\n")
     if b"\n" in line or parser.get_http_version() not in ("1.1", "1.0"):
         raise BadMessage(400, f"not HTTP/1.1: {line[:40]!r}")
-    return parser, bytes(text)
+    if parser.get_status_code() < 100 or not line.startswith(b"HTTP/"):  # llhttp knows RTSP too
+        raise BadMessage(400, f"malformed HTTP response {line[:40]!r}")
+    return parser.get_status_code(), _CONTROL.sub(b"", reason), parser.get_http_version() == "1.0"
 
 
 def _feed_head(parser: Any, data: bytes) -> None:

@@ -16,10 +16,9 @@ import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cache
-from http import HTTPStatus
 from typing import Protocol, cast
 
-from component_base.transport.http_syntax import BadMessage
+from component_base.transport.http_syntax import CONTINUE, LAST_CHUNK, BadMessage, chunk, status_line
 from store.api.http1_parser import Body, EndOfBody, Event, Request, RequestParser
 from store.client.channel_frames import PROTOCOL
 
@@ -40,15 +39,9 @@ def head(status: int, content_type: str, length: int | None, keep_alive: bool = 
 @cache
 def _head_start(status: int, content_type: str, keep_alive: bool) -> bytes:
     connection = "" if keep_alive else "Connection: close\r\n"
-    start = f"HTTP/1.1 {status} {_phrase(status)}\r\nServer: {SERVER}\r\nContent-Type: {content_type}\r\n"
-    return (start + connection).encode()
-
-
-def _phrase(status: int) -> str:
-    try:
-        return HTTPStatus(status).phrase
-    except ValueError:
-        return "Unknown"
+    return (
+        f"{status_line(status)}\r\nServer: {SERVER}\r\nContent-Type: {content_type}\r\n{connection}".encode()
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,7 +184,7 @@ class HttpConnection(asyncio.Protocol):
 
     def _on_incomplete(self) -> None:
         if self._transport is not None and self._parser.take_expectation():
-            self._transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            self._transport.write(CONTINUE)
 
     def _on_event(self, event: Event) -> None:
         match event:
@@ -355,7 +348,7 @@ class Stream:
         """Send one chunk of a streamed HTTP response, and wait while the client is slow. Raises
         ConnectionResetError when the client has gone.
         """
-        piece = b"%x\r\n%b\r\n" % (len(data), data)
+        piece = chunk(data)
         if not self._started:
             self._started = True
             piece = head(200, self.content_type, None) + piece
@@ -372,4 +365,4 @@ class Stream:
     async def finish(self) -> None:
         if self._started and not self.lost.is_set():
             with contextlib.suppress(ConnectionResetError):
-                await self._connection.write(b"0\r\n\r\n")
+                await self._connection.write(LAST_CHUNK)

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from component_base.transport import http_syntax
 from component_base.transport.http_syntax import CHUNKED, BadMessage, Chunks, parse_request_head
 
-MAX_HEAD_BYTES = 32 * 1024
 MAX_BODY_BYTES = 4 * 1024 * 1024  # a request of 1.5 MiB in base64, with slack
 MAX_CHUNK_LINE_BYTES = 256
 
@@ -94,10 +93,8 @@ class RequestParser:
         return request
 
     def _read_head(self) -> Request | None:
-        end = self._buffer.find(b"\r\n\r\n")
-        if end < 0 or end > MAX_HEAD_BYTES:
-            if len(self._buffer) > MAX_HEAD_BYTES:
-                raise BadMessage(431, "the head of the request is too long")
+        end = http_syntax.request_head_end(self._buffer)
+        if end < 0:
             return None
         request = parse_head(bytes(self._buffer[:end]))
         del self._buffer[: end + 4]
@@ -139,9 +136,7 @@ def parse_head(raw: bytes) -> Request:
 
 def _parse_head(raw: bytes) -> Request:
     head = parse_request_head(raw)
-    connection = http_syntax.connection_options(head.headers.get(b"connection", b""))
-    keep_alive = b"keep-alive" in connection if head.is_http_10 else b"close" not in connection
     path, _, query = head.target.partition(b"?")
     if path.startswith(b"/v3beta/"):  # etcd still serves it, and clients such as etcd3gw use it
         path = path.replace(b"beta", b"", 1)
-    return Request(head.method, path, head.headers, b"", keep_alive, query, head.length or 0)
+    return Request(head.method, path, head.headers, b"", head.keeps_alive(), query, head.length or 0)

@@ -44,14 +44,13 @@ ROWS = {
     "a length with zeros": row(head(b"Content-Length: 001") + b"a", SERVED),
     "chunks with an extension and a trailer": row(chunks(b"1;a=b\r\na\r\n0\r\nX: 0\r\n\r\n"), SERVED),
     "chunked in capitals": row(head(b"Transfer-Encoding: CHUNKED") + EMPTY, SERVED),
-    # The store takes the whole target for a path. Go does not; no client of etcd sends one.
-    "an absolute target": row(
-        head(start=b"GET http://localhostPATH HTTP/1.1\r\n"), SERVED, store="404 200 open"
-    ),
+    "an absolute target": row(head(start=b"GET http://localhostPATH HTTP/1.1\r\n"), SERVED),
+    # etcd refuses it too.
     "an empty line first": row(b"\r\n" + GOOD, SERVED, store=REFUSED),
     "a value that is not ASCII": row(head(b"X: \xff"), SERVED),
     "close": row(head(b"Connection: close"), "200"),
     "close among options": row(head(b"Connection: x, Close"), "200"),
+    "close in the first of two headers": row(head(b"Connection: close", b"Connection: x"), "200"),
     "an option that contains close": row(head(b"Connection: closed"), SERVED),
     "HTTP/1.0": row(OLD + HOST + b"\r\n", "200"),
     "HTTP/1.0 with keep-alive": row(head(b"Connection: keep-alive", start=OLD), SERVED),
@@ -89,8 +88,10 @@ ROWS = {
     "no name": row(head(b": a"), REFUSED),
     "a NUL in a value": row(head(b"X: a\0"), REFUSED),
     "a space in the target": row(head(start=b"GET PATH x HTTP/1.1\r\n"), REFUSED),
-    # As nginx does, the ingress leaves methods to the backend.
-    "an unknown method": row(head(start=b"BREW PATH HTTP/1.1\r\n"), REFUSED, ingress=SERVED),
+    # As nginx does, the ingress leaves methods to the backend. The store, like etcd, leaves them to the path.
+    "an unknown method": row(
+        head(start=b"BREW PATH HTTP/1.1\r\n"), REFUSED, ingress=SERVED, store="405 200 open"
+    ),
     "HTTP/0.9": row(b"GET PATH\r\n\r\n", REFUSED, aiohttp="200"),
     "HTTP/2.0 as a version": row(head(start=b"GET PATH HTTP/2.0\r\n"), REFUSED, aiohttp="200"),
     "a TLS handshake": row([b"\x16\x03\x01\x02\x00\x01"], REFUSED, store="open", ingress="open"),

@@ -47,7 +47,7 @@ PROMISED = {
     "operations in one transaction": [MAX_TXN_OPS],
     "writes that wait at a member": [RAFT.in_flight, RAFT.in_flight_bytes],
     "a request as JSON": [
-        http1_parser.MAX_HEAD_BYTES,
+        http_syntax.MAX_REQUEST_HEAD_BYTES,
         http1_parser.MAX_BODY_BYTES,
         json_gateway.MAX_IN_FLIGHT,
     ],

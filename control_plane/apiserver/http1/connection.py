@@ -17,6 +17,7 @@ import orjson
 
 from component_base.program import logs
 from component_base.transport import tls_layer
+from component_base.transport.http_syntax import LAST_CHUNK
 from control_plane.api import errors
 from control_plane.apiserver.channel import ChannelConnection
 from control_plane.apiserver.compression import pieces
@@ -195,7 +196,7 @@ class HttpConnection(asyncio.Protocol):
         response.headers["Transfer-Encoding"] = "chunked"
         await self.wire.write(self._head(incoming, response))
         await stream(self.wire.write_chunk)
-        await self.wire.write(responses.LAST_CHUNK)
+        await self.wire.write(LAST_CHUNK)
         if self._serving.draining and self._serving.ends_unannounced:  # draining began after the head
             incoming.keep_alive = False
 

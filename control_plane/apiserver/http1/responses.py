@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from email.utils import formatdate
 from functools import lru_cache
-from http.client import responses as PHRASES
 
+from component_base.transport.http_syntax import status_line
 from control_plane.apiserver import warning_headers
 from control_plane.apiserver.messages import Response
 
-CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
-LAST_CHUNK = b"0\r\n\r\n"
 WITHOUT_BODY = (204, 304)
 
 
@@ -27,10 +25,7 @@ def head(response: Response, now_s: float) -> bytes:
     }
     if not headers["Content-Type"]:  # the backend has sent no content type
         del headers["Content-Type"]
-    lines = [
-        f"HTTP/1.1 {response.status} {PHRASES.get(response.status, '')}",
-        *map(": ".join, headers.items()),
-    ]
+    lines = [status_line(response.status), *map(": ".join, headers.items())]
     if response.repeated:
         lines += [f"{name}: {value}" for name, value in response.repeated if name.lower() != "date"]
     if response.warnings:

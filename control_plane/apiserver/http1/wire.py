@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import asyncio
 
+from component_base.transport.http_syntax import CONTINUE, chunk
 from control_plane.api import errors
-from control_plane.apiserver.http1 import responses
 from control_plane.apiserver.http1.requests import Incoming, RequestReader
 from control_plane.apiserver.messages import BodyTooLarge
 
@@ -59,7 +59,7 @@ class Wire:
         if int(request.headers.get("Content-Length", 0)) > limit_bytes:
             raise BodyTooLarge
         if request.headers.get("Expect", "").lower() == "100-continue" and not request.is_http_10:
-            await self.write(responses.CONTINUE)
+            await self.write(CONTINUE)
         body = bytearray()
         while piece := await self._piece(request):
             body += piece
@@ -103,8 +103,7 @@ class Wire:
             await self.writable.wait()
 
     async def write_chunk(self, data: bytes) -> None:
-        if data:  # an empty chunk would end the answer
-            await self.write(b"%x\r\n%b\r\n" % (len(data), data))
+        await self.write(chunk(data))
 
     def close(self) -> None:
         self.transport.close()

@@ -6,7 +6,7 @@ from __future__ import annotations
 from http import HTTPStatus
 
 from component_base.transport.http2_frames import ErrorCode
-from component_base.transport.http_syntax import CHUNKED, Body, body_of, read_body
+from component_base.transport.http_syntax import CHUNKED, LAST_CHUNK, Body, body_of, chunk, read_body
 from node.ingress.http2.connection import Stream
 from node.ingress.proxy.exchange import Exchange, Forward
 from node.ingress.proxy.message import Request, read_response
@@ -41,8 +41,7 @@ class OverHttp1:
             return
         part = data
         if self._request.length == CHUNKED:
-            part = b"%x\r\n%b\r\n" % (len(data), data) if data else b""
-            part += b"0\r\n\r\n" if end else b""
+            part = chunk(data) + (LAST_CHUNK if end else b"")
         if part:
             self._exchange.from_client(part)
         self._owed += len(data)

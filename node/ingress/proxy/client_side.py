@@ -18,15 +18,14 @@ from collections.abc import Callable
 from dataclasses import replace
 from email.utils import formatdate
 from functools import lru_cache
-from http import HTTPStatus
 from typing import TYPE_CHECKING, cast
 
 from component_base.program import logs
 from component_base.transport.data_protocol import DataProtocol
-from component_base.transport.http_syntax import BadMessage, Body, body_of
+from component_base.transport.http_syntax import BadMessage, Body, body_of, request_head_end, status_line
 from node.ingress.proxy.exchange import Exchange, Forward
 from node.ingress.proxy.interface import Answer, Connection, Decide, Entrance
-from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, read_request
+from node.ingress.proxy.message import Request, read_request
 from node.ingress.proxy.mirror import Mirrors
 from node.ingress.proxy.server_side import BUFFER_BYTES, Pool
 
@@ -175,21 +174,18 @@ class ClientConnection(DataProtocol):
             self.hold_back(True)
 
     def _next(self) -> None:
-        while self._early and self.exchange is None and self._surplus is None and not self._closing:
-            end = self._early.find(b"\r\n\r\n")
-            if end < 0 or end > MAX_HEAD_BYTES:
-                if len(self._early) > MAX_HEAD_BYTES:
-                    self._give_up(431, "the head of the request is too long")
-                return
-            head, rest = self._early[:end], self._early[end + 4 :]
-            if head == HTTP2:
-                self._become_http2()
-                return
-            self._early = b""
-            try:
+        try:
+            while self._early and self.exchange is None and self._surplus is None and not self._closing:
+                if (end := request_head_end(self._early)) < 0:
+                    return
+                head, rest = self._early[:end], self._early[end + 4 :]
+                if head == HTTP2:
+                    self._become_http2()
+                    return
+                self._early = b""
                 self._begin(read_request(head.lstrip(b"\r\n")), rest)
-            except BadMessage as error:
-                self._give_up(error.status, str(error))
+        except BadMessage as error:
+            self._give_up(error.status, str(error))
 
     def _become_http2(self) -> None:
         """Switch the connection to HTTP/2, for a client that speaks it without an upgrade, as gRPC clients do."""
@@ -361,13 +357,9 @@ class ClientConnection(DataProtocol):
 
 def _message(answer: Answer, is_head: bool, keep_alive: bool, minor: int) -> bytes:
     text = f"{answer.text}\n".encode() if answer.text else b""
-    try:
-        phrase = HTTPStatus(answer.status).phrase
-    except ValueError:
-        phrase = ""
     connection = "" if keep_alive and minor else f"Connection: {'keep-alive' if keep_alive else 'close'}\r\n"
     head = (
-        f"HTTP/1.1 {answer.status} {phrase}\r\nServer: balsa\r\nDate: {formatdate(usegmt=True)}\r\n"
+        f"{status_line(answer.status)}\r\nServer: balsa\r\nDate: {formatdate(usegmt=True)}\r\n"
         f"Content-Type: text/plain; charset=utf-8\r\nContent-Length: {len(text)}\r\n{connection}"
     )
     return head.encode("latin-1") + answer.lines + b"\r\n" + (b"" if is_head else text)

@@ -12,23 +12,21 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from component_base.transport.http_syntax import (
+    MAX_REQUEST_HEAD_BYTES,
     UNTIL_CLOSE,
     BadMessage,
     ParsedHead,
-    connection_options,
-    parse_headers,
+    parse_request_headers,
+    parse_request_line,
     parse_response_head,
     response_length,
 )
 from component_base.transport.proxying import CONNECTION_HEADERS
 
-MAX_HEAD_BYTES = 32 * 1024
+MAX_HEAD_BYTES = MAX_REQUEST_HEAD_BYTES  # of a response too
 MAX_KNOWN_HEADS = 128  # the size of the caches of parsed request and response heads
 
-# Not left to llhttp: it knows a fixed list of methods and only ASCII targets, and backends know more.
-_REQUEST_LINE = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+) ([\x21-\x7e\x80-\xff]+) HTTP/1\.([01])")
 _HOST = re.compile(rb"(\[[0-9A-Fa-f:.]+\]|[0-9A-Za-z._~%!$&'()*+,;=-]*)(?::\d{0,5})?")
-_ABSOLUTE = re.compile(rb"https?://([^/?#]+)([^#]*)", re.IGNORECASE)
 
 # These headers are hop-by-hop, or are set by the proxy.
 _ANSWER_TAKEN_OUT = CONNECTION_HEADERS | {b"content-length"}
@@ -36,9 +34,9 @@ _TAKEN_OUT = _ANSWER_TAKEN_OUT.union(
     b"host te http2-settings forwarded x-real-ip".split(),
     b"x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto".split(),
 )
-_NO_HEADERS = frozenset((b"keep-alive", b"close", b"upgrade"))  # what `Connection` says most often
+_NO_HEADERS = frozenset((b"", b"keep-alive", b"close", b"upgrade"))  # what `Connection` says most often
 
-_Fields = tuple[tuple[bytes, ...], Mapping[bytes, bytes], frozenset[bytes]]
+_Fields = tuple[tuple[bytes, ...], Mapping[bytes, bytes], frozenset[bytes], bool]
 
 
 @dataclass(slots=True)
@@ -75,18 +73,12 @@ def read_request(head: bytes) -> Request:
     """Parse an HTTP/1.1 request line and headers, given without the final empty line. Raises BadMessage."""
     start = head.partition(b"\r\n")[0]
     rest = head[len(start) :]
-    found = _REQUEST_LINE.fullmatch(start)
-    if found is None:
-        raise BadMessage(400, "the request line is malformed")
-    method, target, minor = found.groups()
-    length, (lines, taken, options) = _request_fields(minor, rest)
-    authority = taken.get(b"host", b"")
-    if not target.startswith(b"/") and target != b"*":
-        authority, target = _absolute(target)
+    method, authority, target, is_http_10 = parse_request_line(start)
+    length, (lines, taken, options, keep_alive) = _request_fields(is_http_10, rest)
+    authority = authority or taken.get(b"host", b"")  # an absolute target overrides `Host`
     host = _HOST.fullmatch(authority)
-    if host is None or (minor == b"1" and b"host" not in taken):
+    if host is None or (not is_http_10 and b"host" not in taken):
         raise BadMessage(400, "the request names no host")
-    keep_alive = b"close" not in options if minor == b"1" else b"keep-alive" in options
     return Request(
         method,
         target,
@@ -95,8 +87,8 @@ def read_request(head: bytes) -> Request:
         list(lines),
         length,
         keep_alive,
-        int(minor),
-        taken.get(b"upgrade", b"") if b"upgrade" in options and minor == b"1" else b"",
+        0 if is_http_10 else 1,
+        taken.get(b"upgrade", b"") if b"upgrade" in options and not is_http_10 else b"",
         b"trailers" in taken.get(b"te", b"").lower(),
         b"100-continue" in rest,
     )
@@ -104,10 +96,9 @@ def read_request(head: bytes) -> Request:
 
 def read_response(head: bytes, method: bytes) -> Response:
     """Parse the head of the response to a request with this method. Raises BadMessage."""
-    parsed, start, length, (lines, taken, options) = _response_fields(head)
+    parsed, start, length, (lines, taken, _, keep_alive) = _response_fields(head)
     if method == b"HEAD":
         length = 0
-    keep_alive = b"keep-alive" in options if parsed.is_http_10 else b"close" not in options
     return Response(
         start,
         parsed.status,
@@ -120,13 +111,11 @@ def read_response(head: bytes, method: bytes) -> Response:
 
 
 @lru_cache(MAX_KNOWN_HEADS)
-def _request_fields(minor: bytes, rest: bytes) -> tuple[int, _Fields]:
+def _request_fields(is_http_10: bool, rest: bytes) -> tuple[int, _Fields]:
     """Parse a request's headers into its body length and fields. The cache key leaves out the request line, because
     a client sends the same headers with most of its requests.
     """
-    head = parse_headers(rest, is_http_10=minor == b"0")
-    if len(head.values(b"host")) > 1:
-        raise BadMessage(400, "the header Host is repeated")
+    head = parse_request_headers(rest, is_http_10)
     return head.length or 0, _fields(head, _TAKEN_OUT)
 
 
@@ -138,8 +127,8 @@ def _response_fields(raw: bytes) -> tuple[ParsedHead, bytes, int, _Fields]:
 
 
 def _fields(head: ParsedHead, taken_out: frozenset[bytes]) -> _Fields:
-    """Return an HTTP message's header lines to forward, the values of the headers in `taken_out`, and the options
-    of `Connection`. The lines omit both those headers and the ones that `Connection` names.
+    """Return an HTTP message's header lines to forward, the values of the headers in `taken_out`, the options of
+    `Connection`, and whether it is kept alive. The lines omit both those headers and the ones that it names.
     """
     taken = head.headers
     names: Iterable[bytes] = taken
@@ -147,19 +136,11 @@ def _fields(head: ParsedHead, taken_out: frozenset[bytes]) -> _Fields:
         names = [name.lower() for name, _ in head.fields()]
         taken = {name: b",".join(head.values(name)) for name in taken_out.intersection(taken)}
     lines = [line for line, name in zip(head.lines, names, strict=True) if name not in taken_out]
-    options = connection_options(taken[b"connection"]) if b"connection" in taken else frozenset()
-    return tuple(_without(lines, options)), taken, options
+    options = head.options()
+    return tuple(_without(lines, options)), taken, options, head.keeps_alive()
 
 
 def _without(lines: list[bytes], options: frozenset[bytes]) -> list[bytes]:
     if options <= _NO_HEADERS:
         return lines
     return [line for line in lines if line.partition(b":")[0].lower() not in options]
-
-
-def _absolute(target: bytes) -> tuple[bytes, bytes]:
-    """Split an absolute-form target into host and path. As for a forward proxy, its host overrides `Host`."""
-    found = _ABSOLUTE.fullmatch(target)
-    if found is None:
-        raise BadMessage(400, "the target of the request is no path")
-    return found[1], found[2] if found[2].startswith(b"/") else b"/" + found[2]

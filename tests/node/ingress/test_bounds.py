@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from component_base.transport.http_syntax import MAX_REQUEST_HEAD_BYTES
 from node.ingress.proxy import client_side, mirror, server_side
 from tests.node.ingress.wires import Wire, Wires
 
@@ -302,7 +303,7 @@ async def test_the_proxys_own_answers(wires: Wires, sent: bytes, ending: bytes) 
 async def test_a_head_that_is_too_long_is_answered_before_the_connection_ends(
     wires: Wires, more: int, status: int
 ) -> None:
-    padding = client_side.MAX_HEAD_BYTES - len(request("GET /own", "A: ")) + 4 + more
+    padding = MAX_REQUEST_HEAD_BYTES - len(request("GET /own", "A: ")) + 4 + more
     sent = request("GET /own", "A: " + "x" * padding)
     client = await begin(wires, sent[:-4], sent[-4:])
     assert (statuses(client), client.state) == ([status], "half closed" if more else "open")
