@@ -163,6 +163,7 @@ MODULES = {
     "store.api.grpc.door": "store.api.grpc.listener",
     "store.api.grpc.frames": "component_base.transport.http2_frames",
     "store.api.grpc.hpack_decoder": "component_base.transport.hpack_decoder",
+    "store.api.grpc.sender": "component_base.transport.http2_sender",
     "store.component": "component_base",
 }
 
@@ -501,6 +502,10 @@ NAMES = {
     "control_plane.apiserver.patch.merge_patch": {"create_merge_patch": "balsa_compat.unused_control_plane"},
     "control_plane.apiserver.server": {"MAX_LINE_BYTES": "control_plane.apiserver.http1.requests"},
     "control_plane.apiserver.services.fields": {"set_families": "balsa_compat.apiserver"},
+    "control_plane.apiserver.http1.responses": {
+        "CONTINUE": "component_base.transport.http_syntax",
+        "LAST_CHUNK": "component_base.transport.http_syntax",
+    },
     "control_plane.apiserver.siblings": {
         "STORE_LOOKS": "control_plane.apiserver.siblings:STORE_PROBES",
         "STORE_LOOK_INTERVAL_S": "control_plane.apiserver.siblings:STORE_PROBE_INTERVAL_S",
@@ -719,6 +724,9 @@ NAMES = {
         "MAX_RETRIES": "node.images.answers",
         "PASSING": "node.images.answers",
     },
+    "node.ingress.http2.connection": {
+        "CONNECTION_WINDOW": "component_base.transport.http2_endpoint:CONNECTION_WINDOW_BYTES",
+    },
     "node.ingress.proxy.message": {
         "Body": "component_base.transport.http_syntax",
         "Counted": "component_base.transport.http_syntax",
@@ -817,6 +825,11 @@ NAMES = {
         "resolv_conf": "node.runtime.process.etc_files:_resolv_conf",
     },
     "node.runtime.process.trash": {"Rubbish": "node.runtime.process.trash:Trash"},
+    "store.api.grpc.connection": {
+        "CONNECTION_WINDOW_BYTES": "component_base.transport.http2_endpoint",
+        "Connection.reset": "component_base.transport.http2_endpoint:Http2Endpoint.reset_stream",
+    },
+    "store.api.grpc.header_block": {"BadHeaders": "component_base.transport.hpack_decoder:BadBlock"},
     "store.api.grpc.listener": {
         "PlainDoor": "store.api.grpc.listener:PlainProtocolSelector",
         "Door": "store.api.grpc.listener:ProtocolSelector",
@@ -832,7 +845,10 @@ NAMES = {
         "LEADER_INTERVAL_S": "balsa_compat.constants",
         "count_leaders": "balsa_compat.store",
     },
-    "store.api.http1_parser": {"BadHttp": "component_base.transport.http_syntax:BadMessage"},
+    "store.api.http1_parser": {
+        "BadHttp": "component_base.transport.http_syntax:BadMessage",
+        "MAX_HEAD_BYTES": "component_base.transport.http_syntax:MAX_REQUEST_HEAD_BYTES",
+    },
     "store.api.join": {
         "ADDED_TIMEOUT_S": "balsa_compat.constants",
         "find_own": "balsa_compat.store",

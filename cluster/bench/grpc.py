@@ -1,4 +1,4 @@
-"""The generator's gRPC client: as much of HTTP/2 as one call at a time needs, flow control included.
+"""The generator's gRPC client: one call at a time on an HTTP/2 connection.
 
 It shares the cores with the server, so the CPU time of a call is kept low: header blocks are remembered both ways,
 and acknowledgements leave with the next request.
@@ -14,9 +14,8 @@ import hpack
 
 from cluster.bench.connection import LOST, Client, Connection, Failed
 from component_base.transport import http2_frames as h2
-from component_base.transport.hpack_decoder import BadBlock, HpackDecoder
-from component_base.transport.http2_frames import DATA, END_STREAM, frame
-from component_base.transport.http2_reader import Http2Reader
+from component_base.transport.hpack_decoder import HpackDecoder
+from component_base.transport.http2_endpoint import Http2Endpoint
 
 WINDOW_BYTES = 2**30
 MAX_HEADERS_BYTES = 64 * 1024
@@ -28,10 +27,11 @@ UNKNOWN = 2
 OnMessage = Callable[[bytes], None]
 
 
-class GrpcConnection(Connection, Http2Reader):
+class GrpcConnection(Connection, Http2Endpoint):
     def __init__(self, url: str, token: str, timeout_s: float) -> None:
         Connection.__init__(self, timeout_s)
-        Http2Reader.__init__(self, is_server=False, max_block_bytes=MAX_HEADERS_BYTES)
+        settings = {h2.SETTING_INITIAL_WINDOW_SIZE: WINDOW_BYTES}
+        Http2Endpoint.__init__(self, False, MAX_HEADERS_BYTES, settings, refill_bytes=WINDOW_BYTES // 2)
         parts = urlsplit(url)
         self._headers = [
             (":scheme", parts.scheme),
@@ -45,36 +45,22 @@ class GrpcConnection(Connection, Http2Reader):
         self._messages = bytearray()
         # Header blocks that tell of no error and change no table, and whether they end a stream.
         self._harmless: dict[bytes, bool] = {}
-        self._acknowledgements = b""
-        self._stream = -1
         self._on_message: OnMessage | None = None
-        self._unsent = b""
-        self._window = self._stream_window = self._first_window = h2.DEFAULT_WINDOW_BYTES
-        self._received_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        settings = h2.settings({h2.SETTING_INITIAL_WINDOW_SIZE: WINDOW_BYTES})
-        self.transport.write(h2.PREFACE + settings + h2.window_update(0, WINDOW_BYTES))
+        self.send_output(self.transport.write)
 
     def call(self, method: str, message: bytes, on_message: OnMessage | None) -> asyncio.Future[bytes]:
         """Send a gRPC request on a new HTTP/2 stream, and return a future for its answer. With `on_message`
         it is a streaming call, which stays open and has no deadline."""
-        self._stream += 2
-        self.is_usable = self._stream + 2 < h2.MAX_STREAM_ID
         self._on_message = on_message
         self._messages.clear()
-        data = b"\0" + len(message).to_bytes(4, "big") + message
         block = self._blocks.get(method) or self._header_block(method)
-        if on_message is None and len(data) <= min(self._window, self._first_window, h2.MAX_FRAME_BYTES):
-            self._window -= len(data)
-            frames = frame(DATA, END_STREAM, self._stream, data)
-        else:
-            self._unsent, self._stream_window = data, self._first_window
-            frames = self._sendable()
+        self.request(block, b"\0" + len(message).to_bytes(4, "big") + message, on_message is None)
+        self.is_usable = self.may_open
         answer = self.expect(on_message is None)
-        self.transport.write(self._acknowledgements + h2.headers(self._stream, block, False) + frames)
-        self._acknowledgements = b""
+        self.send_output(self.transport.write)
         return answer
 
     def _header_block(self, method: str) -> bytes:
@@ -86,44 +72,25 @@ class GrpcConnection(Connection, Http2Reader):
             self._blocks.clear()
         return block
 
-    def _sendable(self) -> bytes:
-        frames = []
-        while (size := min(len(self._unsent), self._window, self._stream_window, h2.MAX_FRAME_BYTES)) > 0:
-            part, self._unsent = self._unsent[:size], self._unsent[size:]
-            self._window -= size
-            self._stream_window -= size
-            is_last = not self._unsent and self._on_message is None
-            frames.append(frame(DATA, END_STREAM if is_last else 0, self._stream, part))
-        return b"".join(frames)
-
     def data_received(self, data: bytes) -> None:
         try:
             self._read(data)
-        except (h2.Http2Error, BadBlock, ValueError):
+        except (h2.Http2Error, ValueError):
             self.abort(Failed("malformed answer", "the server does not speak gRPC"))
         except Failed as error:
             self.abort(error)
-        if self._acknowledgements:
+        if self.sender.output:
             self._loop.call_soon(self._acknowledge)  # let the client send its next call first
 
     def _acknowledge(self) -> None:
-        if self._acknowledgements and not self.transport.is_closing():
-            self.transport.write(self._acknowledgements)
-        self._acknowledgements = b""
+        if not self.transport.is_closing():
+            self.send_output(self.transport.write)
 
-    def _write(self, data: bytes) -> None:
-        self.transport.write(data)
-
-    def _on_data(self, stream: int, flags: int, payload: bytes) -> None:
-        self._received_bytes += len(payload)
-        if self._received_bytes > WINDOW_BYTES // 2:
-            for each in (0, stream) if self._on_message else (0,):
-                self.transport.write(h2.window_update(each, self._received_bytes))
-            self._received_bytes = 0
-        if stream != self._stream:
-            return
+    def _on_body(self, stream: int, ended: bool, data: bytes) -> None:
         messages = self._messages
-        messages += h2.without_padding(flags, payload) if flags > END_STREAM else payload
+        messages += data
+        if self._on_message:  # the answer to a unary call fits the stream's window
+            self.consume(stream, len(data))
         while self._on_message and len(messages) >= PREFIX_BYTES:
             end = PREFIX_BYTES + int.from_bytes(messages[1:PREFIX_BYTES], "big")
             if len(messages) < end:
@@ -133,10 +100,15 @@ class GrpcConnection(Connection, Http2Reader):
         if len(messages) > MAX_MESSAGE_BYTES:
             raise Failed("answer too large")
 
-    def _on_block(self, stream: int, ended: bool, block: bytes) -> None:
+    def _on_headers(self, stream: int, ended: bool, block: bytes) -> None:
         refusal = None if self._harmless.get(block) is ended else self._decode(block, ended)
-        if ended and stream == self._stream:
-            self._end_call(refusal)
+        if ended:
+            if self.sender.is_open(stream):
+                self.reset_stream(stream, h2.ErrorCode.CANCEL)
+            self.finish(refusal or bytes(self._messages[PREFIX_BYTES:]))
+
+    def _skip(self, block: bytes) -> None:
+        self._decode(block, False)
 
     def _decode(self, block: bytes, ended: bool) -> Failed | None:
         """Decode a header block, and return the error that it reports, if any."""
@@ -149,32 +121,11 @@ class GrpcConnection(Connection, Http2Reader):
             self._harmless[block] = ended
         return refusal
 
-    def _end_call(self, failure: Failed | None) -> None:
-        self._unsent = b""
-        self.finish(failure or bytes(self._messages[PREFIX_BYTES:]))
-
-    def _on_window_update(self, stream: int, size_bytes: int) -> None:
-        if stream == 0:
-            self._window += size_bytes
-        elif stream == self._stream:
-            self._stream_window += size_bytes
-        if self._unsent:
-            self._write(self._sendable())
-
-    def _on_settings(self, settings: dict[int, int]) -> None:
-        size = settings.get(h2.SETTING_INITIAL_WINDOW_SIZE, self._first_window)
-        change, self._first_window = size - self._first_window, size
-        self._on_window_update(self._stream, change)
-
-    def _on_ping(self, answer: bytes) -> None:
-        self._acknowledgements += answer
-
     def _on_goaway(self) -> None:
         self.is_usable = False
 
-    def _on_reset(self, stream: int, code: int) -> None:
-        if stream == self._stream:
-            self._end_call(Failed("stream reset"))
+    def _on_stream_lost(self, stream: int, code: int) -> None:
+        self.finish(Failed("stream reset"))
 
 
 class GrpcClient(Client[GrpcConnection]):

@@ -1,8 +1,7 @@
 """The protobuf wire format: varints, tags and fields. The `…_field` functions omit zero values, as proto3 does.
 
 Schemas are elsewhere: etcd's in `store/api/grpc/protobuf.py`, Kubernetes' in `control_plane/api/protobuf_wire.py`.
-Those two inline the loop of `fields`, because every request passes through it. Calling `fields` would double the
-CPU time to decode a put, and add two fifths to that of a pod in Python.
+Those two inline the loop of `fields`, because every request passes through it (`docs/adr/transport.md`).
 """
 
 from __future__ import annotations

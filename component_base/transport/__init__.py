@@ -2,6 +2,6 @@
 
 sockets   data_protocol, tls_layer, unix_sockets, network_namespace
 HTTP/1.1  http_syntax, http_parser, http_connection, connection_pool, answers, proxying
-HTTP/2    http2_frames, http2_reader, hpack_decoder
+HTTP/2    http2_frames, http2_reader, http2_sender, http2_endpoint, hpack_decoder
 channels  frames
 """

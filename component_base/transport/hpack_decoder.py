@@ -18,6 +18,8 @@ from hpack.exceptions import HPACKError
 from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
 
+from component_base.transport.http2_frames import ErrorCode, Http2Error
+
 Field = tuple[bytes, bytes]
 
 TABLE_BYTES = 4096  # the protocol's default; we never announce another
@@ -28,8 +30,11 @@ _STATIC: list[Field] = [(bytes(name), bytes(value)) for name, value in HeaderTab
 _FIRST_DYNAMIC = len(_STATIC) + 1
 
 
-class BadBlock(Exception):
-    pass
+class BadBlock(Http2Error):
+    """A header block cannot be decoded. Both sides' tables now differ, so the connection is lost."""
+
+    def __init__(self, why: str = "") -> None:
+        super().__init__(ErrorCode.COMPRESSION_ERROR, why)
 
 
 class HpackDecoder:
@@ -132,5 +137,5 @@ def _string(block: bytes, position: int) -> tuple[bytes, int]:
     length, position = _number(block, position, 0x7F)
     text = block[position : position + length]
     if len(text) != length:
-        raise BadBlock("a text is cut off")
+        raise BadBlock("a header's name or value runs past the end of its block")
     return decode_huffman(text) if huffman else text, position + length

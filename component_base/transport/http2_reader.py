@@ -1,8 +1,8 @@
 """The receiving half of every HTTP/2 connection, a server's or a client's; no sockets here.
 
 It checks the preface, cuts bytes into frames, refuses those that RFC 9113 calls malformed, joins header blocks, and
-acknowledges settings and pings. Streams and windows are the subclass's, which overrides the `_on_…` methods. It is
-a base class and yields no events, because the store takes 26 µs for a whole call.
+acknowledges settings and pings. Streams and windows are `Http2Endpoint`'s, which overrides the `_on_…` methods.
+Both are base classes and yield no events, because the store takes 26 µs for a whole call.
 """
 
 from __future__ import annotations

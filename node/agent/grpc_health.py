@@ -1,4 +1,4 @@
-"""The gRPC health check (grpc.health.v1.Health/Check), with just as much HTTP/2 as one unary call needs.
+"""The gRPC health check (grpc.health.v1.Health/Check) as one unary call over HTTP/2.
 
 Header fields go out as HPACK literals without indexing (RFC 7541 §6.2.2); of the answer only the DATA frame
 matters: a five-byte prefix and HealthCheckResponse{status = 1}. An answer without DATA is a gRPC error.
@@ -11,7 +11,7 @@ import socket
 
 from component_base.encodings import protobuf
 from component_base.transport import http2_frames as frames
-from component_base.transport.http2_reader import Http2Reader
+from component_base.transport.http2_endpoint import Http2Endpoint
 from control_plane.api.version import RELEASE
 
 _MAX_ANSWER_BYTES = 64 * 1024
@@ -29,55 +29,50 @@ async def check(sock: socket.socket, service: str, authority: str) -> tuple[bool
         sock.close()
         raise
     try:
-        writer.write(frames.PREFACE + frames.settings({}) + _call(service, authority))
-        await writer.drain()
-        return _verdict(await _Answer(writer).body(reader))
+        return _verdict(await _Call(service, authority).answer(reader, writer))
     except frames.Http2Error as error:
         raise ValueError(f"HTTP/2: {error}") from error
     finally:
         writer.close()
 
 
-def _call(service: str, authority: str) -> bytes:
+def _header_block(authority: str) -> bytes:
     fields = [
         (":method", "POST"), (":scheme", "http"), (":path", "/grpc.health.v1.Health/Check"),
         (":authority", authority), ("content-type", "application/grpc"), ("te", "trailers"),
         ("user-agent", f"kube-probe/{RELEASE}"),
     ]  # fmt: skip
-    block = b"".join(frames.literal(name.encode(), value.encode()) for name, value in fields)
-    message = protobuf.text_field(1, service)
-    body = b"\x00" + len(message).to_bytes(4, "big") + message
-    return frames.headers(1, block, end=False) + frames.frame(frames.DATA, frames.END_STREAM, 1, body)
+    return b"".join(frames.literal(name.encode(), value.encode()) for name, value in fields)
 
 
-class _Answer(Http2Reader):
-    def __init__(self, writer: asyncio.StreamWriter) -> None:
-        super().__init__(is_server=False, max_block_bytes=_MAX_ANSWER_BYTES)
-        self._writer, self._body, self._is_whole = writer, b"", False
+class _Call(Http2Endpoint):
+    def __init__(self, service: str, authority: str) -> None:
+        super().__init__(False, _MAX_ANSWER_BYTES, {})
+        self._body, self._is_whole = b"", False
+        message = protobuf.text_field(1, service)
+        self.request(_header_block(authority), b"\x00" + len(message).to_bytes(4, "big") + message, ends=True)
 
-    async def body(self, reader: asyncio.StreamReader) -> bytes:
-        """Read until the message or the stream has ended, or the answer is too long."""
+    async def answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
+        """Send the call, and read until the message or the stream has ended, or the answer is too long."""
+        self.send_output(writer.write)
         left_bytes = _MAX_ANSWER_BYTES
         while left_bytes and not self._is_whole:
             if not (data := await reader.read(left_bytes)):
                 raise ConnectionError("EOF")
             left_bytes -= len(data)
             self._read(data)
+            self.send_output(writer.write)
         return self._body
 
-    def _write(self, data: bytes) -> None:
-        self._writer.write(data)
-
-    def _on_block(self, stream_id: int, ended: bool, block: bytes) -> None:
+    def _on_headers(self, stream_id: int, ended: bool, block: bytes) -> None:
         self._is_whole |= ended
 
-    def _on_data(self, stream_id: int, flags: int, payload: bytes) -> None:
+    def _on_body(self, stream_id: int, ended: bool, data: bytes) -> None:
         if not self._is_whole:
-            self._body += frames.without_padding(flags, payload)
-            has_message = len(self._body) >= 5 + int.from_bytes(self._body[1:5], "big")
-            self._is_whole = has_message or bool(flags & frames.END_STREAM)
+            self._body += data
+            self._is_whole = ended or len(self._body) >= 5 + int.from_bytes(self._body[1:5], "big")
 
-    def _on_reset(self, stream_id: int, code: int) -> None:
+    def _on_stream_lost(self, stream_id: int, code: int) -> None:
         self._on_goaway()
 
     def _on_goaway(self) -> None:

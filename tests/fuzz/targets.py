@@ -16,9 +16,12 @@ import msgspec
 
 from component_base.encodings.protobuf import Malformed
 from component_base.transport import http2_frames as f
+from component_base.transport.hpack_decoder import BadBlock
+from component_base.transport.http2_endpoint import Http2Endpoint
 from component_base.transport.http_parser import ResponseParser
 from component_base.transport.http_syntax import BadMessage
 from component_base.transport.http_syntax import ProtocolError as BadResponse
+from control_plane.api import protobuf
 from control_plane.apiserver.http1.requests import RequestReader
 from node.dns import foreign, wire
 from store.api import machine, messages
@@ -26,7 +29,7 @@ from store.api.errors import BadRequest
 from store.api.etcd_buckets import EtcdView
 from store.api.etcd_restore import restore
 from store.api.grpc.connection import MAX_STREAMS, Connection
-from store.api.grpc.header_block import MAX_BLOCK_BYTES, BadHeaders, HeaderDecoder, MalformedRequest, literal
+from store.api.grpc.header_block import MAX_BLOCK_BYTES, HeaderDecoder, MalformedRequest, literal
 from store.api.grpc.protobuf import _numbers, read
 from store.api.grpc.unary import UNARY
 from store.api.http1_parser import RequestParser
@@ -139,13 +142,36 @@ def http2(data: bytes) -> bool:
     return not connection.failed
 
 
+def http2_answer(data: bytes) -> bool:
+    """What a server sends to a client with one open call, as the ingress, the probe and the load generator are."""
+    connection = Http2Endpoint(False, MAX_BLOCK_BYTES, {})
+    connection.sender.data(connection.open_stream(), bytes(70_000), ends=True)
+    written: list[bytes] = []
+    try:
+        for start in range(0, len(data), 13):
+            connection._read(data[start : start + 13])
+            connection.send_output(written.append)
+    except f.Http2Error:
+        return False
+    assert sum(map(len, written)) <= OUTPUT_PER_BYTE * len(data) + 71_000
+    return connection.open_streams == 0
+
+
+def api_message(data: bytes) -> bool:
+    try:
+        protobuf.decode(protobuf.enveloped("v1", "ConfigMap", data))
+    except protobuf.ProtobufError:
+        return False
+    return True
+
+
 def header_block(data: bytes) -> bool:
     decoder = HeaderDecoder()
     understood = False
     for start in (len(data) // 2, 0):  # the second meets what the first left in the table
         try:
             head = decoder.decode(data[start:])
-        except (BadHeaders, MalformedRequest):
+        except (BadBlock, MalformedRequest):
             continue
         assert sum(len(name) + len(value) for name, value in head.headers.items()) <= MAX_BLOCK_BYTES
         understood = True
@@ -254,6 +280,8 @@ TARGETS: dict[str, Target] = {
     "api-request": api_request,
     "channel": channel,
     "http2": http2,
+    "http2-answer": http2_answer,
+    "api-message": api_message,
     "header-block": header_block,
     "grpc-message": grpc_message,
     "json-body": json_body,
@@ -325,6 +353,11 @@ def _http2() -> list[bytes]:
     call = f.frame(f.HEADERS, f.END_HEADERS, 1, _block()) + f.frame(f.DATA, f.END_STREAM, 1, b"\0\0\0\0\0")
     others = f.frame(f.PING, 0, 0, bytes(8)) + f.window_update(0, 100) + f.reset(1, f.ErrorCode.CANCEL)
     return [start + call, start + call + others]
+
+
+def _http2_answers() -> list[bytes]:
+    start = f.settings({}) + f.window_update(0, 9000) + f.window_update(1, 9000)
+    return [start + b"".join(f.whole_answer(1, b"\x88", b"abc", b"\x88")), start + f.reset(1, 8)]
 
 
 def _grpc() -> list[bytes]:
@@ -418,6 +451,10 @@ _SEEDS: dict[str, Callable[[], list[bytes]]] = {
         ),
     ],
     "http2": _http2,
+    "http2-answer": _http2_answers,
+    "api-message": lambda: [
+        b"\x0a\x03\x0a\x01n\x12\x06\x0a\x01k\x12\x01v\x1a\x06\x0a\x01b\x12\x01\xff\x20\x01"
+    ],
     "header-block": lambda: [_block()],
     "grpc-message": _grpc,
     "json-body": _json,

@@ -1,7 +1,6 @@
 """Hostile and odd HTTP/2 frames, against the two listeners that speak it. Numbers are those of RFC 9113.
 
-A row has what follows the preface and the settings, the error code of the GOAWAY or None if the connection goes on,
-and the listeners that differ.
+A row has what follows the preface and the settings, and the error code of the GOAWAY or None if there is none.
 """
 
 from __future__ import annotations
@@ -19,8 +18,8 @@ CALL, BEGUN = frame(HEADERS, 4, 1, BLOCK), frame(HEADERS, 0, 1, BLOCK)
 FULL = bytes(16_384)
 
 
-def row(sent: bytes, usual: int | None, **others: int | None) -> tuple[bytes, dict[str, int | None]]:
-    return frame(SETTINGS, 0, 0) + sent, {"usual": usual, **others}
+def row(sent: bytes, code: int | None) -> tuple[bytes, int | None]:
+    return frame(SETTINGS, 0, 0) + sent, code
 
 
 ROWS = {
@@ -28,7 +27,7 @@ ROWS = {
     "an unknown kind, a priority and a reserved bit": row(
         frame(99, 0, 0, b"x") + frame(PRIORITY, 0, 9, bytes(5)) + frame(WINDOW, 0, 2**31, 2**31 + 1), None
     ),
-    "no settings first": (CALL, {"usual": PROTOCOL}),
+    "no settings first": (CALL, PROTOCOL),
     "a frame too large": row(b"\x00\x40\x01" + bytes(6), FRAME_SIZE),
     "a push": row(frame(PUSH, 0, 1), PROTOCOL),
     # Header blocks
@@ -57,13 +56,10 @@ ROWS = {
     "too large a window": row(frame(WINDOW, 0, 0, 2**31 - 1), FLOW_CONTROL),
     "a short window update": row(frame(WINDOW, 0, 0, bytes(3)), FRAME_SIZE),
     "a short reset": row(CALL + frame(RESET, 0, 1, bytes(3)), FRAME_SIZE),
-    # The ingress ignores frames that have no effect, and keeps no record of which streams were never opened.
-    "an empty window update": row(frame(WINDOW, 0, 0, 0), FLOW_CONTROL, ingress=None),
-    "data on an idle stream": row(frame(DATA, 0, 5, b"x"), PROTOCOL, ingress=None),
-    "a reset of an idle stream": row(frame(RESET, 0, 5, 8), PROTOCOL, ingress=None),
-    "data after the end": row(
-        CALL + frame(DATA, 1, 1) + frame(DATA, 0, 1, b"x"), STREAM_CLOSED, ingress=None
-    ),
+    "an empty window update": row(frame(WINDOW, 0, 0, 0), FLOW_CONTROL),
+    "data on an idle stream": row(frame(DATA, 0, 5, b"x"), PROTOCOL),
+    "a reset of an idle stream": row(frame(RESET, 0, 5, 8), PROTOCOL),
+    "data after the end": row(CALL + frame(DATA, 1, 1) + frame(DATA, 0, 1, b"x"), STREAM_CLOSED),
 }
 
 
@@ -80,10 +76,9 @@ def goaway_codes(data: bytes) -> list[int]:
 async def test_what_ends_a_connection(listeners: Listeners, name: str) -> None:
     port, _ = await getattr(listeners, name)()
     differences = {}
-    for title, (sent, codes) in ROWS.items():
+    for title, (sent, code) in ROWS.items():
         received, is_open = await exchange(port, PREFACE + sent)
         outcome = goaway_codes(received), is_open
-        code = codes.get(name, codes["usual"])
         if outcome != (([], True) if code is None else ([code], False)):
             differences[title] = outcome
     assert not differences, "\n".join(f"{title}: {outcome}" for title, outcome in differences.items())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from certs.ca import LEAF_LIFETIME
+from component_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
 from component_base.transport.http2_frames import MAX_FRAME_BYTES, MAX_WINDOW_BYTES
 from control_plane.api.validation.config import MAX_BYTES as SECRET_BYTES
 from control_plane.apiserver.http1.requests import MAX_HEAD_BYTES as API_HEAD_BYTES
@@ -162,7 +163,7 @@ NESTED = {
         MAX_FRAME_BYTES,
         http2.STREAM_WINDOW,
         http2_relay.MAX_WAITING_BYTES,
-        http2.CONNECTION_WINDOW,
+        CONNECTION_WINDOW_BYTES,
         MAX_WINDOW_BYTES,
     ],
     "a packet to another machine": [links.MTU_BYTES, relay.BUFFER_BYTES, overlay_relay.BUFFER_BYTES, C_INT],

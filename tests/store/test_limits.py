@@ -7,7 +7,9 @@ import pytest
 from component_base.encodings import dictionary
 from component_base.transport import (
     data_protocol,
+    http2_endpoint,
     http2_frames,
+    http2_sender,
     http_connection,
     http_parser,
     http_syntax,
@@ -23,7 +25,7 @@ from store.api import (
     snapshot_file,
     watch_session,
 )
-from store.api.grpc import call, connection, header_block, sender, server
+from store.api.grpc import call, connection, header_block, server
 from store.auth import tokens
 from store.bbolt import pages, writer
 from store.client import channel_frames, fence, transport
@@ -79,13 +81,13 @@ NESTED = {
         REQUEST,
         call.MAX_MESSAGE_BYTES,
         connection.STREAM_WINDOW_BYTES,
-        connection.CONNECTION_WINDOW_BYTES,
+        http2_endpoint.CONNECTION_WINDOW_BYTES,
         server.BUFFER_BYTES,
     ],
     "an answer by gRPC": [
         http2_frames.MAX_FRAME_BYTES,
         call.SEND_QUEUE_BYTES,
-        sender.TURN_BYTES,
+        http2_sender.TURN_BYTES,
         watch_session.FRAGMENT_BYTES,
         server.QUEUE_BYTES,
     ],

@@ -3,7 +3,7 @@
 listener    hands a connection to HTTP/1.1 or gRPC
 header_block   the headers of a call
 connection  the server's side of an HTTP/2 connection, bytes in and events out     (pure)
-events, sender, keepalive   its events, its flow-controlled output, and its limit on pings
+events, keepalive   its events, and its limit on pings
 compression   expands messages that come with gzip                             (pure)
 protobuf    the wire format of messages                                            (pure)
 requests, responses   etcd's messages: field numbers of what comes and what goes   (pure)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from component_base.transport.hpack_decoder import BadBlock, Field, HpackDecoder
+from component_base.transport.hpack_decoder import Field, HpackDecoder
 from component_base.transport.http2_frames import literal
 from component_base.transport.proxying import CONNECTION_HEADERS
 
@@ -19,10 +19,6 @@ MAX_BLOCK_BYTES = 16 * 1024  # compressed
 MAX_LIST_BYTES = 64 * 1024  # decompressed
 MAX_CACHED_BLOCKS = 64
 MAX_GRPC_MESSAGE_BYTES = 4096
-
-
-class BadHeaders(Exception):
-    """A header block cannot be decoded. Both sides' HPACK tables now differ, so the connection is lost."""
 
 
 class MalformedRequest(Exception):
@@ -44,12 +40,12 @@ class HeaderDecoder:
         self._cache: dict[bytes, Head] = {}
 
     def decode(self, block: bytes) -> Head:
-        """Decode a request's header block, with a cache. Raises BadHeaders or MalformedRequest."""
+        """Decode a request's header block, with a cache. Raises BadBlock or MalformedRequest."""
         cached = self._cache.get(block)
         if cached is not None:
             return cached
         before = self._decoder.changes
-        fields = self._fields(block)
+        fields = self._decoder.decode(block)
         unchanged = self._decoder.changes == before
         if not unchanged:
             self._cache.clear()
@@ -59,16 +55,9 @@ class HeaderDecoder:
         return head
 
     def skip(self, block: bytes) -> None:
-        """Decode and discard a refused request's block, since it still changes the HPACK table. Raises
-        BadHeaders."""
-        self._fields(block)
+        """Decode and discard a refused request's block, since it still changes the HPACK table. Raises BadBlock."""
+        self._decoder.decode(block)
         self._cache.clear()
-
-    def _fields(self, block: bytes) -> list[Field]:
-        try:
-            return self._decoder.decode(block)
-        except BadBlock as error:
-            raise BadHeaders(str(error)) from error
 
 
 def _request(fields: list[Field]) -> Head:

@@ -107,6 +107,7 @@ async def test_a_large_request_waits_for_both_windows(peer: Peer) -> None:
         assert len(peer.of_type(h2.events.StreamEnded)) == 1
         step()
         peer.flush()
+        await asyncio.sleep(0)
         sent.append(len(peer.request(3)))
     assert sent == [65_525, 65_535, 66_535, 71_535, 102_405]
     assert (peer.request(3), len(peer.of_type(h2.events.StreamEnded))) == (prefixed(message), 2)
@@ -137,10 +138,9 @@ async def test_a_refusal_is_one_each_time(peer: Peer, trailers, kind: str, code:
 
 
 @pytest.mark.parametrize("piece", [3, 1 << 30])
-async def test_a_stream_hands_on_each_message_and_renews_its_windows(
-    peer: Peer, monkeypatch, piece: int
-) -> None:
+async def test_a_stream_hands_on_each_message_and_renews_its_window(monkeypatch, piece: int) -> None:
     monkeypatch.setattr(grpc, "WINDOW_BYTES", 1000)
+    peer = Peer()
     messages, received = [b"a", b"b" * 300, b"c" * 200, b""], []
     ended = peer.client.call("/watch", b"w", received.append)
     peer.answer(1, b"", None)
@@ -149,8 +149,9 @@ async def test_a_stream_hands_on_each_message_and_renews_its_windows(
         peer.server.send_data(1, data[at : at + piece])
     peer.flush()
     assert (received, ended.done(), peer.of_type(h2.events.StreamEnded)) == (messages, False, [])
+    await asyncio.sleep(0)
     updates = [(each.stream_id, each.delta) for each in peer.of_type(h2.events.WindowUpdated)]
-    assert updates[1:] == [(each, 501 if piece == 3 else 521) for each in (0, 1)]
+    assert updates[1:] == [(1, 501 if piece == 3 else 521)]
     ended.cancel()
 
 

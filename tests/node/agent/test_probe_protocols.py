@@ -186,7 +186,7 @@ def status(number: int) -> bytes:
             id="long",
         ),
         pytest.param(
-            frame(8, 1, bytes(4)) + frame(2, 1, bytes(5)) + status(2),
+            frame(8, 1, b"\0\0\0\1") + frame(2, 1, bytes(5)) + status(2),
             (False, '"NOT_SERVING"'),
             id="not serving",
         ),
@@ -222,6 +222,6 @@ async def test_grpc_asks_as_http2_wants_and_acknowledges_settings_and_pings(serv
     sent, acknowledgements = server.ends[0].recv(9999), frame(4, 1, b"", 0) + frame(6, 1, b"12345678", 0)
     assert sent.endswith(b"shop" + acknowledgements)
     peer = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False, header_encoding="utf-8"))
-    _, request, data, end = peer.receive_data(sent.removesuffix(acknowledgements))
+    *_, request, data, end = peer.receive_data(sent.removesuffix(acknowledgements))
     assert (dict(request.headers)[":path"], request.stream_id) == ("/grpc.health.v1.Health/Check", 1)
     assert (data.data, type(end)) == (b"\0\0\0\0\6\x0a\4shop", h2.events.StreamEnded)

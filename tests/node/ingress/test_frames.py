@@ -100,7 +100,7 @@ async def client(wires: Wires) -> Peer:
             pytest.param(frame("headers", 3) + frame(*each), 0, 1, id=f"headers and then {each}")
             for each in (("data", 3), ("continuation", 1), ("continuation", 5))
         ),
-        pytest.param(frame("headers", 1, b"\xff", WHOLE), 0, 9, id="no HPACK"),
+        pytest.param(frame("headers", 1, b"\xff", WHOLE), 1, 9, id="no HPACK"),
         pytest.param(
             frame("headers", 1, b"x") + frame("continuation", 1, bytes(16 * KIB)) * 4,
             0,
@@ -110,7 +110,10 @@ async def client(wires: Wires) -> Peer:
         pytest.param(setting(4, 2**31), 0, 3, id="a stream's window"),
         pytest.param(frame("window", 0, 2**31 - 65_535), 0, 3, id="the connection's window"),
         pytest.param(
-            frame("ping", 0, bytes(8)) * 998 + frame("reset", 1, 8) + setting(9, 0), 0, 11, id="a flood"
+            call(1) + frame("ping", 0, bytes(8)) * 998 + frame("reset", 1, 8) + setting(9, 0),
+            1,
+            11,
+            id="a flood",
         ),
     ],
 )
@@ -194,15 +197,11 @@ async def test_a_body_goes_on_in_http_1_and_opens_its_window_when_the_server_tak
 ) -> None:
     assert await client.send(
         call(flags=0, **more), frame("data", 1), frame("data", 1, b"\3abc\0\0\0", PADDED)
-    ) == [("window", 0, 7), ("window", 1, 4), ("window", 1, 3)]
+    ) == [("window", 1, 4), ("window", 1, 3)]
     (server := wires.servers[0]).protocol.pause_writing()
-    assert await client.send(frame("data", 1, b"d")) == [("window", 0, 1)]
+    assert await client.send(frame("data", 1, b"d")) == []
     server.protocol.resume_writing()
-    assert await client.send(frame("data", 1, b"e", END), frame("data", 1, b"late")) == [
-        ("window", 1, 1),
-        ("window", 0, 1),
-        ("window", 0, 4),
-    ]
+    assert await client.send(frame("data", 1, b"e", END)) == [("window", 1, 1)]
     assert server.take().replace(b"\r\n", b"|").partition(b"web|")[2] == expected
 
 
@@ -270,7 +269,6 @@ async def test_streams_share_a_connection_to_a_server_of_http_2(client: Peer, wi
     answer = frame("headers", 1, block({":status": "200", "a": "b"}), WHOLE) + frame("data", 1, b"xyz")
     assert await server.send(setting(3, 2), answer) == [
         ("settings", 0, {}, "end"),
-        ("window", 0, 3),
         ("window", 1, 1),
     ]
     await client.wire.send(call(5))
@@ -282,6 +280,25 @@ async def test_streams_share_a_connection_to_a_server_of_http_2(client: Peer, wi
     await asyncio.sleep(2)
     await wires.servers[1].hang_up()
     assert client.frames() == [("reset", 5, 2)]
+
+
+async def test_trailers_that_wait_leave_the_hpack_table_to_those_that_overtake_them(
+    client: Peer, wires: Wires
+) -> None:
+    wires.lead_to(80, http2=True)
+    await client.send(setting(4, 0), call(1), call(3))
+    head, trailers = block({":status": "200"}), block({"grpc-status": "0"})
+    await wires.servers[0].send(
+        frame("headers", 1, head, WHOLE)
+        + frame("data", 1, b"x")
+        + frame("headers", 1, trailers, WHOLE | END),
+        frame("headers", 3, trailers, WHOLE | END),
+    )
+    assert (await client.send(frame("window", 1, 1)))[1:] == [
+        ("headers", 3, {"grpc-status": "0"}, "end"),
+        ("data", 1, b"x"),
+        ("headers", 1, {"grpc-status": "0"}, "end"),
+    ]
 
 
 async def test_calls_end_at_their_deadline_and_by_a_policy(client: Peer, wires: Wires) -> None:
@@ -306,7 +323,7 @@ async def test_calls_end_at_their_deadline_and_by_a_policy(client: Peer, wires: 
     await client.send(call(7))
     for wires.is_allowed, expected in ((True, []), (False, [("reset", 7, 8)])):
         wires.proxy.end_forbidden()
-        assert client.frames() == expected
+        assert await client.send(b"") == expected
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from component_base.transport import http2_frames as f
+from component_base.transport.http2_endpoint import CONNECTION_WINDOW_BYTES
 from store.api.grpc import connection as c
 from store.api.grpc.connection import Connection
 from store.api.grpc.events import ConnectionFailed, DataReceived, Event, RequestStarted, StreamReset
@@ -78,7 +79,7 @@ def test_a_body_arrives_once_wherever_the_bytes_are_cut() -> None:
 
 @pytest.mark.slow
 def test_bodies_that_come_with_their_heads_use_the_window_of_the_connection(pair: Pair) -> None:
-    for _ in range(c.CONNECTION_WINDOW_BYTES // f.MAX_FRAME_BYTES + 1):
+    for _ in range(CONNECTION_WINDOW_BYTES // f.MAX_FRAME_BYTES + 1):
         stream_id = pair.request(bytes(f.MAX_FRAME_BYTES))  # h2 refuses to send beyond the window
         pair.exchange()
         pair.server.answer(stream_id, RESPONSE, b"", TRAILERS_OK)

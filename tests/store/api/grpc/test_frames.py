@@ -225,6 +225,14 @@ def test_an_answer_follows_the_windows_to_the_byte() -> None:
     assert (server.sender.queued_bytes, server.has_work, server.open_streams) == (0, False, 0)
 
 
+def test_a_reset_right_behind_the_window_that_lets_an_answer_end() -> None:
+    server = opened()
+    server.receive(setting(4, 0))
+    server.answer(3, header_block.RESPONSE, b"x", header_block.TRAILERS_OK)
+    assert StreamReset(3) in server.receive(frame(WINDOW, 0, 3, 1) + frame(RESET, 0, 3, 8))
+    assert (server.open_streams, server.failed) == (0, False)
+
+
 def test_a_long_answer_leaves_in_turns() -> None:
     server = opened()
     server.receive(setting(4, 2**30) + frame(WINDOW, 0, 0, 2**30))

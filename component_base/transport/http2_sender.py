@@ -1,4 +1,4 @@
-"""Sends a server's output on an HTTP/2 connection, as far as the flow-control windows and the socket allow.
+"""Sends the output of an HTTP/2 connection, as far as the flow-control windows and the socket allow.
 
 Headers go at once; data that does not fit waits per stream, in order, and goes on in turns of one frame per
 stream, at most `TURN_BYTES` at a time, so that a slow socket is filled no faster than it drains. Trailers
@@ -23,7 +23,7 @@ class Outgoing(msgspec.Struct, gc=False):
     window: int
     queue: list[memoryview] = []  # mostly stays empty, and a deque costs a kilobyte to make
     queued_bytes: int = 0
-    trailers: bytes | None = None
+    trailers: bytes | None = None  # if they are empty, an empty DATA frame ends the stream
 
 
 class Sender:
@@ -34,7 +34,7 @@ class Sender:
         self.more = False  # a flush stopped before all was sent
         self.spoke = False  # a stream's frame is in the output; the connection resets this
         self.drained: list[int] = []  # streams whose queue became empty; the connection takes them
-        self.ended: list[int] = []  # streams whose trailers are sent; the connection takes them
+        self.ended: list[int] = []  # streams whose end is sent; the connection takes them
         self._streams: dict[int, Outgoing] = {}
         self._waiting: dict[int, Outgoing] = {}  # in the order of their turns
         self._window = f.DEFAULT_WINDOW_BYTES
@@ -49,17 +49,27 @@ class Sender:
         if waiting is not None:
             self.queued_bytes -= waiting.queued_bytes
 
+    def is_open(self, stream_id: int) -> bool:
+        """Tell whether the end of a stream is still to be sent."""
+        return stream_id in self._streams
+
+    def queued(self, stream_id: int) -> int:
+        stream = self._waiting.get(stream_id)
+        return stream.queued_bytes if stream else 0
+
     # -- sending --
 
     def headers(self, stream_id: int, block: bytes) -> None:
         if stream_id in self._streams:
             self.spoke = True
-            self.output.append(f.frame(f.HEADERS, f.END_HEADERS, stream_id, block))
+            self.output.append(f.headers(stream_id, block, False))
 
-    def data(self, stream_id: int, data: bytes) -> int:
-        """Send or queue data, and return how many bytes of the stream are queued."""
+    def data(self, stream_id: int, data: bytes, ends: bool = False) -> int:
+        """Send or queue data, which with `ends` is the stream's last. Return how many of its bytes are queued."""
         stream = self._streams.get(stream_id)
         if stream is None or not data:
+            if ends:
+                self.end(stream_id, b"")
             return 0
         size = len(data)
         fits = size <= f.MAX_FRAME_BYTES and size <= stream.window and size <= self._window
@@ -67,8 +77,12 @@ class Sender:
             stream.window -= size
             self._window -= size
             self.spoke = True
-            self.output.append(f.frame(f.DATA, 0, stream_id, data))
+            self.output.append(f.frame(f.DATA, f.END_STREAM if ends else 0, stream_id, data))
+            if ends:
+                self._note_end(stream_id)
             return 0
+        if ends:
+            stream.trailers = b""
         stream.queue.append(memoryview(data))
         stream.queued_bytes += size
         self.queued_bytes += size
@@ -97,10 +111,26 @@ class Sender:
         self.output += f.whole_answer(stream_id, block, data, trailers)
         return True
 
+    def whole_request(self, stream_id: int, block: bytes, data: bytes) -> bool:
+        """Do as `whole` does for a client's new stream, which then need not be opened here."""
+        size = len(data)
+        if not self.writable or size > min(f.MAX_FRAME_BYTES, self._window, self._initial_window):
+            return False
+        self._window -= size
+        self.output.append(
+            f.headers(stream_id, block, False) + f.frame(f.DATA, f.END_STREAM, stream_id, data)
+        )
+        return True
+
     def _end(self, stream: Outgoing, trailers: bytes) -> None:
         self.spoke = True
-        self.output.append(f.frame(f.HEADERS, f.END_HEADERS | f.END_STREAM, stream.id, trailers))
-        self.ended.append(stream.id)
+        last = f.headers(stream.id, trailers, True) if trailers else f.frame(f.DATA, f.END_STREAM, stream.id)
+        self.output.append(last)
+        self._note_end(stream.id)
+
+    def _note_end(self, stream_id: int) -> None:
+        del self._streams[stream_id]
+        self.ended.append(stream_id)
 
     # -- windows --
 
