@@ -90,7 +90,7 @@ class CertificateAuthority:
 
     @classmethod
     def _self_signed(cls, name: x509.Name, key: ec.EllipticCurvePrivateKey) -> CertificateAuthority:
-        builder = _builder(name, name, key.public_key(), CA_LIFETIME)
+        builder = _certificate_builder(name, name, key.public_key(), CA_LIFETIME)
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         builder = builder.add_extension(_key_usage(ca=True), critical=True)
         identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
@@ -103,7 +103,7 @@ class CertificateAuthority:
             certificate = x509.load_pem_x509_certificate(cert_path.read_bytes())
         except (OSError, ValueError) as error:
             raise Unreadable(f"cannot read the CA {cert_path}: {error}") from error
-        if (key := _authority_key(key_path)).public_key() != certificate.public_key():
+        if (key := _load_ca_key(key_path)).public_key() != certificate.public_key():
             raise Unreadable(f"{key_path} is not the key of the CA {cert_path}")
         return cls(certificate, key)
 
@@ -111,7 +111,7 @@ class CertificateAuthority:
     def of_key(cls, common_name: str, key_path: Path) -> CertificateAuthority:
         """Make the certificate of a CA anew from its key, so that what it has signed stays valid. Raises
         Unreadable."""
-        return cls._self_signed(x509.Name([_common_name(common_name)]), _authority_key(key_path))
+        return cls._self_signed(x509.Name([_common_name(common_name)]), _load_ca_key(key_path))
 
     def write(self, cert_path: Path, key_path: Path) -> None:
         """Write the CA so that it survives a power loss. Unlike a leaf, it cannot be issued again."""
@@ -151,8 +151,10 @@ class CertificateAuthority:
     ) -> bytes:
         """Sign a PKCS#10 request with the subject and alternative names that it asks for, and return the
         certificate as PEM. Raises BadRequest."""
-        request = _checked(request_pem)
-        builder = _builder(request.subject, self._certificate.subject, request.public_key(), lifetime)
+        request = _load_csr(request_pem)
+        builder = _certificate_builder(
+            request.subject, self._certificate.subject, request.public_key(), lifetime
+        )
         try:
             names = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         except x509.ExtensionNotFound:
@@ -161,8 +163,8 @@ class CertificateAuthority:
 
     def sign_server(self, request_pem: bytes, common_name: str, sans: Sequence[str]) -> bytes:
         """Certify a request's key for a server with these names, whatever names it asks for. Raises BadRequest."""
-        subject, key = x509.Name([_common_name(common_name)]), _checked(request_pem).public_key()
-        builder = _builder(subject, self._certificate.subject, key, LEAF_LIFETIME)
+        subject, key = x509.Name([_common_name(common_name)]), _load_csr(request_pem).public_key()
+        builder = _certificate_builder(subject, self._certificate.subject, key, LEAF_LIFETIME)
         return self._sign_leaf(builder, x509.SubjectAlternativeName(map(_general_name, sans)), (SERVER,))
 
     def _issue(
@@ -176,7 +178,9 @@ class CertificateAuthority:
         key = ec.generate_private_key(ec.SECP256R1())
         attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
         subject = x509.Name([*attributes, _common_name(common_name)])
-        builder = _builder(subject, self._certificate.subject, key.public_key(), lifetime or LEAF_LIFETIME)
+        builder = _certificate_builder(
+            subject, self._certificate.subject, key.public_key(), lifetime or LEAF_LIFETIME
+        )
         names = x509.SubjectAlternativeName([_general_name(each) for each in sans]) if sans else None
         return KeyPair(self._sign_leaf(builder, names, usages), private_pem(key))
 
@@ -197,7 +201,7 @@ class CertificateAuthority:
         return builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def _authority_key(path: Path) -> ec.EllipticCurvePrivateKey:
+def _load_ca_key(path: Path) -> ec.EllipticCurvePrivateKey:
     try:
         key = serialization.load_pem_private_key(path.read_bytes(), None)
     except (OSError, ValueError) as error:
@@ -223,7 +227,7 @@ def key_hash(cert_pem: bytes) -> str:
     return f"sha256:{hashlib.sha256(info).hexdigest()}"
 
 
-def _checked(request_pem: bytes) -> x509.CertificateSigningRequest:
+def _load_csr(request_pem: bytes) -> x509.CertificateSigningRequest:
     try:
         request = x509.load_pem_x509_csr(request_pem)
     except ValueError as error:
@@ -253,7 +257,7 @@ def public_pem(key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey) -> bytes:
     return key.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name,
     issuer: x509.Name,
     public_key: CertificateIssuerPublicKeyTypes | object,

@@ -111,9 +111,9 @@ def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeCon
         user = next(each["user"] for each in document["users"] if each["name"] == name) or {}
     return KubeConfig(
         server=cluster["server"],
-        ca_data=_data(cluster, "certificate-authority", base),
-        cert_data=_data(user, "client-certificate", base),
-        key_data=_data(user, "client-key", base),
+        ca_data=_inline_or_file_data(cluster, "certificate-authority", base),
+        cert_data=_inline_or_file_data(user, "client-certificate", base),
+        key_data=_inline_or_file_data(user, "client-key", base),
         token=user.get("token", ""),
         token_file=str(base / user["tokenFile"]) if user.get("tokenFile") else "",
         namespace=context.get("namespace", "default"),
@@ -128,7 +128,7 @@ def _from_document(document: dict[str, Any], path: Path, chosen: str) -> KubeCon
     )
 
 
-def _data(section: dict[str, Any], key: str, base: Path) -> bytes:
+def _inline_or_file_data(section: dict[str, Any], key: str, base: Path) -> bytes:
     if inline := section.get(f"{key}-data"):
         return base64.b64decode(inline)
     name: str = section.get(key, "")

@@ -33,7 +33,7 @@ def context_for(ca_pem: bytes) -> ssl.SSLContext:
         return tls.client_context_of()
     context = _Context(ssl.PROTOCOL_TLS_CLIENT)
     blocks = tls.trust_bundle(context, ca_pem)
-    context.handshakes = _unverified()
+    context.handshakes = _unverified_context()
     context.anchors = []
     for block in blocks:
         with suppress(ValueError, x509.InvalidVersion):
@@ -41,7 +41,7 @@ def context_for(ca_pem: bytes) -> ssl.SSLContext:
     return context
 
 
-def _unverified() -> ssl.SSLContext:
+def _unverified_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -40,7 +40,7 @@ def create_key(private_path: Path, public_path: Path) -> None:
 
 def load_private_key(path: Path) -> PrivateKey:
     """Load the first key of a file that can sign tokens. Raises Unreadable."""
-    for kind, block in _blocks(path):
+    for kind, block in _read_pem_blocks(path):
         if kind.endswith("PRIVATE KEY") and (key := _private(block)) is not None:
             return key
     raise Unreadable(f"{path} does not hold a private RSA or ECDSA key (P-256, P-384 or P-521)")
@@ -49,7 +49,7 @@ def load_private_key(path: Path) -> PrivateKey:
 def load_public_keys(path: Path) -> list[PublicKey]:
     """Load every public key of a file, by itself or as part of a private key or a certificate. Raises
     Unreadable."""
-    found = [key for kind, block in _blocks(path) if (key := _public(kind, block)) is not None]
+    found = [key for kind, block in _read_pem_blocks(path) if (key := _public(kind, block)) is not None]
     if not found:
         raise Unreadable(f"{path} does not hold any RSA or ECDSA public keys (P-256, P-384 or P-521)")
     return found
@@ -66,7 +66,7 @@ def algorithm(key: PublicKey) -> str:
     return "RS256" if isinstance(key, rsa.RSAPublicKey) else _BY_CURVE[key.curve.name]
 
 
-def _blocks(path: Path) -> Iterator[tuple[str, bytes]]:
+def _read_pem_blocks(path: Path) -> Iterator[tuple[str, bytes]]:
     try:
         text = path.read_bytes()
     except OSError as error:

@@ -130,7 +130,7 @@ class Reloader:
         self._context = context
         self._cert_file = Path(cert_file)
         self._key_file = Path(key_file)
-        self._seen = self._version()
+        self._seen = self._inode_and_mtime()
 
     async def run(self) -> None:
         while True:
@@ -141,7 +141,7 @@ class Reloader:
         """Reload the TLS certificate and key if they have changed on disk, and return whether they were reloaded. A
         damaged file keeps the old certificate.
         """
-        version = self._version()
+        version = self._inode_and_mtime()
         if version == self._seen or version is None:
             return False
         try:
@@ -151,7 +151,7 @@ class Reloader:
         self._seen = version
         return True
 
-    def _version(self) -> tuple[int, int] | None:
+    def _inode_and_mtime(self) -> tuple[int, int] | None:
         try:
             status = self._cert_file.stat()
         except OSError:

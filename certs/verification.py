@@ -63,7 +63,7 @@ def verify_server(
     """Verify the certificates that a server has presented: the first must chain to one of the trusted CAs
     `anchors`, and be valid for `host`. Raises Untrusted."""
     _chain(anchors, shown, now_s, ExtendedKeyUsageOID.SERVER_AUTH)
-    names = list(_extension(shown[0], x509.SubjectAlternativeName) or ())
+    names = list(_find_extension(shown[0], x509.SubjectAlternativeName) or ())
     try:
         address = ipaddress.ip_address(host)
     except ValueError:
@@ -139,7 +139,7 @@ class _Search:
                 continue
             if issuer in chain:
                 continue  # certificates may sign each other in a circle
-            if not self._signed(last, issuer):
+            if not self._is_signed_by(last, issuer):
                 continue
             try:
                 self._check_authority(issuer, chain)
@@ -152,8 +152,8 @@ class _Search:
         """Check that an issuer may sign the certificates below it. Raises Untrusted, ValueError."""
         if issuer.version is x509.Version.v1 and issuer in self._anchors:
             return  # version 1 predates the extensions that mark a CA
-        basic = _extension(issuer, x509.BasicConstraints)
-        usage = _extension(issuer, x509.KeyUsage)
+        basic = _find_extension(issuer, x509.BasicConstraints)
+        usage = _find_extension(issuer, x509.KeyUsage)
         unauthorized = "x509: certificate is not authorized to sign other certificates"
         if basic is None or not basic.ca:
             raise Untrusted(unauthorized)
@@ -161,13 +161,13 @@ class _Search:
             raise Untrusted(unauthorized)
         if basic.path_length is not None and len(below) - 1 > basic.path_length:
             raise Untrusted("x509: too many intermediates for path length constraint")
-        constraints = _extension(issuer, x509.NameConstraints)
+        constraints = _find_extension(issuer, x509.NameConstraints)
         if constraints is not None and not all(permits(constraints, each) for each in below):
             raise Untrusted(
                 "x509: a root or intermediate certificate is not authorized to sign for this name"
             )
 
-    def _signed(self, certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    def _is_signed_by(self, certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
         if not self._signatures_left:
             raise Untrusted("x509: signature check attempts limit reached while verifying certificate chain")
         self._signatures_left -= 1
@@ -188,7 +188,7 @@ def _check(certificate: x509.Certificate, now: datetime, usage: x509.ObjectIdent
         raise Untrusted("x509: certificate has expired or is not yet valid: it is not yet valid")
     if any(each.critical and each.oid not in _UNDERSTOOD for each in certificate.extensions):
         raise Untrusted("x509: unhandled critical extension")
-    usages = _extension(certificate, x509.ExtendedKeyUsage)
+    usages = _find_extension(certificate, x509.ExtendedKeyUsage)
     if usages is not None and not {usage, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE} & set(usages):
         raise Untrusted("x509: certificate specifies an incompatible key usage")
     key = certificate.public_key()
@@ -196,7 +196,7 @@ def _check(certificate: x509.Certificate, now: datetime, usage: x509.ObjectIdent
         raise Untrusted(f"x509: a key of {key.key_size} bits is too short")
 
 
-def _extension(certificate: x509.Certificate, kind: type[T]) -> T | None:
+def _find_extension(certificate: x509.Certificate, kind: type[T]) -> T | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
