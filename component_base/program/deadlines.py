@@ -27,14 +27,14 @@ class Alarm:
         if at < self._at:
             self.cancel()
             self._at = at
-            self._timer = asyncio.get_running_loop().call_at(at + TIMER_RESOLUTION_S, self._rang)
+            self._timer = asyncio.get_running_loop().call_at(at + TIMER_RESOLUTION_S, self._on_timer)
 
     def cancel(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer, self._at = None, math.inf
 
-    def _rang(self) -> None:
+    def _on_timer(self) -> None:
         self._timer, self._at = None, math.inf
         self._ring(asyncio.get_running_loop().time())
 
@@ -49,6 +49,7 @@ class Deadlines:
         self._alarm: Alarm | None = None
 
     def within(self, timeout_s: float) -> Deadlines:
+        """Start the current task's deadline, and return the context manager that ends it."""
         task = asyncio.current_task()
         assert task is not None
         due = self._due[task] = task.get_loop().time() + timeout_s

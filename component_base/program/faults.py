@@ -121,7 +121,7 @@ def listen() -> None:
     """
     global directory, _notes_file
     if name := os.environ.pop(VARIABLE, ""):
-        directory, _notes_file = Path(name).parent, _notes_beside(Path(name))
+        directory, _notes_file = Path(name).parent, _notes_file_for(Path(name))
         asyncio.get_running_loop().add_signal_handler(SIGNAL, _read, Path(name))
         _read(Path(name))
 
@@ -147,10 +147,11 @@ def _limit_files(is_full: bool) -> None:
 
 
 def obey(wanted: Faults) -> None:
+    """Put these faults in force in this process, and notify those who follow them."""
     global now
     now = wanted
     time.time, time.time_ns = (wall_s, _wall_ns) if wanted.clock_ahead_s else (_true_s, _true_ns)
-    in_force = {_key(each) for each in (wanted.token_renewal, wanted.secret_renewal) if each}
+    in_force = {_renewal_key(each) for each in (wanted.token_renewal, wanted.secret_renewal) if each}
     for each in _notes.keys() - in_force:
         del _notes[each]
     _write_notes()
@@ -172,7 +173,7 @@ def note(renewal: Renewal, pod: str, subject: str, value: object) -> None:
     """Note something about a pod for the run that has caused a renewal. It is forgotten when that fault ends."""
     if renewal not in (now.token_renewal, now.secret_renewal):
         return
-    known = _notes.setdefault(_key(renewal), {}).setdefault(pod, {})
+    known = _notes.setdefault(_renewal_key(renewal), {}).setdefault(pod, {})
     if known.get(subject) != value and (subject in known or len(known) < _MAX_NOTES):
         known[subject] = value
         _write_notes()
@@ -180,13 +181,13 @@ def note(renewal: Renewal, pod: str, subject: str, value: object) -> None:
 
 def noted(renewal: Renewal, pod: str) -> Notes:
     """Return what this process has noted about a pod."""
-    return _notes.get(_key(renewal), {}).get(pod, {})
+    return _notes.get(_renewal_key(renewal), {}).get(pod, {})
 
 
 def notes_of(path: Path, renewal: Renewal) -> dict[str, Notes]:
     """Read what the process with this fault file has noted in a renewal, by the pods' UIDs."""
     try:
-        return dict(json.loads(_notes_beside(path).read_bytes()).get(_key(renewal), {}))
+        return dict(json.loads(_notes_file_for(path).read_bytes()).get(_renewal_key(renewal), {}))
     except FileNotFoundError:
         return {}
 
@@ -203,11 +204,11 @@ def _write_notes() -> None:
             _notes_file.unlink(missing_ok=True)
 
 
-def _notes_beside(path: Path) -> Path:
+def _notes_file_for(path: Path) -> Path:
     return path.with_suffix(".notes")
 
 
-def _key(renewal: Renewal) -> str:
+def _renewal_key(renewal: Renewal) -> str:
     return f"{renewal.since_s:.6f}"
 
 

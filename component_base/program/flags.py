@@ -86,9 +86,9 @@ class Parser(RedactingParser):
             self.error(f"cannot read {name}: {error}")
         if not isinstance(document, dict):
             self.error(f"{name} must hold a mapping of flag names to values")
-        return [word for key, value in document.items() for word in self._words(name, str(key), value)]
+        return [word for key, value in document.items() for word in self._to_arguments(name, str(key), value)]
 
-    def _words(self, name: str, key: str, value: Any) -> list[str]:
+    def _to_arguments(self, name: str, key: str, value: Any) -> list[str]:
         flag = f"--{key}"
         if flag not in self._option_string_actions:
             self.error(f"{name}: unknown flag {key!r}")
@@ -121,12 +121,12 @@ def _text(action: argparse.Action, typed: str) -> str:
     YAML meaning (`false` for `no`, `16` for `0x10`) if the flag accepts only that.
     """
     meant = yaml_text.resolve(typed)
-    if isinstance(meant, str | None) or _takes(action, typed):
+    if isinstance(meant, str | None) or _accepts_value(action, typed):
         return typed
-    return json.dumps(meant) if _takes(action, json.dumps(meant)) else typed
+    return json.dumps(meant) if _accepts_value(action, json.dumps(meant)) else typed
 
 
-def _takes(action: argparse.Action, text: str) -> bool:
+def _accepts_value(action: argparse.Action, text: str) -> bool:
     try:
         value = action.type(text) if callable(action.type) else text
     except (ValueError, argparse.ArgumentTypeError):

@@ -95,12 +95,12 @@ class HealthServer:
             return metrics(request, self._registry)
         if request.path == "/metrics/slis":
             return metrics(request, self._slis.registry)
-        checks = self._checks(request.path)
+        checks = self._checks_for_path(request.path)
         if checks is None:
             return web.Response(status=404, text="404 page not found\n")
         status, text = report(request.path, checks, "verbose" in request.query, self._slis)
         return web.Response(status=status, text=text)
 
-    def _checks(self, path: str) -> Mapping[str, Check] | None:
+    def _checks_for_path(self, path: str) -> Mapping[str, Check] | None:
         endpoint = path.strip("/").partition("/")[0]
         return {"healthz": self._live, "livez": self._live, "readyz": self._ready}.get(endpoint)

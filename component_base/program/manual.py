@@ -13,8 +13,8 @@ _PAGE = re.compile(r"(?<= )docs/[\w/-]+\.md\b")
 def located(text: str) -> str:
     """Give each page that a message names, such as docs/images.md, its full path if Balsa is installed. Its user
     has no checkout."""
-    return _PAGE.sub(_in_full, text) if _ROOT.name == _INSTALLED else text
+    return _PAGE.sub(_full_path_if_exists, text) if _ROOT.name == _INSTALLED else text
 
 
-def _in_full(found: re.Match[str]) -> str:
+def _full_path_if_exists(found: re.Match[str]) -> str:
     return str(page) if (page := _ROOT / found[0]).exists() else found[0]

@@ -79,18 +79,18 @@ def run(
     gc.set_threshold(*COLLECT_AFTER)
     is_supervised = watchdog.VARIABLE in os.environ
     try:
-        uvloop.run(_supervised(args, main, works_in_batches))
+        uvloop.run(_run_until_signal(args, main, works_in_batches))
     except FatalError as error:
         log.error("cannot go on", reason=manual.located(str(error)))
-        return _status_after(error, error.status, is_supervised)
+        return _exit_status_for(error, error.status, is_supervised)
     except Exception as error:
         log.exception("failed")
-        return _status_after(error, 1, is_supervised)
+        return _exit_status_for(error, 1, is_supervised)
     log.info("stopped")
     return 0
 
 
-def _status_after(error: Exception, usual: int, is_supervised: bool) -> int:
+def _exit_status_for(error: Exception, usual: int, is_supervised: bool) -> int:
     kind = shortage.behind(error) if is_supervised and usual == 1 else None
     return usual if kind is None else shortage.EXIT_STATUSES[kind]
 
@@ -110,7 +110,7 @@ def allow_open_files() -> None:
             resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(wanted, FEWER_OPEN_FILES)), hard))
 
 
-async def _supervised(args: argparse.Namespace, main: Main, works_in_batches: bool) -> None:
+async def _run_until_signal(args: argparse.Namespace, main: Main, works_in_batches: bool) -> None:
     lifecycle = Lifecycle()
     loop = asyncio.get_running_loop()
 

@@ -61,15 +61,15 @@ class ScratchSpace:
         """
         try:
             if self.files >= MAX_FILES:
-                self._refuse(f"{MAX_FILES} files are in use")
+                self._warn_once(f"{MAX_FILES} files are in use")
             elif shutil.disk_usage(self._directory).free < SPARE_BYTES + SPARE_STATES * state_bytes:
-                self._refuse("the disk has little room")
+                self._warn_once("the disk has little room")
             else:
                 self._open.add(descriptor := _Descriptor(self._directory))
                 self._is_refusing = False
                 return ScratchFile(self, descriptor)
         except OSError as error:
-            self._refuse(str(error))
+            self._warn_once(str(error))
         return None
 
     def tend(self) -> None:
@@ -87,12 +87,12 @@ class ScratchSpace:
                 _sync_file_range(descriptor.number, *span, _SYNC_FILE_RANGE_WRITE)
             sent_bytes += size_bytes
 
-    def _refuse(self, why: str) -> None:
+    def _warn_once(self, why: str) -> None:
         if not self._is_refusing:
             _log.warning("keeping new values in memory", directory=self._directory, why=why)
         self._is_refusing = True
 
-    def _damaged(self, why: str) -> NoReturn:
+    def _report_damage(self, why: str) -> NoReturn:
         self._on_damage(f"a scratch file in {self._directory} is damaged: {why}")
 
 
@@ -113,7 +113,7 @@ class ScratchFile:
             if os.pwrite(self._number, data, offset) < len(data):
                 raise OSError("the disk took only a part")
         except OSError as error:
-            self._space._refuse(str(error))
+            self._space._warn_once(str(error))
             return None
         self.size_bytes += len(data)
         self._space._dirty.append((self._descriptor, offset, len(data)))
@@ -126,9 +126,9 @@ class ScratchFile:
         try:
             data = os.pread(self._number, size_bytes, offset)
         except OSError as error:
-            self._space._damaged(str(error))
+            self._space._report_damage(str(error))
         if len(data) != size_bytes or crc32(data, seed) != checksum:
-            self._space._damaged(f"the bytes at offset {offset} do not match their checksum")
+            self._space._report_damage(f"the bytes at offset {offset} do not match their checksum")
         return data
 
 

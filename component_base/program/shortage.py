@@ -39,14 +39,14 @@ def behind(error: BaseException | None) -> Shortage | None:
     """Return the shortage, such as of memory or disk space, that an error or one of its causes reports, or None."""
     errors = [] if error is None else [error]
     for each in errors:  # the list grows, without repeats: `raise member from group` makes a cycle
-        if kind := _reported_by(each):
+        if kind := _shortage_behind(each):
             return kind
         causes = each.exceptions if isinstance(each, BaseExceptionGroup) else (each.__cause__,)
         errors += [cause for cause in causes if cause is not None and cause not in errors]
     return None
 
 
-def _reported_by(error: BaseException) -> Shortage | None:
+def _shortage_behind(error: BaseException) -> Shortage | None:
     if isinstance(error, MemoryError):
         return Shortage.MEMORY
     if isinstance(error, RuntimeError) and str(error) == _NO_THREAD:

@@ -31,6 +31,7 @@ class AdaptiveTimeout:
         self.seconds = min(max(self.seconds, doubled_s), self._most_s)
 
     def answered(self, took_s: float) -> None:
+        """Adapt the timeout to how long the latest answer took."""
         self.seconds = min(max(self.least_s, HEADROOM * took_s, DECAY * self.seconds), self._most_s)
 
     @asynccontextmanager

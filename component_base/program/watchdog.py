@@ -21,10 +21,10 @@ def start() -> None:
     """
     if number := os.environ.pop(VARIABLE, ""):
         os.set_inheritable(int(number), False)
-        _beat(int(number))
+        _send_heartbeats(int(number))
 
 
-def _beat(descriptor: int) -> None:
+def _send_heartbeats(descriptor: int) -> None:
     os.eventfd_write(descriptor, 1)
     loop = asyncio.get_running_loop()
-    loop.call_later(until_tick(_INTERVAL_S, loop.time()), _beat, descriptor)
+    loop.call_later(until_tick(_INTERVAL_S, loop.time()), _send_heartbeats, descriptor)
