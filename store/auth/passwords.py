@@ -9,15 +9,15 @@ MAX_BYTES = 72  # bcrypt ignores further bytes
 
 
 def hash_password(password: str) -> bytes:
-    return bcrypt.hashpw(_bytes(password), bcrypt.gensalt(COST, b"2a"))
+    return bcrypt.hashpw(_truncated_bytes(password), bcrypt.gensalt(COST, b"2a"))
 
 
 def matches(password: str, password_hash: bytes) -> bool:
     try:
-        return bcrypt.checkpw(_bytes(password), password_hash)
+        return bcrypt.checkpw(_truncated_bytes(password), password_hash)
     except ValueError:  # the user has no hash, and authenticates by certificate only
         return False
 
 
-def _bytes(password: str) -> bytes:
+def _truncated_bytes(password: str) -> bytes:
     return password.encode()[:MAX_BYTES]

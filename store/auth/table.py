@@ -82,10 +82,12 @@ class AuthTable:
             raise e.UserEmpty
         if user not in self._users:
             raise e.PermissionDenied
-        if not self.is_root(user) and not covers(self._covered(user, write), key_range(key, range_end)):
+        if not self.is_root(user) and not covers(
+            self._permitted_ranges(user, write), key_range(key, range_end)
+        ):
             raise e.PermissionDenied
 
-    def _covered(self, user: str, write: bool) -> list[Range]:
+    def _permitted_ranges(self, user: str, write: bool) -> list[Range]:
         cached = self._ranges.get((user, write))
         if cached is None:
             wanted = ("WRITE" if write else "READ", "READWRITE")
@@ -180,12 +182,14 @@ class AuthTable:
         start, end = key_range(new.key, new.range_end)
         if end is not None and start >= end:
             raise e.InvalidManagement  # an empty range
-        role.permissions = sorted([*_without(role.permissions, new.key, new.range_end), new], key=_order)
+        role.permissions = sorted(
+            [*_without_range(role.permissions, new.key, new.range_end), new], key=_sort_key
+        )
         return True
 
     def _revoke_permission(self, command: m.RoleRevokePermission) -> bool:
         role = self.role(command.name)
-        kept = _without(role.permissions, command.key, command.range_end)
+        kept = _without_range(role.permissions, command.key, command.range_end)
         if len(kept) == len(role.permissions):
             raise e.PermissionNotGranted
         role.permissions = kept
@@ -201,11 +205,11 @@ class AuthTable:
         return False
 
 
-def _without(permissions: Iterable[Permission], key: bytes, range_end: bytes) -> list[Permission]:
+def _without_range(permissions: Iterable[Permission], key: bytes, range_end: bytes) -> list[Permission]:
     return [each for each in permissions if (each.key, each.range_end) != (key, range_end)]
 
 
-def _order(permission: Permission) -> tuple[bytes, bytes]:
+def _sort_key(permission: Permission) -> tuple[bytes, bytes]:
     return permission.key, permission.range_end
 
 

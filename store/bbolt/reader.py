@@ -67,7 +67,7 @@ class Reader:
         if value is None:
             return
         self._walked = 0
-        for flags, key, entry in self._bucket(value):
+        for flags, key, entry in self._bucket_entries(value):
             if not flags & BUCKET:
                 yield key, entry
 
@@ -87,9 +87,9 @@ class Reader:
         root = BUCKET_HEAD.unpack_from(value)[0] if len(value) >= BUCKET_HEAD.size else 0
         self._walked = 0
         if root:
-            yield from self._leaves(root, 0)
+            yield from self._leaf_extents(root, 0)
 
-    def _leaves(self, page: int, depth: int) -> Iterator[tuple[int, int]]:
+    def _leaf_extents(self, page: int, depth: int) -> Iterator[tuple[int, int]]:
         self._count_page(depth)
         start, end = self._extent(page)
         _, flags, count, _ = PAGE.unpack_from(self._data, start)
@@ -98,8 +98,8 @@ class Reader:
                 raise BadFile("a page has more entries than room")
             yield start + PAGE.size, count
         elif flags & BRANCH:
-            for child in _children(self._data[start:end]):
-                yield from self._leaves(child, depth + 1)
+            for child in _child_pages(self._data[start:end]):
+                yield from self._leaf_extents(child, depth + 1)
         else:
             raise BadFile(f"page {page} is neither branch nor leaf")
 
@@ -121,29 +121,29 @@ class Reader:
         return max(found, key=lambda meta: meta.txid)
 
     def _root_buckets(self) -> Iterator[tuple[bytes, bytes]]:
-        for flags, key, value in self._walk(self._meta.root, 0):
+        for flags, key, value in self._walk_entries(self._meta.root, 0):
             if flags & BUCKET:
                 yield key, value
 
-    def _bucket(self, value: bytes) -> Iterator[tuple[int, bytes, bytes]]:
+    def _bucket_entries(self, value: bytes) -> Iterator[tuple[int, bytes, bytes]]:
         if len(value) < BUCKET_HEAD.size:
             raise BadFile("a bucket's head is cut off")
         root, _ = BUCKET_HEAD.unpack_from(value)
         if root:
-            yield from self._walk(root, 0)
+            yield from self._walk_entries(root, 0)
         else:
-            yield from _leaf(value[BUCKET_HEAD.size :])
+            yield from _leaf_entries(value[BUCKET_HEAD.size :])
 
-    def _walk(self, page: int, depth: int) -> Iterator[tuple[int, bytes, bytes]]:
+    def _walk_entries(self, page: int, depth: int) -> Iterator[tuple[int, bytes, bytes]]:
         self._count_page(depth)
         start, end = self._extent(page)
         data = self._data[start:end]
         flags = PAGE.unpack_from(data)[1]
         if flags & LEAF:
-            yield from _leaf(data)
+            yield from _leaf_entries(data)
         elif flags & BRANCH:
-            for child in _children(data):
-                yield from self._walk(child, depth + 1)
+            for child in _child_pages(data):
+                yield from self._walk_entries(child, depth + 1)
         else:
             raise BadFile(f"page {page} is neither branch nor leaf")
 
@@ -167,7 +167,7 @@ class Reader:
         return start, end
 
 
-def _leaf(data: bytes) -> Iterator[tuple[int, bytes, bytes]]:
+def _leaf_entries(data: bytes) -> Iterator[tuple[int, bytes, bytes]]:
     for position, (flags, offset, key_size, value_size) in _elements(data, LEAF_ELEMENT):
         start = position + offset
         end = start + key_size + value_size
@@ -176,7 +176,7 @@ def _leaf(data: bytes) -> Iterator[tuple[int, bytes, bytes]]:
         yield flags, data[start : start + key_size], data[start + key_size : end]
 
 
-def _children(data: bytes) -> Iterator[int]:
+def _child_pages(data: bytes) -> Iterator[int]:
     for _, (_, _, child) in _elements(data, BRANCH_ELEMENT):
         yield child
 

@@ -84,9 +84,9 @@ class Writer:
                     above.add(node.first_key, len(node.first_key))
                 level = above.nodes
                 tree.branches.append(level)
-        self._number()
+        self._assign_page_numbers()
 
-    def _number(self) -> None:
+    def _assign_page_numbers(self) -> None:
         root = _root_page(dict.fromkeys(self._trees, 0))
         page = ROOT_PAGE + -(-len(root) // PAGE_BYTES)
         for tree in self._trees.values():
@@ -101,7 +101,7 @@ class Writer:
         assert self._end, "not planned"
         for page_id in (0, 1):
             yield Meta(PAGE_BYTES, ROOT_PAGE, FREELIST_PAGE, self._end, page_id).pack(page_id)
-        yield _padded(PAGE.pack(FREELIST_PAGE, FREELIST, 0, 0))
+        yield _pad_to_pages(PAGE.pack(FREELIST_PAGE, FREELIST, 0, 0))
         yield _root_page({name: tree.root.page for name, tree in self._trees.items()})
         for name, tree in self._trees.items():
             for depth in range(len(tree.branches) - 1, -1, -1):
@@ -127,16 +127,16 @@ class _Packer:
             self.nodes.append(_Node(key, 1, PAGE.size + size_bytes))
 
 
-def _padded(data: bytes) -> bytes:
+def _pad_to_pages(data: bytes) -> bytes:
     return data.ljust(-(-len(data) // PAGE_BYTES) * PAGE_BYTES, b"\0")
 
 
 def _root_page(roots: Mapping[bytes, int]) -> bytes:
     entries = [(name, BUCKET_HEAD.pack(page, 0)) for name, page in roots.items()]
-    return _leaf(ROOT_PAGE, entries, BUCKET)
+    return _encode_leaf(ROOT_PAGE, entries, BUCKET)
 
 
-def _leaf(page: int, entries: list[Entry], flags: int = 0) -> bytes:
+def _encode_leaf(page: int, entries: list[Entry], flags: int = 0) -> bytes:
     elements: list[bytes] = []
     data: list[bytes] = []
     offset = len(entries) * LEAF_ELEMENT.size
@@ -144,28 +144,28 @@ def _leaf(page: int, entries: list[Entry], flags: int = 0) -> bytes:
         elements.append(LEAF_ELEMENT.pack(flags, offset, len(key), len(value)))
         data += (key, value)
         offset += len(key) + len(value) - LEAF_ELEMENT.size
-    return _page(page, LEAF, elements, data)
+    return _encode_page(page, LEAF, elements, data)
 
 
-def _branch(page: int, children: list[_Node]) -> bytes:
+def _encode_branch(page: int, children: list[_Node]) -> bytes:
     elements: list[bytes] = []
     offset = len(children) * BRANCH_ELEMENT.size
     for child in children:
         elements.append(BRANCH_ELEMENT.pack(offset, len(child.first_key), child.page))
         offset += len(child.first_key) - BRANCH_ELEMENT.size
-    return _page(page, BRANCH, elements, [child.first_key for child in children])
+    return _encode_page(page, BRANCH, elements, [child.first_key for child in children])
 
 
-def _page(page: int, flags: int, elements: list[bytes], data: list[bytes]) -> bytes:
+def _encode_page(page: int, flags: int, elements: list[bytes], data: list[bytes]) -> bytes:
     body = b"".join((*elements, *data))
     overflow = -(-(PAGE.size + len(body)) // PAGE_BYTES) - 1
-    return _padded(PAGE.pack(page, flags, len(elements), overflow) + body)
+    return _pad_to_pages(PAGE.pack(page, flags, len(elements), overflow) + body)
 
 
 def _branch_pages(branches: list[_Node], below: list[_Node]) -> Iterator[bytes]:
     start = 0
     for node in branches:
-        yield _branch(node.page, below[start : start + node.count])
+        yield _encode_branch(node.page, below[start : start + node.count])
         start += node.count
 
 
@@ -176,12 +176,12 @@ def _leaf_pages(leaves: list[_Node], pieces: Iterable[list[Entry]]) -> Iterator[
     for piece in pieces:
         waiting += piece
         while leaf.count and len(waiting) >= leaf.count:
-            data = _leaf(leaf.page, waiting[: leaf.count])
+            data = _encode_leaf(leaf.page, waiting[: leaf.count])
             assert len(data) == leaf.pages * PAGE_BYTES, "the passes saw different entries"
             yield data
             del waiting[: leaf.count]
             leaf = next(planned, _Node(b"", 0, 0))
         yield b""  # this lets the caller pause, even if no page is complete
     if leaf.size_bytes and not leaf.count:
-        yield _leaf(leaf.page, [])
+        yield _encode_leaf(leaf.page, [])
     assert not waiting, "the passes saw different entries"

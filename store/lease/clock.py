@@ -30,7 +30,7 @@ class LeaseClock:
         self._deadlines[id] = deadline
         heapq.heappush(self._heap, (deadline, id))
         if len(self._heap) > 2 * len(self._deadlines) + 64:
-            self._rebuild()
+            self._rebuild_heap()
 
     def renewed(self, lease: Lease, now: float) -> None:
         self.set(lease.id, now + lease.ttl_s)
@@ -40,8 +40,8 @@ class LeaseClock:
 
     def restart(self, leases: Iterable[Lease], now: float) -> None:
         """Give every lease its full TTL or its checkpointed time again, since the elapsed time is unknown."""
-        self._deadlines = {lease.id: _latest(lease, now) for lease in leases}
-        self._rebuild()
+        self._deadlines = {lease.id: _deadline_from(lease, now) for lease in leases}
+        self._rebuild_heap()
 
     def take_office(self, leases: Iterable[Lease], now: float, silence_s: float) -> None:
         """Extend the leases' deadlines on a new leader by `silence_s`, the time without a leader, but not beyond
@@ -49,10 +49,10 @@ class LeaseClock:
         """
         known = self._deadlines
         self._deadlines = {
-            lease.id: min(known.get(lease.id, now + lease.ttl_s) + silence_s, _latest(lease, now))
+            lease.id: min(known.get(lease.id, now + lease.ttl_s) + silence_s, _deadline_from(lease, now))
             for lease in leases
         }
-        self._rebuild()
+        self._rebuild_heap()
 
     def expired(self, now: float) -> list[int]:
         """Return the leases whose time is up, the oldest first; each is due again after `RETRY_S` unless it is
@@ -85,10 +85,10 @@ class LeaseClock:
             if lease.ttl_s > CHECKPOINT_INTERVAL_S and self.remaining_s(lease.id, now) >= 1
         ]
 
-    def _rebuild(self) -> None:
+    def _rebuild_heap(self) -> None:
         self._heap = [(deadline, id) for id, deadline in self._deadlines.items()]
         heapq.heapify(self._heap)
 
 
-def _latest(lease: Lease, now: float) -> float:
+def _deadline_from(lease: Lease, now: float) -> float:
     return now + (lease.remaining_s or lease.ttl_s)

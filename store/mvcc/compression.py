@@ -32,7 +32,7 @@ class Compression:
     def __init__(self) -> None:
         self._compressor = Compressor(DICTIONARY_COST)
         self._readers: WeakSet[Callable[[bytes], bytes]] = WeakSet()  # one for each dictionary in use
-        self._decompress = self._reader(None)
+        self._decompress = self._new_decompressor(None)
         self._failures = self._skips = 0
 
     @property
@@ -43,7 +43,7 @@ class Compression:
         """Tell whether the old compression dictionaries in use take too much memory for a store of this size."""
         return (self.dictionaries - 1) * _READER_BYTES > store_bytes * _MOST_READERS_SHARE
 
-    def _reader(self, dictionary: bytes | None) -> Callable[[bytes], bytes]:
+    def _new_decompressor(self, dictionary: bytes | None) -> Callable[[bytes], bytes]:
         # A partial, unlike the decompressor, can be weakly referenced.
         reader = partial(decompressor(dictionary).decompress)
         self._readers.add(reader)
@@ -60,7 +60,7 @@ class Compression:
             self._skips -= 1
             return record
         if self._compressor.is_due:
-            self._decompress = self._reader(self._compressor.renew())
+            self._decompress = self._new_decompressor(self._compressor.renew())
         packed = self._compressor.pack(record.key, value)
         if len(packed) > len(value) * MOST_SHARE:
             self._skips, self._failures = min(self._failures, MAX_SKIPPED), self._failures + 1

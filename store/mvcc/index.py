@@ -134,7 +134,9 @@ class KeyIndex:
         """
         records: list[KeptRecord] = []
         key = None
-        for key in islice(merge(_after(self._live, after_key), _after(self._dead, after_key)), limit):
+        for key in islice(
+            merge(_keys_after(self._live, after_key), _keys_after(self._dead, after_key)), limit
+        ):
             entry = self._shard(key)[key]
             record = entry.records[0] if isinstance(entry, _History) else entry
             if record.mod_revision < revision:
@@ -244,6 +246,6 @@ def _irange(keys: SortedList[bytes], key: bytes, end: bytes) -> Iterable[bytes]:
     return found
 
 
-def _after(keys: SortedList[bytes], key: bytes | None) -> Iterable[bytes]:
+def _keys_after(keys: SortedList[bytes], key: bytes | None) -> Iterable[bytes]:
     found: Iterable[bytes] = keys if key is None else keys.irange(key, inclusive=(False, True))
     return found

@@ -70,7 +70,7 @@ def reading_range(
     if not end:
         return _read_key(index.at(key, revision), request, now)
     if request.count_only:
-        return RangeResponse(now, [], count=(yield from _counting(index, log, key, end, revision)))
+        return RangeResponse(now, [], count=(yield from _count_in_steps(index, log, key, end, revision)))
     sought = None if request.limit <= 0 or _needs_all(request) else request.limit + 1
     found: list[KeptRecord] = []
     for records, goes_on in walk(index, log, key, end, revision, sought):
@@ -81,7 +81,7 @@ def reading_range(
             yield
     count = len(found)
     if count == sought:
-        count = yield from _counting(index, log, key, end, revision)
+        count = yield from _count_in_steps(index, log, key, end, revision)
     if _needs_all(request) or request.sort_target != "KEY":
         found = yield from _selecting(request, found)
     more = 0 < request.limit < len(found)
@@ -118,12 +118,12 @@ def _read_key(record: KeptRecord | None, request: RangeRequest, now: int) -> Ran
     """Build a range response for a single key from its record. This is the fast path, which most reads take."""
     if record is None:
         return RangeResponse(now, [])
-    if request.count_only or not _passes(request, record):
+    if request.count_only or not _passes_revision_filters(request, record):
         return RangeResponse(now, [], count=1)
     return RangeResponse(now, [_without_value(record) if request.keys_only else record.plain()], count=1)
 
 
-def _counting(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int) -> Steps[int]:
+def _count_in_steps(index: KeyIndex, log: RevisionLog, key: bytes, end: bytes, revision: int) -> Steps[int]:
     if revision >= log.last_revision:
         return index.count_live(key, end)
     start = log.position(revision + 1)
@@ -169,7 +169,7 @@ def _has_filters(request: RangeRequest) -> bool:
     )
 
 
-def _passes(request: RangeRequest, record: KeptRecord) -> bool:
+def _passes_revision_filters(request: RangeRequest, record: KeptRecord) -> bool:
     return not (
         record.mod_revision < request.min_mod_revision
         or 0 < request.max_mod_revision < record.mod_revision
@@ -181,7 +181,9 @@ def _passes(request: RangeRequest, record: KeptRecord) -> bool:
 def _selecting(request: RangeRequest, records: list[KeptRecord]) -> Steps[list[KeptRecord]]:
     """Apply a range request's revision filters and sort order to records in key order, yielding between slices."""
     if _has_filters(request):
-        records = yield from slices.mapping(lambda part: [r for r in part if _passes(request, r)], records)
+        records = yield from slices.mapping(
+            lambda part: [r for r in part if _passes_revision_filters(request, r)], records
+        )
     descends = request.sort_order == "DESCEND"
     if request.sort_target != "KEY":
         return (yield from slices.sorting(records, _SORT_KEYS[request.sort_target], descends))

@@ -95,13 +95,13 @@ class MvccView:
         """
         buffer = bytearray(prefix)
         try:
-            for part in self._parts():
+            for part in self._chunks():
                 _encode_into(part, buffer, len(prefix))
                 yield bytes(buffer)
         finally:
             self.close()
 
-    def _parts(self) -> Iterator[Chunk]:
+    def _chunks(self) -> Iterator[Chunk]:
         yield self._header
         count = 0
         for records in self.base():
@@ -152,7 +152,7 @@ def loading(
     restores the bindings of keys to leases itself. Raises Damaged.
     """
     iterator = iter(chunks)
-    header = _next(iterator)
+    header = _decode_next_chunk(iterator)
     if not isinstance(header, Header):
         raise Damaged("the snapshot does not begin with its header")
     if header.format != FORMAT:
@@ -161,7 +161,7 @@ def loading(
     store.revision, store.compact_revision = header.revision, header.compact_revision
     store.log = RevisionLog(header.base_hash)
     count = 0
-    chunk = _next(iterator)
+    chunk = _decode_next_chunk(iterator)
     while isinstance(chunk, Base):
         try:
             store.index.load(store.all_kept(chunk.records))
@@ -173,13 +173,13 @@ def loading(
         count += len(chunk.records)
         store.move_some(slices.SLICE_KEYS)
         yield
-        chunk = _next(iterator)
+        chunk = _decode_next_chunk(iterator)
     while isinstance(chunk, Log):
         _replay(store, chunk.records)
         count += len(chunk.records)
         store.move_some(slices.SLICE_KEYS)
         yield
-        chunk = _next(iterator)
+        chunk = _decode_next_chunk(iterator)
     _check_end(store, chunk, count)
     return store
 
@@ -201,7 +201,7 @@ def rebuild(
     return store
 
 
-def _next(chunks: Iterator[bytes]) -> Chunk:
+def _decode_next_chunk(chunks: Iterator[bytes]) -> Chunk:
     try:
         chunk: Any = _decode(next(chunks))
     except StopIteration:

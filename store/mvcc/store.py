@@ -114,7 +114,7 @@ class MvccStore:
             return finished(self.deleting(request))
         check_delete(request)
         response = self._delete(request, self.revision + 1)
-        self._commit()
+        self._advance_revision()
         return response
 
     def txn(self, request: TxnRequest) -> TxnResponse:
@@ -130,7 +130,7 @@ class MvccStore:
         plan = Plan(self.index, request)
         check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
         response = self._execute(plan, self.revision + 1)
-        self._commit()
+        self._advance_revision()
         return response
 
     def delete_keys(self, keys: list[bytes]) -> int:
@@ -169,28 +169,30 @@ class MvccStore:
         try:
             plan = yield from planning(self.index, self.log, request, now)
             check_operations(self.index, self.leases, plan, now, floor)
-            return (yield from self._reading_plan(plan, now, floor))
+            return (yield from self._read_plan_in_steps(plan, now, floor))
         finally:
             self._read_floors.remove(floor)
 
     def deleting(self, request: DeleteRangeRequest) -> Steps[DeleteRangeResponse]:
+        """Delete a range of keys as one revision, yielding between slices."""
         check_delete(request)
-        response = yield from self._deleting(request, self.revision + 1)
-        self._commit()
+        response = yield from self._delete_in_steps(request, self.revision + 1)
+        self._advance_revision()
         return response
 
     def deleting_keys(self, keys: list[bytes]) -> Steps[int]:
         ordered = yield from slices.sorting(keys, bytes)
         yield from slices.mapping(lambda part: self._delete_keys(part, self.revision + 1), ordered)
-        self._commit()
+        self._advance_revision()
         return self.revision
 
     def transacting(self, request: TxnRequest) -> Steps[TxnResponse]:
+        """Run a transaction as one revision, yielding between slices."""
         check_txn(request)
         plan = yield from planning(self.index, self.log, request, self.revision)
         check_operations(self.index, self.leases, plan, self.revision, self.compact_revision)
-        response = yield from self._executing(plan, self.revision + 1)
-        self._commit()
+        response = yield from self._execute_in_steps(plan, self.revision + 1)
+        self._advance_revision()
         return response
 
     # -- history --
@@ -284,12 +286,12 @@ class MvccStore:
         """Move about `limit` older values from memory to scratch files, and return whether more are left."""
         if self._moving is None and self.cold.may_take_older:
             self.cold.may_take_older = False
-            self._moving = repacking.moving(self.index, self.log, self.compact_revision, self._filed)
+            self._moving = repacking.moving(self.index, self.log, self.compact_revision, self._as_kept_record)
         if self._moving is not None and not repacking.do_some(self._moving, limit):
             self._moving = None
         return self._moving is not None
 
-    def _filed(self, record: Record | CompressedRecord) -> KeptRecord:
+    def _as_kept_record(self, record: Record | CompressedRecord) -> KeptRecord:
         return self.cold.kept(record, self.size_bytes)
 
     def dismantle(self, limit: int) -> bool:
@@ -300,7 +302,7 @@ class MvccStore:
 
     # -- execution --
 
-    def _commit(self) -> None:
+    def _advance_revision(self) -> None:
         if self.log.last_revision > self.revision:
             self.revision += 1
 
@@ -318,7 +320,7 @@ class MvccStore:
                     responses.append(self._execute(step, revision))
         return TxnResponse(self._written(revision), plan.succeeded, responses)
 
-    def _executing(self, plan: Plan, revision: int) -> Steps[TxnResponse]:
+    def _execute_in_steps(self, plan: Plan, revision: int) -> Steps[TxnResponse]:
         responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse] = []
         for step in plan.steps:
             match step:
@@ -329,19 +331,19 @@ class MvccStore:
                     at = read_revision(step.revision, now, self.compact_revision)
                     responses.append((yield from reading_range(self.index, self.log, step, at, now)))
                 case DeleteRangeRequest():
-                    responses.append((yield from self._deleting(step, revision)))
+                    responses.append((yield from self._delete_in_steps(step, revision)))
                 case Plan():
-                    responses.append((yield from self._executing(step, revision)))
+                    responses.append((yield from self._execute_in_steps(step, revision)))
             yield
         return TxnResponse(self._written(revision), plan.succeeded, responses)
 
-    def _reading_plan(self, plan: Plan, now: int, compacted: int) -> Steps[TxnResponse]:
+    def _read_plan_in_steps(self, plan: Plan, now: int, compacted: int) -> Steps[TxnResponse]:
         responses: list[RangeResponse | PutResponse | DeleteRangeResponse | TxnResponse] = []
         for step in plan.steps:
             if responses:
                 yield
             if isinstance(step, Plan):
-                responses.append((yield from self._reading_plan(step, now, compacted)))
+                responses.append((yield from self._read_plan_in_steps(step, now, compacted)))
             else:
                 assert isinstance(step, RangeRequest)
                 revision = read_revision(step.revision, now, compacted)
@@ -383,7 +385,7 @@ class MvccStore:
         previous = [before.plain()] if before and request.prev_kv else []
         return DeleteRangeResponse(self._written(revision), 1 if before else 0, previous)
 
-    def _deleting(self, request: DeleteRangeRequest, revision: int) -> Steps[DeleteRangeResponse]:
+    def _delete_in_steps(self, request: DeleteRangeRequest, revision: int) -> Steps[DeleteRangeResponse]:
         if not request.range_end:
             return self._delete(request, revision)
         response, key = DeleteRangeResponse(0), request.key

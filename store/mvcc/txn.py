@@ -160,7 +160,7 @@ class Plan:
     def __init__(self, index: KeyIndex, request: TxnRequest) -> None:
         self.succeeded = all(_holds(index, compare) for compare in request.compare)
         branch = request.success if self.succeeded else request.failure
-        self.steps = [_step(index, op.request) for op in branch if op.request is not None]
+        self.steps = [_plan_step(index, op.request) for op in branch if op.request is not None]
 
 
 Step = RangeRequest | PutRequest | DeleteRangeRequest | Plan
@@ -185,16 +185,16 @@ def _holding(index: KeyIndex, log: RevisionLog, compare: Compare, revision: int)
     """Tell whether a transaction's compare holds as of `revision`, yielding between slices of its keys."""
     is_empty = True
     for records, _ in walk(index, log, compare.key, compare.range_end, revision):
-        verdicts = [_relation(compare, record) for record in records]
+        verdicts = [_compare_holds(compare, record) for record in records]
         if compare.range_end:
             yield
         if not all(verdicts):
             return False
         is_empty = is_empty and not verdicts
-    return not is_empty or (compare.target != "VALUE" and _relation(compare, None))
+    return not is_empty or (compare.target != "VALUE" and _compare_holds(compare, None))
 
 
-def _step(index: KeyIndex, operation: Operation) -> Step:
+def _plan_step(index: KeyIndex, operation: Operation) -> Step:
     return Plan(index, operation) if isinstance(operation, TxnRequest) else operation
 
 
@@ -208,23 +208,23 @@ def _holds(index: KeyIndex, compare: Compare) -> bool:
     """
     if not compare.range_end:
         found = index.current(compare.key)
-        return (found is not None or compare.target != "VALUE") and _relation(compare, found)
+        return (found is not None or compare.target != "VALUE") and _compare_holds(compare, found)
     records = [
         record
         for key in index.live_keys(compare.key, compare.range_end)
         if (record := index.current(key)) is not None
     ]
     if not records:
-        return compare.target != "VALUE" and _relation(compare, None)
-    return all(_relation(compare, record) for record in records)
+        return compare.target != "VALUE" and _compare_holds(compare, None)
+    return all(_compare_holds(compare, record) for record in records)
 
 
-def _relation(compare: Compare, record: KeptRecord | None) -> bool:
-    found, wanted = _sides(compare, record)
+def _compare_holds(compare: Compare, record: KeptRecord | None) -> bool:
+    found, wanted = _compared_values(compare, record)
     return bool(_RELATIONS[compare.result](found, wanted))
 
 
-def _sides(compare: Compare, record: KeptRecord | None) -> tuple[Any, Any]:
+def _compared_values(compare: Compare, record: KeptRecord | None) -> tuple[Any, Any]:
     match compare.target:
         case "VERSION":
             return (record.version if record else 0), compare.version

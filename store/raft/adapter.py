@@ -111,10 +111,10 @@ class Core:
         self._votes: set[int] = set()
         self._transfer = False
         self._transport = Transport(self._outgoing)
-        self._raft = self._build(member_id)
+        self._raft = self._build_consensus(member_id)
         self._raft._SyncObj__raftLastApplied = applied
 
-    def _build(self, member_id: int) -> Any:
+    def _build_consensus(self, member_id: int) -> Any:
         conf = SyncObjConf(
             autoTick=False,
             appendEntriesUseBatch=True,
@@ -187,9 +187,11 @@ class Core:
         return bool(self._raft._SyncObj__transferInProgress) and not self.is_leader
 
     def match(self, peer: int) -> int:
+        """Return the last index that is known to be replicated on a peer."""
         return int(self._raft._SyncObj__raftMatchIndex.get(self._nodes[peer], 0))
 
     def next(self, peer: int) -> int:
+        """Return the index of the next entry to send to a peer."""
         return int(self._raft._SyncObj__raftNextIndex[self._nodes[peer]])
 
     def set_next(self, peer: int, index: int) -> None:

@@ -76,14 +76,14 @@ class Background:
         if self._job is not None:
             return
         if self._replica.installer.received is not None:
-            self._begin(self._install())
+            self._start_job(self._install_snapshot())
         elif self._replica.compaction.has_segments_to_spare:
-            self._begin(self._clean_up())
+            self._start_job(self._clean_up())
         elif self._replica.snapshot_due:
             if time.monotonic() >= self._snapshot_not_before:
-                self._begin(self._snapshot())
+                self._start_job(self._take_snapshot())
         elif time.monotonic() >= self._scrubbed_at + SCRUB_INTERVAL_S:
-            self._begin(self._scrub())
+            self._start_job(self._scrub())
 
     async def stop(self) -> None:
         if self._job is not None:
@@ -98,10 +98,10 @@ class Background:
         if was_low and not compaction.is_disk_low:
             self._snapshot_not_before = 0.0
 
-    def _begin(self, job: Coroutine[Any, Any, None]) -> None:
-        self._job = asyncio.get_running_loop().create_task(self._guard(job))
+    def _start_job(self, job: Coroutine[Any, Any, None]) -> None:
+        self._job = asyncio.get_running_loop().create_task(self._run_reporting_failure(job))
 
-    async def _guard(self, job: Coroutine[Any, Any, None]) -> None:
+    async def _run_reporting_failure(self, job: Coroutine[Any, Any, None]) -> None:
         try:
             await job
         except Stopped:
@@ -111,7 +111,7 @@ class Background:
         finally:
             self._job = None
 
-    async def _snapshot(self) -> None:
+    async def _take_snapshot(self) -> None:
         meta = self._replica.snapshot_meta()
         try:
             await self._write(meta)
@@ -165,7 +165,7 @@ class Background:
             _log.warning("cannot scrub the files", why=error)
         self._scrubbed_at = time.monotonic()
 
-    async def _install(self) -> None:
+    async def _install_snapshot(self) -> None:
         received = self._replica.installer.received
         assert received is not None
         loop = asyncio.get_running_loop()

@@ -38,7 +38,7 @@ async def discover(config: RaftConfig) -> Join:
             try:
                 async with asyncio.timeout(stretched(ATTEMPT_TIMEOUT_S)):
                     join = await _ask(url, config.client_tls)
-                if _knows(join, config):
+                if _lists_us_as_unstarted(join, config):
                     return join
                 lagging = join
             except (OSError, EOFError, ProtocolError) as error:
@@ -71,7 +71,7 @@ def _others(config: RaftConfig) -> list[str]:
     return [url for name, each in config.initial_members.items() if name != config.name for url in each]
 
 
-def _knows(join: Join, config: RaftConfig) -> bool:
+def _lists_us_as_unstarted(join: Join, config: RaftConfig) -> bool:
     urls = set(config.initial_members[config.name])
     return any(not each.started and urls == set(each.peer_urls) for each in join.members)
 

@@ -70,6 +70,7 @@ class Candidacy:
 
     @property
     def wake_at(self) -> float:
+        """Return when the next election or round of pre-votes is due."""
         asking = self._elections.ask_at if self._may_stand else None
         return self._core.election_at if asking is None else min(asking, self._core.election_at)
 
@@ -95,14 +96,14 @@ class Candidacy:
             if wants_to_stand and not self._knows_voters():
                 return  # wait until the pending changes of members are applied
             if core.asked_to_lead:
-                self._stand(now)
+                self._stand_for_election(now)
                 return
             if is_due:
                 self._ask(now)
             has_quorum = self._elections.won(self._electorate.quorum, self._electorate.voters)
             has_won = has_quorum and core.term == self._asked_term  # a pre-vote counts only in its own term
             if has_won and self._knows_voters():
-                self._stand(now)
+                self._stand_for_election(now)
                 return
         core.tick(may_campaign=False)
 
@@ -186,7 +187,7 @@ class Candidacy:
         higher = message["term"] > self._core.term
         would_depose = higher and not message["transfer"]  # a transfer is the leader's own will
         if would_depose and self.vouches_for_leader(now):
-            self._events.answered("vote", peer, message["term"], self._still_leads())
+            self._events.answered("vote", peer, message["term"], self._leader_alive_reason())
             return
         term, index = self._log_end_of(peer, message)
         if (term, index) < self._core.log.wal.floor:
@@ -205,7 +206,7 @@ class Candidacy:
 
     def _why_no_pre_vote(self, now: float, term: int) -> str:
         if self.vouches_for_leader(now):
-            return self._still_leads()
+            return self._leader_alive_reason()
         return f"term {self._core.term} has begun already" if term <= self._core.term else _BEHIND
 
     def _why_no_vote(self, term: int) -> str:
@@ -214,7 +215,7 @@ class Candidacy:
             return f"term {core.term} has begun already"
         return f"already voted for {self._events.name(core.log.vote)}" if core.log.vote else _BEHIND
 
-    def _still_leads(self) -> str:
+    def _leader_alive_reason(self) -> str:
         return f"{self._events.name(self._core.leader)} still leads"
 
     # Candidacy
@@ -238,7 +239,7 @@ class Candidacy:
         for peer in self._electorate.others:
             self._send(peer, message)
 
-    def _stand(self, now: float) -> None:
+    def _stand_for_election(self, now: float) -> None:
         core = self._core
         self._events.add("standing for election", term=core.term + 1, handed_over=core.asked_to_lead)
         self._elections.stood(now)

@@ -122,7 +122,8 @@ class RaftNode:
             self._storage.log.wal.close()
             raise
         self._tasks = [
-            asyncio.ensure_future(each) for each in (self._publish(), self._remind(), self._remind_of_loss())
+            asyncio.ensure_future(each)
+            for each in (self._publish(), self._warn_of_missing_members(), self._remind_of_loss())
         ]
         self._turns.wake()
 
@@ -191,7 +192,7 @@ class RaftNode:
                     await self._hand_over_and_drain()
             elif isinstance(self._failure, Removed):
                 async with asyncio.timeout(PARTING_S):
-                    await self._part()
+                    await self._wait_until_parted()
         self._stopping = True
         await self._turns.stop()
         await self._background.stop()
@@ -231,7 +232,7 @@ class RaftNode:
         self._check_running()
         future = self._loop.create_future()
         self._replica.requests.proposals.submit(
-            command, self._clock() + timeout_s, partial(_answer, future), change
+            command, self._clock() + timeout_s, partial(_resolve_future, future), change
         )
         self._turns.wake()
         return future
@@ -239,7 +240,7 @@ class RaftNode:
     async def read_index(self, timeout_s: float = 5.0) -> int:
         self._check_running()
         future = self._loop.create_future()
-        self._replica.requests.reads.submit(self._clock() + timeout_s, partial(_answer, future))
+        self._replica.requests.reads.submit(self._clock() + timeout_s, partial(_resolve_future, future))
         self._turns.wake()
         index: int = await future
         return index
@@ -287,15 +288,15 @@ class RaftNode:
         await self.propose(b"", change=Change(Operation.ADD, member))
 
     async def promote_member(self, member_id: int) -> None:
-        await self.propose(b"", change=Change(Operation.PROMOTE, self._known(member_id)))
+        await self.propose(b"", change=Change(Operation.PROMOTE, self._require_member(member_id)))
 
     async def remove_member(self, member_id: int) -> None:
-        await self.propose(b"", change=Change(Operation.REMOVE, self._known(member_id)))
+        await self.propose(b"", change=Change(Operation.REMOVE, self._require_member(member_id)))
 
     async def update_member(self, member: Member) -> None:
         await self.propose(b"", change=Change(Operation.UPDATE, member))
 
-    def _known(self, member_id: int) -> Member:
+    def _require_member(self, member_id: int) -> Member:
         member = self._replica.membership.members.get(member_id)
         if member is None:
             raise MembershipError("member not found")
@@ -312,7 +313,7 @@ class RaftNode:
         peers.
         """
         self._turns.end()
-        self._end(error)
+        self._stop_with_failure(error)
 
     def _expel(self, error: StorageError) -> None:
         """Stop this member with `error`, because it no longer belongs to the cluster.
@@ -321,11 +322,11 @@ class RaftNode:
         answers are sent.
         """
         if isinstance(error, Removed):
-            asyncio.get_running_loop().call_soon(self._end, error)
+            asyncio.get_running_loop().call_soon(self._stop_with_failure, error)
         else:
             self._fail(error)
 
-    def _end(self, error: BaseException) -> None:
+    def _stop_with_failure(self, error: BaseException) -> None:
         if self._failure is not None:
             return
         self._failure = error
@@ -341,11 +342,11 @@ class RaftNode:
         if self._replica.removed:
             self._expel(self._replica.greeter.removed())
 
-    async def _part(self) -> None:
+    async def _wait_until_parted(self) -> None:
         while not self._replica.greeter.has_parted:
             await self._turns.next()
 
-    async def _remind(self) -> None:
+    async def _warn_of_missing_members(self) -> None:
         while self._replica.greeter.awaited:
             await asyncio.sleep(AWAITED_S)
             if awaited := self._replica.greeter.awaited:
@@ -417,7 +418,7 @@ class RaftNode:
             await self._turns.next()
 
 
-def _answer(future: asyncio.Future[Any], result: Any, error: RaftError | None) -> None:
+def _resolve_future(future: asyncio.Future[Any], result: Any, error: RaftError | None) -> None:
     if future.done():  # the caller has stopped waiting
         return
     if error is None:

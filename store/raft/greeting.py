@@ -83,6 +83,7 @@ class Greeter:
 
     @property
     def applied(self) -> int:
+        """Return the index of the last applied entry."""
         return self._applied()
 
     @property
@@ -93,10 +94,10 @@ class Greeter:
         if self.takes_part:
             return []
         members = self._membership.members
-        return sorted(members[each].name for each in self._others - self._confirmed)
+        return sorted(members[each].name for each in self._other_member_ids - self._confirmed)
 
     @property
-    def _others(self) -> frozenset[int]:
+    def _other_member_ids(self) -> frozenset[int]:
         return frozenset(self._membership.members) - {self._member_id}
 
     def adopt(self, membership: Membership) -> None:
@@ -106,13 +107,13 @@ class Greeter:
         self._membership = membership
         me = membership.members.get(self._member_id)
         if me is not None and me.data_id not in (0, self._identity.data_id):
-            self.on_expelled(self._forgotten())
+            self.on_expelled(self._lost_data_error())
             return
         if self._identity.founded:
             return
         is_data_replicated = me is not None and me.data_id == self._identity.data_id
-        if not self._others or is_data_replicated:  # nobody is left who has to note its data
-            self._found()
+        if not self._other_member_ids or is_data_replicated:  # nobody is left who has to note its data
+            self._mark_founded()
 
     def verdict_on(self, hello: Message) -> Verdict:
         """Decide from a peer's hello message whether it is a known member, was removed, has other data than it is
@@ -140,16 +141,16 @@ class Greeter:
         its data, and take part in the cluster once all other initial members have accepted it.
         """
         if verdict is Verdict.FORGOTTEN:
-            self.on_expelled(self._forgotten())
+            self.on_expelled(self._lost_data_error())
         elif verdict is Verdict.REMOVED and not self.takes_part:
-            self.on_expelled(self._forgotten())  # it was never a member with these data
+            self.on_expelled(self._lost_data_error())  # it was never a member with these data
         elif verdict is Verdict.REMOVED:
             self.parted.add(peer)
             self.on_expelled(self.removed())
         elif verdict is Verdict.KNOWN and not self.takes_part:
             self._confirmed.add(peer)
-            if self._confirmed >= self._others:
-                self._found()
+            if self._confirmed >= self._other_member_ids:
+                self._mark_founded()
 
     @property
     def has_parted(self) -> bool:
@@ -158,6 +159,7 @@ class Greeter:
         return len(self.parted & stay) > len(stay) // 2 or not stay
 
     def removed(self) -> Removed:
+        """Return the error with which a member ends that was removed from the cluster."""
         return Removed(
             f"member {self._member_id:x} ({self._name}) has been permanently removed from the cluster. To bring it "
             "back, add it as a new member and start it with an empty data directory"
@@ -172,12 +174,12 @@ class Greeter:
             return True  # it has not been heard yet
         return log.term == 0 and log.last_index == FIRST[1]
 
-    def _found(self) -> None:
+    def _mark_founded(self) -> None:
         self._identity.found()
         _log.info("the other members know this one's data", data=f"{self._identity.data_id:x}")
         self.on_founded()
 
-    def _forgotten(self) -> Forgotten:
+    def _lost_data_error(self) -> Forgotten:
         return Forgotten(
             f"member {self._member_id:x} ({self._name}) has already been bootstrapped, but its "
             "directory does not contain its data any more. Without them it cannot continue as the "

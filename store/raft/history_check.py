@@ -67,13 +67,13 @@ class HistoryCheck:
             self._held[peer].append(message)
         elif peer in self._unchecked and message["type"] in _OF_A_LEADER:
             self._held[peer] = [message]
-            self._checks[peer] = asyncio.create_task(self._check(peer, message["term"]))
+            self._checks[peer] = asyncio.create_task(self._check_then_release(peer, message["term"]))
         elif message["type"] in _OF_REPLICATION:
             since = self._clock() - _SETTLED_S
             self._unchecked = {it: at for it, at in self._unchecked.items() if at > since or it in self._held}
         return peer in self._held
 
-    async def _check(self, peer: int, term: int) -> None:
+    async def _check_then_release(self, peer: int, term: int) -> None:
         reply = await self._fetch(peer, self._log.last_index)
         if term >= self._log.term:  # a deposed leader is only told so, and is checked if it leads again
             try:

@@ -40,10 +40,12 @@ class Identity:
     directory: Path
 
     def found(self) -> None:
+        """Record durably that the other members know this member's data."""
         self.founded = True
         self.write()
 
     def meet(self, member: int, data_id: int) -> None:
+        """Record durably which data another member had when it was met."""
         self.met[member] = data_id
         self.write()
 

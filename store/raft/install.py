@@ -53,7 +53,7 @@ class Installer:
         if self.received is not None:
             return
         if message["offset"] == 0:
-            self._begin(index, index_term)
+            self._begin_receiving(index, index_term)
         if self._incoming is None or self._position != (index, index_term):
             return
         if self._incoming.write(message["offset"], message["data"]):
@@ -110,7 +110,7 @@ class Installer:
             self._incoming.abort()
             self._incoming = None
 
-    def _begin(self, index: int, index_term: int) -> None:
+    def _begin_receiving(self, index: int, index_term: int) -> None:
         self.abandon()
         self._incoming = self._snapshots.receive(index, index_term)
         self._position = (index, index_term)

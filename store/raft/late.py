@@ -24,11 +24,11 @@ class LateMessages:
         loop = asyncio.get_running_loop()
         self.waiting.append((loop.time() + delay_s, message))
         if len(self.waiting) == 1:
-            loop.call_later(delay_s, self._release)
+            loop.call_later(delay_s, self._deliver_due)
 
-    def _release(self) -> None:
+    def _deliver_due(self) -> None:
         loop = asyncio.get_running_loop()
         while self.waiting and self.waiting[0][0] <= loop.time():
             self._deliver(self.waiting.popleft()[1])
         if self.waiting:
-            loop.call_at(self.waiting[0][0], self._release)
+            loop.call_at(self.waiting[0][0], self._deliver_due)

@@ -48,6 +48,7 @@ class RaftLog:
 
     @property
     def end(self) -> Position:
+        """Return the term and index of the last entry."""
         _, index, term = self.entries[-1]
         return term, index
 
@@ -63,7 +64,7 @@ class RaftLog:
 
     def entry(self, index: int) -> Entry:
         assert index > self.base_index, f"entry {index} is compacted"
-        return _plain(self.entries[index - self.entries[0][1]])
+        return _with_plain_bytes(self.entries[index - self.entries[0][1]])
 
     def entry_bytes(self, index: int) -> int:
         return len(self.entries[index - self.entries[0][1]][0])
@@ -80,7 +81,7 @@ class RaftLog:
         while end < len(self.entries) and (end == begin or size + len(self.entries[end][0]) <= size_bytes):
             size += len(self.entries[end][0])
             end += 1
-        return list(map(_plain, self.entries[begin:end]))
+        return list(map(_with_plain_bytes, self.entries[begin:end]))
 
     def append(self, entry: Entry) -> None:
         assert entry[1] == self.last_index + 1, f"entry {entry[1]} after {self.last_index}"
@@ -165,6 +166,6 @@ class RaftLog:
         self.promised = False
 
 
-def _plain(held: _Held) -> Entry:
+def _with_plain_bytes(held: _Held) -> Entry:
     data, index, term = held
     return (data if isinstance(data, bytes) else bytes(data)), index, term

@@ -128,7 +128,7 @@ def _read_log(
         try:
             if number - 1 in missing:
                 raise Corrupted(directory / f"{number - 1:016x}{SUFFIX}", 0, "the segment is missing")
-            found = _scan(path, disk.read(path), number, last_batch, number == numbers[-1])
+            found = _scan_segment(path, disk.read(path), number, last_batch, number == numbers[-1])
         except Corrupted as error:
             if not up_to_damage:
                 raise
@@ -167,7 +167,7 @@ def _damage_at_end(disk: Disk, path: Path, found: Scan, state: WalState) -> Corr
     return Corrupted(path, found.end, f"{why}, followed by a tail of {found.tail_bytes} bytes; {cure}")
 
 
-def _scan(path: Path, data: bytes, number: int, last_batch: int, is_last: bool) -> Scan:
+def _scan_segment(path: Path, data: bytes, number: int, last_batch: int, is_last: bool) -> Scan:
     check_header(path, data, number)
     found = scan(path, data, last_batch)
     if found.torn and not is_last:

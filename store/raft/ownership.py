@@ -37,7 +37,7 @@ def check(config: RaftConfig, disk: Disk, snapshots: SnapshotStore) -> None:
     directory = config.data_dir / "member"
     segments, listed = dict(_segment_owners(disk, directory / "wal")), dict(_listed_members(snapshots))
     spare = small_file.read_spare(disk, small_file.spare_metadata(directory))
-    if not (owners := [*segments.values(), *([_owner(spare)] if spare else [])]):
+    if not (owners := [*segments.values(), *([_parse_owner(spare)] if spare else [])]):
         return
     own = _likeliest(config, owners, listed.values())
     if own.name != config.name:
@@ -70,7 +70,7 @@ def _segment_owners(disk: Disk, directory: Path) -> Iterator[tuple[Path, _Owner]
             check_version(path, head := reader.read(_HEAD_BYTES))
         match next(intact_records(head), None):
             case Found(record=(Kind.METADATA, payload)):
-                yield path, _owner(payload)
+                yield path, _parse_owner(payload)
 
 
 def _listed_members(snapshots: SnapshotStore) -> Iterator[tuple[Path, Collection[int]]]:
@@ -79,6 +79,6 @@ def _listed_members(snapshots: SnapshotStore) -> Iterator[tuple[Path, Collection
             yield path, snapshots.read_meta(path).membership.members
 
 
-def _owner(metadata: bytes) -> _Owner:
+def _parse_owner(metadata: bytes) -> _Owner:
     _, member, name, members = msgpack.unpackb(metadata)
     return _Owner(name, member, frozenset(Membership.unpack(members).members))

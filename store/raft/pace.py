@@ -24,6 +24,7 @@ class Pace:
         self._alert_until = -math.inf
 
     def note_turn(self, now: float, late_s: float) -> None:
+        """Stay alert for a while if this turn came later than usual."""
         if late_s > self._usual_s:
             self._alert_until = now + ALERT_S
 

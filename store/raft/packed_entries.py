@@ -61,7 +61,7 @@ class PackedData(msgspec.Struct, frozen=True, gc=False):
         return self.end - self.start
 
     def __bytes__(self) -> bytes:
-        return _unpacked(self.block)[self.start : self.end]
+        return _decompress(self.block)[self.start : self.end]
 
 
 def packed(data: Sequence[bytes], files: BlockFiles | None = None) -> list[PackedData]:
@@ -72,5 +72,5 @@ def packed(data: Sequence[bytes], files: BlockFiles | None = None) -> list[Packe
 
 
 @lru_cache(maxsize=2)  # entries are read in their order
-def _unpacked(block: bytes | _FiledBlock) -> bytes:
+def _decompress(block: bytes | _FiledBlock) -> bytes:
     return zstandard.decompress(bytes(block))

@@ -41,6 +41,7 @@ class Elections:
         self._waits_for_turn = False  # no pre-vote was asked for or granted since the leader was lost
 
     def hurried(self, now: float) -> bool:
+        """Return whether elections are still being hurried."""
         return now < self._hurry_until
 
     def draw_timeout(self, now: float) -> float:

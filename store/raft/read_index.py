@@ -49,6 +49,7 @@ class Rounds:
         return not self._open and not self._waiting
 
     def request(self, confirmed: Confirmed) -> None:
+        """Have a callback called when the next round of heartbeats confirms the leadership."""
         self._waiting.append(confirmed)
 
     def begin(self, commit_index: int) -> bool:
@@ -150,10 +151,10 @@ class Reads:
                 read.done(index, None)
 
     def expire(self, now: float) -> None:
-        self._waiting = _unexpired(self._waiting, now)
-        self._asked.reads = _unexpired(self._asked.reads, now)
+        self._waiting = _drop_expired(self._waiting, now)
+        self._asked.reads = _drop_expired(self._asked.reads, now)
         for _, _, reads in self._confirmed:
-            reads[:] = _unexpired(reads, now)
+            reads[:] = _drop_expired(reads, now)
 
     def abandon(self, error: RaftError) -> None:
         groups = [self._waiting, self._asked.reads, *(reads for _, _, reads in self._confirmed)]
@@ -162,7 +163,7 @@ class Reads:
             read.done(0, error)
 
 
-def _unexpired(reads: list[Read], now: float) -> list[Read]:
+def _drop_expired(reads: list[Read], now: float) -> list[Read]:
     kept = []
     for read in reads:
         if read.deadline > now:

@@ -77,6 +77,7 @@ class Found(NamedTuple):
     remaining: int
 
     def follows(self, other: Found) -> bool:
+        """Return whether this record comes directly after another in the log's batches."""
         if other.remaining:
             return (self.batch, self.remaining) == (other.batch, other.remaining - 1)
         return self.batch == other.batch + 1

@@ -200,9 +200,10 @@ class Replica:
     # A turn
 
     def step(self) -> None:
+        """Run the first half of a turn: take inputs, hold elections, append and replicate."""
         now = self._clock()
         self._forgive_stall(now)
-        self._take_inputs()
+        self._process_inbox()
         self._candidacy.act(now)
         self.leadership.note()
         self.leadership.continue_transfer(now, self._connected)
@@ -210,7 +211,7 @@ class Replica:
         self.requests.propose(leader_connected, self.membership, self._connected)
         begun = self.requests.read(now, leader_connected, self._replication.vouched)
         if self.core.is_leader:
-            self._replicate(begun)
+            self._broadcast_appends(begun)
             if not self._log.promised:
                 self.outbox.flush_early()
 
@@ -220,7 +221,7 @@ class Replica:
         This is the only call allowed while a sync runs. It promises nothing of this member that is not synced.
         """
         if self.core.is_leader and not self._log.promised:
-            self._replicate(round_begun=True)
+            self._broadcast_appends(round_begun=True)
             self.outbox.flush_early()
 
     @property
@@ -239,10 +240,11 @@ class Replica:
         """
         before = self.core.applied
         if self.core.is_leader or self.requests.proposals:
-            self._apply(self._log.synced_index)
+            self._apply_up_to(self._log.synced_index)
         return self.core.applied > before
 
     def complete(self) -> None:
+        """Run the second half of a turn: release what waited for the disk, and apply."""
         self.release()
         self.finish()
 
@@ -255,8 +257,9 @@ class Replica:
         self.outbox.flush()
 
     def finish(self) -> None:
+        """Apply the committed entries, expire overdue requests, and set when the next turn is due."""
         now = self._clock()
-        self._apply(self.core.commit)
+        self._apply_up_to(self.core.commit)
         if now >= self._sweep_at:
             self._sweep_at = now + SWEEP_S
             self.requests.proposals.expire(now)
@@ -355,7 +358,7 @@ class Replica:
             return max(min(sleep_s, core.heartbeat_at - now), self._config.heartbeat_interval_s)
         return sleep_s
 
-    def _take_inputs(self) -> None:
+    def _process_inbox(self) -> None:
         for _ in range(min(len(self._inbox), self._config.limits.inbox_messages)):
             peer, what = self._inbox.popleft()
             if peer not in self.core.peers:
@@ -402,12 +405,12 @@ class Replica:
         if self.core.is_leader and message["term"] == self.core.term:
             self._replication.snapshot_reply(peer, message, self._clock())
 
-    def _apply(self, last: int) -> None:
+    def _apply_up_to(self, last: int) -> None:
         if self.core.applied < last:
             self._applier.apply(last, self._clock() + self._config.limits.apply_s)
         self.requests.reads.applied(self.core.applied)
 
-    def _replicate(self, round_begun: bool) -> None:
+    def _broadcast_appends(self, round_begun: bool) -> None:
         everyone = self.core.broadcast_due or round_begun
         self._replication.broadcast(
             self._connected, self.requests.rounds.number, everyone, self._log.synced_index, self._clock()
@@ -429,7 +432,7 @@ class Replica:
         quorum = self._electorate.quorum
         if quorum == 1:
             self.core.tick(may_campaign=False)
-            self._replicate(round_begun=False)
+            self._broadcast_appends(round_begun=False)
         elif quorum == 2 and self.requests.has_settled_members:
             self._replication.vouch(self.requests.rounds.number, self._log.synced_index)
 

@@ -148,7 +148,7 @@ class Replication:
             has_news = has_entries or commit > progress.commit_sent
             if not (has_news or everyone):
                 continue
-            may_wait = not everyone and now < progress.held_until and not self._waits(peer)
+            may_wait = not everyone and now < progress.held_until and not self._awaits_commit(peer)
             if may_wait and (not has_entries or self._is_spare(peer, connected)):
                 self.due_at = min(self.due_at, progress.held_until)
                 continue
@@ -156,7 +156,7 @@ class Replication:
                 shared = self._send_entries(peer, first, read_round, commit, shared)
                 progress.held_until = now + hold_s
             else:
-                shared = self._empty(first, read_round, commit, shared)
+                shared = self._empty_append(first, read_round, commit, shared)
                 self._send(peer, shared)
             progress.commit_sent = max(progress.commit_sent, commit)
 
@@ -175,7 +175,7 @@ class Replication:
             if max(progress.commit_sent, core.commit) < index <= synced and index < core.next(peer):
                 progress.commit_sent = index
                 self.vouched = max(self.vouched, index)
-                self._send(peer, self._message(index + 1, (), read_round, index))
+                self._send(peer, self._append_message(index + 1, (), read_round, index))
 
     def index_known_to(self, peer: int) -> int | None:
         """Return the read index if this follower has already been sent a commit index that high, else None."""
@@ -193,18 +193,18 @@ class Replication:
 
         Among equals the one with the lower id ranks higher, since it is the first to stand for election.
         """
-        own = self._place(peer)
+        own = self._peer_priority(peer)
         better = [
             each
             for each in self._electorate.others
-            if each != peer and each in connected and self._place(each) > own
+            if each != peer and each in connected and self._peer_priority(each) > own
         ]
         return len(better) + 1 >= self._electorate.quorum
 
-    def _place(self, peer: int) -> tuple[bool, int, int]:
-        return self._waits(peer), self._core.match(peer), -peer
+    def _peer_priority(self, peer: int) -> tuple[bool, int, int]:
+        return self._awaits_commit(peer), self._core.match(peer), -peer
 
-    def _waits(self, peer: int) -> bool:
+    def _awaits_commit(self, peer: int) -> bool:
         progress = self._progress.get(peer)
         return progress is not None and self._awaited.get(peer, 0) > progress.commit_sent
 
@@ -227,14 +227,14 @@ class Replication:
         if shared is not None and shared["entries"] and shared["prevLogIdx"] == first - 1:
             return shared
         entries = tuple(self._core.log.batch(first, self._limits.append_bytes))
-        return self._message(first, entries, read_round, commit)
+        return self._append_message(first, entries, read_round, commit)
 
-    def _empty(self, first: int, read_round: int, commit: int, shared: Message | None) -> Message:
+    def _empty_append(self, first: int, read_round: int, commit: int, shared: Message | None) -> Message:
         if shared is not None and not shared["entries"] and shared["prevLogIdx"] == first - 1:
             return shared
-        return self._message(first, (), read_round, commit)
+        return self._append_message(first, (), read_round, commit)
 
-    def _message(
+    def _append_message(
         self, first: int, entries: tuple[tuple[bytes, int, int], ...], read_round: int, commit: int
     ) -> Message:
         return {
@@ -256,9 +256,9 @@ class Replication:
             if found is not None:
                 meta, reader = found
                 progress.snapshot = _Outgoing(meta.index, meta.term, reader)
-                self._pump(peer, progress.snapshot)
+                self._send_snapshot_chunks(peer, progress.snapshot)
         if heartbeat:
-            self._send(peer, self._message(self._core.log.base_index + 1, (), read_round, 0))
+            self._send(peer, self._append_message(self._core.log.base_index + 1, (), read_round, 0))
 
     def snapshot_reply(self, peer: int, message: Message, now: float) -> None:
         """Send more of a snapshot after a follower confirms an offset. Offset 0 says that the file was damaged."""
@@ -275,7 +275,7 @@ class Replication:
             self._compaction.damaged(outgoing.index, "a follower cannot read it")
         elif message["offset"] > outgoing.acknowledged:
             outgoing.acknowledged = message["offset"]
-            self._pump(peer, outgoing)
+            self._send_snapshot_chunks(peer, outgoing)
 
     def snapshot_done(self, peer: int) -> None:
         """End the transfer of a snapshot once the follower can be served from the log again."""
@@ -297,7 +297,7 @@ class Replication:
                 outgoing.reader.close()
                 progress.snapshot = None  # the next broadcast begins again, with the newest
 
-    def _pump(self, peer: int, outgoing: _Outgoing) -> None:
+    def _send_snapshot_chunks(self, peer: int, outgoing: _Outgoing) -> None:
         size = self._limits.snapshot_chunk_bytes
         while (
             not outgoing.finished

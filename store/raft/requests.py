@@ -68,6 +68,7 @@ class Requests:
         self._forget_forwarded()
 
     def follow(self) -> None:
+        """Drop the read rounds and forwarded proposals that only a leader keeps."""
         self.rounds.abandon()
         self._forget_forwarded()
 
@@ -92,9 +93,9 @@ class Requests:
             return
         if core.is_leader:
             if not self.on_hold:
-                self._append(membership, connected)
+                self._append_proposals(membership, connected)
         elif core.leader and leader_connected:
-            self._forward(core.leader)
+            self._forward_proposals(core.leader)
 
     def connected_anew(self) -> None:
         """Resend this follower's proposals of the current term, because its connection to the leader is new."""
@@ -127,7 +128,7 @@ class Requests:
         session, taken = self._forwarded_numbers.get(peer, (0, 0))
         return taken if session == message["session"] else 0
 
-    def _append(self, membership: Membership, connected: set[int]) -> None:
+    def _append_proposals(self, membership: Membership, connected: set[int]) -> None:
         waiting, self._forwarded = self._forwarded, []
         while taken := self.proposals.take(self._core.term):
             waiting.append(_as_group(self.proposals.session, taken))
@@ -211,7 +212,7 @@ class Requests:
             return "unhealthy cluster"
         return "re-configuration failed due to not enough started members"
 
-    def _forward(self, leader: int) -> None:
+    def _forward_proposals(self, leader: int) -> None:
         while taken := self.proposals.take(self._core.term):
             group = _as_group(self.proposals.session, taken)
             message: Message
@@ -256,9 +257,9 @@ class Requests:
         """
         number = message["number"]
         if known_index is not None and self._is_own_round(peer, message):
-            self._reply(peer, number, known_index)
+            self._send_read_reply(peer, number, known_index)
         elif self._core.is_leader:
-            self.rounds.request(lambda index: self._reply(peer, number, index))
+            self.rounds.request(lambda index: self._send_read_reply(peer, number, index))
 
     def _is_own_round(self, peer: int, message: Message) -> bool:
         """Return whether a follower's read-index request alone confirms this member's leadership. It was sent after
@@ -272,7 +273,7 @@ class Requests:
     def on_read_reply(self, peer: int, message: Message) -> None:
         self.reads.confirm(message["number"], message["index"])
 
-    def _reply(self, peer: int, number: int, index: int) -> None:
+    def _send_read_reply(self, peer: int, number: int, index: int) -> None:
         self._send(peer, {"type": "read_reply", "term": self._core.term, "number": number, "index": index})
 
 

@@ -127,9 +127,11 @@ class SnapshotStore:
         snapshots, and `added_bytes` by how much the state may have grown since the last one."""
         path = self.path(meta.index, meta.term)
         compresses = may_compress and self._size_bytes + added_bytes > _COMPRESS_ABOVE_BYTES
-        return SnapshotWriter(self._disk, path, meta, partial(self._measured, path) if compresses else None)
+        return SnapshotWriter(
+            self._disk, path, meta, partial(self._record_plain_size, path) if compresses else None
+        )
 
-    def _measured(self, path: Path, plain_bytes: int) -> None:
+    def _record_plain_size(self, path: Path, plain_bytes: int) -> None:
         self._plain_bytes[path] = plain_bytes
         self._size_bytes = max(self._size_bytes, plain_bytes)
 
@@ -162,18 +164,18 @@ class SnapshotStore:
             _, offset, version = self._head(path, reader)
             whole = plain_bytes = 0
             while True:
-                length, crc = _FRAME.unpack(_exactly(path, reader, offset, _FRAME.size))
+                length, crc = _FRAME.unpack(_read_exactly(path, reader, offset, _FRAME.size))
                 if length == 0:
                     break
                 if length > MAX_FRAME_BYTES:
                     raise Corrupted(path, offset, f"a piece of {length} bytes")
-                data = _exactly(path, reader, offset, length)
+                data = _read_exactly(path, reader, offset, length)
                 if crc32(data) != crc:
                     raise Corrupted(path, offset, "a piece does not match its checksum")
                 whole = crc32(data, whole)
                 if version == _COMPRESSED_VERSION:
-                    data = _decompressed(path, offset, data)
-                    self._measured(path, plain_bytes := plain_bytes + len(data))
+                    data = _decompress_piece(path, offset, data)
+                    self._record_plain_size(path, plain_bytes := plain_bytes + len(data))
                 offset += _FRAME.size + length
                 yield data
             if whole != crc:
@@ -315,7 +317,7 @@ class SnapshotWriter:
     def finish(self) -> None:
         """Write the end marker, sync the file, and give it its final name durably."""
         self._file.write(_FRAME.pack(0, self._crc))
-        _publish(self._disk, self._file, self._aside, self.path)
+        _sync_and_rename(self._disk, self._file, self._aside, self.path)
         if self._compressed:
             self._compressed(self._plain_bytes)
 
@@ -343,14 +345,14 @@ class IncomingSnapshot:
         return True
 
     def finish(self) -> None:
-        _publish(self._disk, self._file, self._aside, self.path)
+        _sync_and_rename(self._disk, self._file, self._aside, self.path)
 
     def abort(self) -> None:
         self._file.close()
         self._disk.remove(self._aside)
 
 
-def _publish(disk: Disk, file: File, aside: Path, path: Path) -> None:
+def _sync_and_rename(disk: Disk, file: File, aside: Path, path: Path) -> None:
     file.sync()
     file.close()
     _renamed(disk, aside, path)
@@ -369,7 +371,7 @@ def _index_of(name: str) -> int:
 
 def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
     """Return the header's metadata, the offset at which it ends, and the version of the file."""
-    magic, version, inverse, length, crc = _HEADER.unpack(_exactly(path, reader, 0, _HEADER.size))
+    magic, version, inverse, length, crc = _HEADER.unpack(_read_exactly(path, reader, 0, _HEADER.size))
     if magic != MAGIC:
         raise Corrupted(path, 0, "not a snapshot")
     if version not in (VERSION, _COMPRESSED_VERSION):
@@ -380,7 +382,7 @@ def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
         )
     if length > MAX_META_BYTES:
         raise Corrupted(path, 0, f"a head of {length} bytes")
-    packed = _exactly(path, reader, _HEADER.size, length)
+    packed = _read_exactly(path, reader, _HEADER.size, length)
     if crc32(packed) != crc:
         raise Corrupted(path, _HEADER.size, "the head does not match its checksum")
     try:
@@ -389,7 +391,7 @@ def _read_header(path: Path, reader: Reader) -> tuple[SnapshotMeta, int, int]:
         raise Corrupted(path, _HEADER.size, "the head cannot be read") from error
 
 
-def _decompressed(path: Path, offset: int, data: bytes) -> bytes:
+def _decompress_piece(path: Path, offset: int, data: bytes) -> bytes:
     try:
         if 0 < zstandard.frame_content_size(data) <= MAX_FRAME_BYTES:
             return zstandard.decompress(data)
@@ -398,7 +400,7 @@ def _decompressed(path: Path, offset: int, data: bytes) -> bytes:
     raise Corrupted(path, offset, "a piece has no size, or too large a one")
 
 
-def _exactly(path: Path, reader: Reader, offset: int, size: int) -> bytes:
+def _read_exactly(path: Path, reader: Reader, offset: int, size: int) -> bytes:
     data = reader.read(size)
     if len(data) != size:
         raise Corrupted(path, offset, "the file is cut off")

@@ -79,7 +79,7 @@ def open_storage(
     else:
         if snapshots.latest() is None:  # otherwise the directory was restored, and has its identity
             copies[:] = [_new_identity(config, disk, directory, data_id)]
-        check(state := WalState(_first_metadata(config), entries=[FIRST]))
+        check(state := WalState(_bootstrap_metadata(config), entries=[FIRST]))
         wal = Wal.create(disk, directory / "wal", state.metadata, FIRST, segment_bytes)
     try:
         return _opened(config, disk, next(iter(copies), None), data_id, snapshots, wal, state)
@@ -91,7 +91,7 @@ def open_storage(
 def _published_data_id(directory: Path, snapshots: SnapshotStore, state: WalState) -> int:
     """Return the data ID by which the committed log knows its own member, or 0. Raises Corrupted unless the log
     continues the newest snapshot."""
-    _, member, _, members = _unpack(state.metadata)
+    _, member, _, members = _unpack_metadata(state.metadata)
     newest, base_index = snapshots.latest(), state.entries[0][1]
     meta = snapshots.read_meta(newest) if newest else SnapshotMeta(*FIRST[1:], Membership.unpack(members))
     if meta.index < base_index:
@@ -124,7 +124,7 @@ def _opened(
 ) -> Storage:
     """Build a member's Storage from its open WAL, and write anew each small file that differs from its twin."""
     directory, newest = config.data_dir / "member", snapshots.latest()
-    cluster, member, _, members = _unpack(state.metadata)
+    cluster, member, _, members = _unpack_metadata(state.metadata)
     log, membership = RaftLog(wal, state), Membership.unpack(members)
     is_first = membership.cluster_id == cluster
     index = 0
@@ -193,7 +193,7 @@ def _identity_of_older_log(
     return made
 
 
-def _first_metadata(config: RaftConfig) -> bytes:
+def _bootstrap_metadata(config: RaftConfig) -> bytes:
     membership = Membership.initial(config.initial_members, config.cluster_token)
     cluster, identifier = (
         membership.cluster_id,
@@ -229,6 +229,6 @@ def has_log(data_dir: Path, disk: Disk) -> bool:
     return Wal.exists(disk, data_dir / "member" / "wal")
 
 
-def _unpack(metadata: bytes) -> tuple[int, int, str, list[Any]]:
+def _unpack_metadata(metadata: bytes) -> tuple[int, int, str, list[Any]]:
     cluster, member, name, members = msgpack.unpackb(metadata)
     return cluster, member, name, members

@@ -121,7 +121,7 @@ class _Link(asyncio.Protocol):
         assert isinstance(transport, asyncio.Transport)
         self.transport = transport
         _tune(transport.get_extra_info("socket"))
-        self.owner._greet(self)
+        self.owner._send_hello(self)
         self._greeting = asyncio.get_running_loop().call_later(stretched(GREETING_TIMEOUT_S), self.abort)
 
     def data_received(self, data: bytes) -> None:
@@ -130,7 +130,7 @@ class _Link(asyncio.Protocol):
             for body in self._reader.feed(data):
                 self._receive(decode(body))
         except ProtocolError as error:
-            _log.warning("closing a peer's connection", peer=self._name(), why=str(error))
+            _log.warning("closing a peer's connection", peer=self._peer_name(), why=str(error))
             self.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -139,14 +139,16 @@ class _Link(asyncio.Protocol):
             self.hashing.cancel()
         self._late.waiting.clear()
         self._late = LateMessages(lambda _: None)  # the previous queue makes a reference cycle with this link
-        self.owner._lost(self)
+        self.owner._on_link_lost(self)
         if not self.closed.done():
             self.closed.set_result(None)
 
     def greets_for(self, peer: int) -> bool:
+        """Return whether the link's hello came from this member."""
         return self.hello is not None and self.hello["member_id"] == peer
 
     def greeted(self) -> None:
+        """Cancel the timeout of the handshake."""
         if self._greeting is not None:
             self._greeting.cancel()
             self._greeting = None
@@ -201,7 +203,7 @@ class _Link(asyncio.Protocol):
             self.stats.round_trips.observe(asyncio.get_running_loop().time() - self.pinged[1])
             self.pinged = None
 
-    def _name(self) -> str:
+    def _peer_name(self) -> str:
         return self.peer.name if self.peer is not None else self.common_name()
 
 
@@ -248,11 +250,11 @@ class PeerTransport:
         for place in listen_places(self._listen_sockets, self._listen_urls):
             self._servers.append(await loop.create_server(accept, **place))
         self.set_members(self._members)
-        self._ping()
+        self._ping_peers()
 
-    def _ping(self) -> None:
+    def _ping_peers(self) -> None:
         loop = asyncio.get_running_loop()
-        self._pinging = loop.call_later(until_tick(PING_INTERVAL_S, loop.time()), self._ping)
+        self._pinging = loop.call_later(until_tick(PING_INTERVAL_S, loop.time()), self._ping_peers)
         self._pings += 1
         for link in self._links.values():
             if link.peer is not None and link.peer.name not in self.faults.dropped_to:
@@ -285,7 +287,7 @@ class PeerTransport:
         self.stats = {each: self.stats.get(each) or PeerStats() for each in others}
         if self._receiver is None:
             return
-        for peer in [each for each in self._dialers if self._dials_anew(each, before)]:
+        for peer in [each for each in self._dialers if self._must_redial(each, before)]:
             self._dialers.pop(peer).cancel()
         for peer, link in list(self._links.items()):
             if peer not in members or not _has_data(link, members[peer]):
@@ -324,7 +326,7 @@ class PeerTransport:
         links = (self._links.get(peer) for peer in self._members if peer != self._member_id)
         return min([LATEST_VERSION, *(link.version if link else PROTOCOL_VERSION for link in links)])
 
-    def _dials_anew(self, peer: int, before: Mapping[int, Member]) -> bool:
+    def _must_redial(self, peer: int, before: Mapping[int, Member]) -> bool:
         known, now = before.get(peer), self._members.get(peer)
         return known is None or now is None or known.peer_urls != now.peer_urls
 
@@ -362,7 +364,7 @@ class PeerTransport:
         async with asyncio.timeout(stretched(DIAL_TIMEOUT_S)):
             return await tls_layer.connect(_Link(self), *address(url), self._client_tls)
 
-    def _greet(self, link: _Link) -> None:
+    def _send_hello(self, link: _Link) -> None:
         self._strangers.add(link)
         if len(self._strangers) > MAX_STRANGERS or self._receiver is None:
             link.abort()
@@ -391,7 +393,7 @@ class PeerTransport:
         elif message["type"] == "hash_request" and link.hashing is None:
             self._check_member(link, message)
             link.greeted()
-            link.hashing = asyncio.create_task(self._tell_hash(link, message))
+            link.hashing = asyncio.create_task(self._send_hash_reply(link, message))
         elif message["type"] == "hello":
             self._check_name(link, message)
             link.hello = message
@@ -401,7 +403,7 @@ class PeerTransport:
                 link.greeted()
                 self._settle(link)
             else:
-                self._refuse(link)
+                self._log_refusal_and_close(link)
         elif message["type"] == "verdict" and link.hello is not None and message["verdict"] in set(Verdict):
             link.peer_verdict = Verdict(message["verdict"])
             self._receiver.greeter.told(link.hello["member_id"], link.peer_verdict)
@@ -425,7 +427,7 @@ class PeerTransport:
         if has_other_name or self._is_anothers(name, member.id):
             raise ProtocolError(f"the certificate says {name!r}, but member {member.id:x} is {member.name!r}")
 
-    def _refuse(self, link: _Link) -> None:
+    def _log_refusal_and_close(self, link: _Link) -> None:
         assert link.hello is not None
         assert link.verdict is not None
         tell = _log.debug if link.verdict is Verdict.LATER else _log.warning
@@ -478,7 +480,7 @@ class PeerTransport:
         if self._answer_repair is not None:
             link.write(self._answer_repair(request))
 
-    async def _tell_hash(self, link: _Link, request: Message) -> None:
+    async def _send_hash_reply(self, link: _Link, request: Message) -> None:
         try:
             if self._answer_hash is not None:
                 checksum = await self._answer_hash(request["revision"], request["is_suspected"])
@@ -498,7 +500,7 @@ class PeerTransport:
         if self._receiver is not None and peer.name not in self.faults.dropped_from:
             self._receiver.on_message(peer.id, message)
 
-    def _lost(self, link: _Link) -> None:
+    def _on_link_lost(self, link: _Link) -> None:
         self._strangers.discard(link)
         if link.peer is not None and self._links.get(link.peer.id) is link:
             del self._links[link.peer.id]

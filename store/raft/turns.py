@@ -83,7 +83,7 @@ class Turns:
         if not self._due:
             self._due = True
             if not self._busy:
-                self._loop.call_soon(self._begin)
+                self._loop.call_soon(self._gather_then_step)
 
     async def next(self) -> None:
         """Wait until the current or next pass of the Raft loop ends, which is within an election timeout (see
@@ -124,10 +124,10 @@ class Turns:
 
     # A turn
 
-    def _begin(self, rounds: int = 0) -> None:
+    def _gather_then_step(self, rounds: int = 0) -> None:
         arrivals, self._arrivals = self._arrivals, 0
         if arrivals > (0 if rounds else 1) and rounds < GATHER_ROUNDS:
-            self._loop.call_soon(self._begin, rounds + 1)
+            self._loop.call_soon(self._gather_then_step, rounds + 1)
         else:
             self._run(self._step)
 
@@ -137,7 +137,7 @@ class Turns:
         try:
             phase()
         except Exception as error:
-            self._fail(error)
+            self._report_failure(error)
 
     def _soon(self, phase: Callable[[], None]) -> None:
         """Schedule the next phase of the Raft loop after the callbacks that the event loop has queued."""
@@ -148,7 +148,7 @@ class Turns:
         replica = self._replica
         replica.step()
         if not replica.must_sync:
-            self._release()
+            self._finish_turn()
         elif replica.apply_ahead():
             self._soon(self._let_answers_leave)
         else:
@@ -160,7 +160,7 @@ class Turns:
 
     def _sync(self) -> None:
         if self._sync_average_s < SLOW_SYNC_S:
-            self._synced(self._timed_sync())
+            self._on_synced(self._timed_sync())
         else:
             self._syncing = self._loop.create_task(self._sync_aside())
 
@@ -168,7 +168,7 @@ class Turns:
         """Sync the log in a thread and send heartbeats meanwhile, so that a merely slow disk causes no election.
 
         The heartbeats stop after half an election timeout, so that the others miss this leader soon after it steps
-        down (see `_synced`).
+        down (see `_on_synced`).
         """
         try:
             sync = self._loop.run_in_executor(None, self._timed_sync)
@@ -178,9 +178,9 @@ class Turns:
                 if done:
                     break
                 self._replica.heartbeat()
-            self._synced(await sync)
+            self._on_synced(await sync)
         except Exception as error:
-            self._fail(error)
+            self._report_failure(error)
 
     def _timed_sync(self) -> float:
         """Sync the Raft log to disk, and return the seconds that it took.
@@ -192,7 +192,7 @@ class Turns:
         self._replica.sync()
         return time.monotonic() - began
 
-    def _synced(self, took_s: float) -> None:
+    def _on_synced(self, took_s: float) -> None:
         if self._ended:
             return
         counted_s = took_s if took_s > self._config.heartbeat_interval_s else min(took_s, OUTLIER_S)
@@ -202,9 +202,9 @@ class Turns:
             self._replica.step_down()
         if self._stretch.synced(took_s, self._replica.core.is_leader):
             self._replica.set_election_timeout(self._stretch.timeout_s)
-        self._release()
+        self._finish_turn()
 
-    def _release(self) -> None:
+    def _finish_turn(self) -> None:
         replica = self._replica
         replica.complete()
         self._busy = False
@@ -212,7 +212,7 @@ class Turns:
         if self._waiting:
             self._wake_waiters()
         if self._due:
-            self._loop.call_soon(self._begin)
+            self._loop.call_soon(self._gather_then_step)
         elif replica.has_more:
             self.wake()
         else:
@@ -226,21 +226,21 @@ class Turns:
             if self._timer_at <= at < self._timer_at + EARLY_RING_S:
                 return
             self._timer.cancel()
-        self._ring_at(at)
+        self._schedule_timer(at)
 
-    def _ring_at(self, at: float) -> None:
+    def _schedule_timer(self, at: float) -> None:
         self._timer_at = at
-        self._timer = self._loop.call_later(max(at - self._clock(), 0.0) + TIMER_SLACK_S, self._ring)
+        self._timer = self._loop.call_later(max(at - self._clock(), 0.0) + TIMER_SLACK_S, self._on_timer)
 
-    def _ring(self) -> None:
+    def _on_timer(self) -> None:
         self._timer, now = None, self._clock()
         if self._stretch.woke(now, now - self._timer_at):
             self._replica.set_election_timeout(self._stretch.timeout_s)
         if now < self._turn_at:
-            self._ring_at(self._turn_at)
+            self._schedule_timer(self._turn_at)
         else:
             self.wake()
 
-    def _fail(self, error: BaseException) -> None:
+    def _report_failure(self, error: BaseException) -> None:
         if not self._ended:
             self._failed(error)

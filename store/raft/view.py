@@ -35,7 +35,7 @@ def view_of(status: RaftStatus, log: RaftLog, events: Events) -> RaftView:
         last_index=status.last_index,
         entries=tuple(map(entry, last)),
         term_starts=tuple(map(entry, _term_starts(log))),
-        events=tuple(_event(each, now) for each in events.recent),
+        events=tuple(_event_view(each, now) for each in events.recent),
     )
 
 
@@ -49,5 +49,5 @@ def _term_starts(log: RaftLog) -> list[int]:
     return offsets[::-1]
 
 
-def _event(event: Event, now: float) -> EventView:
+def _event_view(event: Event, now: float) -> EventView:
     return EventView(event.what, event.details, round(now - event.first_at, 4), event.times)

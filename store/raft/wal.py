@@ -183,22 +183,22 @@ class Wal:
         return self._must_sync
 
     def append(self, entry: Entry) -> None:
-        self._add(Kind.ENTRY, _pack_entry(entry, self._last[1]))
+        self._queue_record(Kind.ENTRY, _pack_entry(entry, self._last[1]))
         self._last = entry[1:]
 
     def truncate(self, index: int, previous_term: int) -> None:
         """Append a WAL record that discards the entries from `index` on."""
-        self._add(Kind.TRUNCATE, _PAIR.pack(index, previous_term))
+        self._queue_record(Kind.TRUNCATE, _PAIR.pack(index, previous_term))
         self._last = (index - 1, previous_term)
 
     def reset(self, index: int, term: int) -> None:
         """Append a WAL record that discards every entry, so that the log continues after a snapshot's `index`."""
-        self._add(Kind.RESET, _PAIR.pack(index, term))
+        self._queue_record(Kind.RESET, _PAIR.pack(index, term))
         self._last = (index, term)
 
     def set_hard_state(self, term: int, vote: int | None) -> None:
         self._term, self._vote = term, vote
-        self._add(Kind.HARD_STATE, msgpack.packb((term, vote)))
+        self._queue_record(Kind.HARD_STATE, msgpack.packb((term, vote)))
 
     def set_commit(self, index: int) -> None:
         self._commit = index
@@ -306,7 +306,7 @@ class Wal:
             self._mark_file.close()
             self._mark_file = None
 
-    def _add(self, kind: Kind, payload: bytes) -> None:
+    def _queue_record(self, kind: Kind, payload: bytes) -> None:
         self._pending.append(Record(kind, payload))
         self._must_sync = True
 

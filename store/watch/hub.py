@@ -156,17 +156,17 @@ class WatchHub:
         """Send applied changes to the synced watchers. Call this once per batch of requests, with whole
         revisions."""
         if events and self._groups:
-            self._deliver(events)
+            self._deliver_events(events)
         if self._compacted != self._store.compact_revision:
             self._compacted = self._store.compact_revision
             self._pass_compaction()
 
-    def _deliver(self, events: Sequence[Event]) -> None:
+    def _deliver_events(self, events: Sequence[Event]) -> None:
         revision = events[-1].record.mod_revision
-        for spec, wanted in self._match(events).items():
+        for spec, wanted in self._events_by_spec(events).items():
             batch = make_batch(wanted, spec.prev_kv)
             for watcher in list(self._groups[spec]):
-                self._offer(watcher, batch, revision)
+                self._offer_batch(watcher, batch, revision)
 
     def gather(self, events: Sequence[Event]) -> None:
         """Collect for their watchers the next events of a revision that is still being applied. `publish` sends
@@ -176,7 +176,7 @@ class WatchHub:
             return
         if self._gathered is None:
             self._gathered = {}
-        for spec, wanted in self._match(events).items() if self._groups else ():
+        for spec, wanted in self._events_by_spec(events).items() if self._groups else ():
             extend_batch(self._gathered.setdefault(spec, make_batch([], spec.prev_kv)), wanted)
 
     def publish(self) -> None:
@@ -188,7 +188,7 @@ class WatchHub:
             self._fall_behind(watcher, max(watcher.next_revision, revision))
         for spec, batch in gathered.items():
             for watcher in list(self._groups.get(spec, ())):
-                self._offer(watcher, batch, revision)
+                self._offer_batch(watcher, batch, revision)
         for stream in dict.fromkeys(watcher.stream for watcher in behind):
             stream.wake()
 
@@ -197,7 +197,7 @@ class WatchHub:
         watcher.next_revision = next_revision
         watcher.stream.unsynced[watcher] = None
 
-    def _match(self, events: Sequence[Event]) -> dict[Spec, list[Event]]:
+    def _events_by_spec(self, events: Sequence[Event]) -> dict[Spec, list[Event]]:
         matched: dict[Spec, list[Event]] = {}
         for event in events:
             record = event.record
@@ -206,7 +206,7 @@ class WatchHub:
                     matched.setdefault(spec, []).append(event)
         return matched
 
-    def _offer(self, watcher: Watcher, batch: Batch, revision: int) -> None:
+    def _offer_batch(self, watcher: Watcher, batch: Batch, revision: int) -> None:
         first = batch.events[0].record.mod_revision
         if first < watcher.next_revision:  # it asked for a future revision
             events = [e for e in batch.events if e.record.mod_revision >= watcher.next_revision]
@@ -233,7 +233,7 @@ class WatchHub:
             watcher = next(iter(stream.unsynced))
             del stream.unsynced[watcher]
             looked_at += self._catch_up(watcher)
-        self._tell_progress(stream)
+        self._send_progress_if_synced(stream)
         return bool(stream.unsynced) and stream.has_room
 
     def _catch_up(self, watcher: Watcher) -> int:
@@ -303,9 +303,9 @@ class WatchHub:
     def request_progress(self, stream: WatchStream) -> None:
         """Send a progress notification on a watch stream, as soon as all its watchers are synced."""
         stream.progress_wanted = True
-        self._tell_progress(stream)
+        self._send_progress_if_synced(stream)
 
-    def _tell_progress(self, stream: WatchStream) -> None:
+    def _send_progress_if_synced(self, stream: WatchStream) -> None:
         if stream.progress_wanted and not stream.unsynced:
             stream.progress_wanted = False
             stream.put(WatchResponse(BROADCAST_ID, self._store.revision))

@@ -23,7 +23,7 @@ def of_running(storage: Storage, request: Message) -> Message:
     not touched.
     """
     log, snapshots = storage.log, storage.snapshots
-    return reply(request, log.end, _down_from(log, request["last"]), snapshots, snapshots.latest())
+    return reply(request, log.end, _entries_down_from(log, request["last"]), snapshots, snapshots.latest())
 
 
 def reply(
@@ -41,20 +41,20 @@ def reply(
         "type": "repair_reply",
         "end_term": end[0],
         "end_index": end[1],
-        "pieces": tuple(_bounded(pieces)),
+        "pieces": tuple(_limit_batch(pieces)),
         "snapshot": index,
         "data": data,
     }
 
 
-def _down_from(log: RaftLog, last: int) -> Iterator[Piece]:
+def _entries_down_from(log: RaftLog, last: int) -> Iterator[Piece]:
     for index in range(min(last, log.last_index), log.base_index, -1):
         previous_term = log.term_at(index - 1)
         assert previous_term is not None
         yield *log.entry(index), previous_term
 
 
-def _bounded(pieces: Iterable[Piece]) -> Iterator[Piece]:
+def _limit_batch(pieces: Iterable[Piece]) -> Iterator[Piece]:
     size_bytes = 0
     for piece in islice(pieces, PIECES_AT_ONCE):
         yield piece

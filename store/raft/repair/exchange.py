@@ -42,7 +42,7 @@ async def repair(config: RaftConfig, disk: Disk, damage: Corrupted) -> None:
         raise damage if type(error) is Corrupted else error from error
     async with _answering(config, repairer):
         attempts = in_vain = 0
-        while not await _attempt(config, repairer):
+        while not await _run_attempt(config, repairer):
             attempts, in_vain = attempts + 1, in_vain + (not repairer.silent)
             can_ask_peers = repairer.peers and config.client_tls is not None
             if in_vain > HOPELESS_ATTEMPTS or not can_ask_peers:
@@ -65,7 +65,7 @@ def _hopeless(damage: Corrupted, repairer: Repairer) -> StorageError:
     return Corrupted(damage.path, damage.offset, lost)
 
 
-async def _attempt(config: RaftConfig, repairer: Repairer) -> bool:
+async def _run_attempt(config: RaftConfig, repairer: Repairer) -> bool:
     steps, reply = repairer.attempt(), None
     try:
         while True:

@@ -116,14 +116,14 @@ class Repairer:
         entries = [(b"", index, term), *self._whole.entries]
         state = WalState(found.metadata, *found.promises, min(found.commit, entries[-1][1]), entries)
         old = [segment_path(wal, number) for number in segment_numbers(self._disk, wal)]
-        self._empty(kept)
-        self._move([each for each in self._snapshots.all() if each != self._base.path], kept)
-        self._move(
+        self._make_empty_directory(kept)
+        self._move_durably([each for each in self._snapshots.all() if each != self._base.path], kept)
+        self._move_durably(
             [each for each in self._fetched.all() if each == self._base.path], self._directory / "snap"
         )
-        self._empty(self._directory / "fetched")
+        self._make_empty_directory(self._directory / "fetched")
         Wal.rewrite(self._disk, wal, state, max(found.floor, self._own_end), found.last_batch + 1)
-        self._move(old, kept)
+        self._move_durably(old, kept)
         if self._spare_identity is not None:
             self._spare_identity.write()
         _log.warning("repaired the damage", snapshot=index, last_entry=entries[-1][1], old_files=kept)
@@ -149,7 +149,7 @@ class Repairer:
         before, is_new, offers = dict(self._ends), False, []
         for name in self.peers:
             for last in dict.fromkeys(wanted):
-                if (reply := (yield name, self._request(last))) is None:
+                if (reply := (yield name, self._repair_request(last))) is None:
                     break
                 self._ends[name] = reply["end_term"], reply["end_index"]
                 is_new |= any([self._found.pool.add(*each) for each in reply["pieces"]])  # noqa: C419 - all of them
@@ -171,7 +171,7 @@ class Repairer:
         Return whether it was accepted.
         """
         incoming = self._fetched.receive(index, 0)
-        while (reply := (yield name, self._request(0, index, incoming.offset))) and reply["data"]:
+        while (reply := (yield name, self._repair_request(0, index, incoming.offset))) and reply["data"]:
             incoming.write(incoming.offset, reply["data"])
         if reply is None or reply["snapshot"] != index:
             incoming.abort()
@@ -190,17 +190,17 @@ class Repairer:
         self._base = _Base((meta.term, index), path)
         return True
 
-    def _request(self, last: int, snapshot: int = 0, offset: int = 0) -> Message:
+    def _repair_request(self, last: int, snapshot: int = 0, offset: int = 0) -> Message:
         fields = {"cluster_id": self.cluster_id, "last": last, "snapshot": snapshot, "offset": offset}
         return {"type": "repair_request", **fields}
 
-    def _move(self, paths: list[Path], directory: Path) -> None:
+    def _move_durably(self, paths: list[Path], directory: Path) -> None:
         for path in paths:
             self._disk.rename(path, directory / path.name)
             self._disk.sync_dir(directory)
             self._disk.sync_dir(path.parent)
 
-    def _empty(self, directory: Path) -> None:
+    def _make_empty_directory(self, directory: Path) -> None:
         self._disk.make_dir(directory)
         for name in self._disk.list(directory):
             self._disk.remove(directory / name)

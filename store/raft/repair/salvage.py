@@ -64,7 +64,7 @@ def read(disk: Disk, directory: Path) -> Salvage:
     if not is_exact and any(isinstance(each, Gap) and each.is_garbled for each in tail):
         synced = items
     for item in _with_mark(synced, mark, is_exact):
-        _replay(found, item)
+        _replay_item(found, item)
     if not found.metadata:
         raise Corrupted(directory, 0, "no intact record says whose log it is")
     if found.promises is None or found.end is None:
@@ -143,7 +143,7 @@ def _with_mark(items: list[Found | Gap], mark: Mark | None, is_exact: bool) -> l
     return [*items[:place], mark, *items[place:]]
 
 
-def _replay(found: Salvage, item: Found | Gap | Mark) -> None:
+def _replay_item(found: Salvage, item: Found | Gap | Mark) -> None:
     if isinstance(item, Mark):
         found.promises, found.end = _Promises(item.term, item.vote), item.last
     elif isinstance(item, Gap):

@@ -17,12 +17,12 @@ STEP_BYTES = 64 * 1024
 def steps(disk: Disk, storage: Storage) -> Iterator[int]:
     """Check the newest snapshot and the log as far as it is written now, and yield the bytes that each step has
     read. The steps may run in a thread, as long as no file is removed meanwhile. Raises Corrupted, OSError."""
-    segments = [_segment(disk, *each) for each in storage.log.wal.written()]
+    segments = [_verify_segment(disk, *each) for each in storage.log.wal.written()]
     newest = storage.snapshots.latest()
     return chain(map(len, storage.snapshots.chunks(newest)) if newest else (), *segments)
 
 
-def _segment(disk: Disk, number: int, path: Path, size_bytes: int) -> Iterator[int]:
+def _verify_segment(disk: Disk, number: int, path: Path, size_bytes: int) -> Iterator[int]:
     check_header(path, data := disk.read(path)[:size_bytes], number)
     offset = reported = HEADER_BYTES
     for item in intact_records(data):
