@@ -92,7 +92,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 _libc_with_gil = ctypes.PyDLL(None, use_errno=True)
 
 
-def _check(result: int, what: str) -> int:
+def _raise_on_errno(result: int, what: str) -> int:
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
@@ -100,12 +100,12 @@ def _check(result: int, what: str) -> int:
 
 
 def unshare(flags: int) -> None:
-    _check(_libc.unshare(ctypes.c_int(flags)), "unshare")
+    _raise_on_errno(_libc.unshare(ctypes.c_int(flags)), "unshare")
 
 
 def setns(fd: int, kind: int = 0) -> None:
     """Move the calling thread into the namespace behind `fd`."""
-    _check(_libc.setns(fd, ctypes.c_int(kind)), "setns")
+    _raise_on_errno(_libc.setns(fd, ctypes.c_int(kind)), "setns")
 
 
 def fork_into(flags: int) -> int:
@@ -131,7 +131,7 @@ def pidfd_open(pid: int) -> int:
     is, lacks the pidfd functions."""
     if not 0 < pid < 2**31:  # ctypes would truncate it
         raise ProcessLookupError(errno.ESRCH, os.strerror(errno.ESRCH))
-    return _check(_libc.syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
+    return _raise_on_errno(_libc.syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
 
 
 def has_ended(pidfd: int, timeout_s: float | None = 0.0) -> bool:
@@ -156,22 +156,22 @@ def tie_to(lifeline: int) -> None:
 
 
 def memfd_create(name: str) -> int:
-    return _check(_libc.syscall(_SYS_MEMFD, _bytes(name), MFD_CLOEXEC), "memfd_create")
+    return _raise_on_errno(_libc.syscall(_SYS_MEMFD, _c_str(name), MFD_CLOEXEC), "memfd_create")
 
 
-def _bytes(text: str | None) -> bytes | None:
+def _c_str(text: str | None) -> bytes | None:
     return None if text is None else os.fsencode(text)
 
 
 def mount(source: str | None, target: str, kind: str | None, flags: int = 0, options: str = "") -> None:
     result = _libc.mount(
-        _bytes(source), _bytes(target), _bytes(kind), ctypes.c_ulong(flags), _bytes(options or None)
+        _c_str(source), _c_str(target), _c_str(kind), ctypes.c_ulong(flags), _c_str(options or None)
     )
-    _check(result, f"mount {kind or source or 'flags'} on {target}")
+    _raise_on_errno(result, f"mount {kind or source or 'flags'} on {target}")
 
 
 def umount(target: str, flags: int = 0) -> None:
-    _check(_libc.umount2(_bytes(target), flags), f"umount {target}")
+    _raise_on_errno(_libc.umount2(_c_str(target), flags), f"umount {target}")
 
 
 def clone_mounts(path: str, below: bool = True) -> int:
@@ -179,17 +179,17 @@ def clone_mounts(path: str, below: bool = True) -> int:
     it in any namespace.
     """
     flags = OPEN_TREE_CLONE | (AT_RECURSIVE if below else 0) | os.O_CLOEXEC
-    return _check(_libc.syscall(_SYS_OPEN_TREE, AT_FDCWD, _bytes(path), flags), f"open_tree {path}")
+    return _raise_on_errno(_libc.syscall(_SYS_OPEN_TREE, AT_FDCWD, _c_str(path), flags), f"open_tree {path}")
 
 
 def move_mount(tree: int, target: str) -> None:
     flags = MOVE_MOUNT_F_EMPTY_PATH
-    result = _libc.syscall(_SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, _bytes(target), flags)
-    _check(result, f"move_mount to {target}")
+    result = _libc.syscall(_SYS_MOVE_MOUNT, tree, b"", AT_FDCWD, _c_str(target), flags)
+    _raise_on_errno(result, f"move_mount to {target}")
 
 
 def pivot_root(new_root: str, put_old: str) -> None:
-    _check(_libc.syscall(_SYS_PIVOT_ROOT, _bytes(new_root), _bytes(put_old)), "pivot_root")
+    _raise_on_errno(_libc.syscall(_SYS_PIVOT_ROOT, _c_str(new_root), _c_str(put_old)), "pivot_root")
 
 
 class _MountAttr(ctypes.Structure):
@@ -208,7 +208,7 @@ def restrict(path: str, flags: int, below: bool = False) -> None:
     result = _libc.syscall(
         _SYS_MOUNT_SETATTR,
         AT_FDCWD,
-        _bytes(path),
+        _c_str(path),
         AT_RECURSIVE if below else 0,
         ctypes.byref(attr),
         ctypes.sizeof(attr),
@@ -216,7 +216,7 @@ def restrict(path: str, flags: int, below: bool = False) -> None:
     if result < 0 and ctypes.get_errno() in UNKNOWN_CALL:
         _remount(path, flags, below)
     else:
-        _check(result, f"mount_setattr {path}")
+        _raise_on_errno(result, f"mount_setattr {path}")
 
 
 def map_owners(tree: int, users: int) -> None:
@@ -225,7 +225,7 @@ def map_owners(tree: int, users: int) -> None:
     attr = _MountAttr(attr_set=MOUNT_ATTR_IDMAP, userns_fd=users)
     flags = AT_EMPTY_PATH | AT_RECURSIVE
     result = _libc.syscall(_SYS_MOUNT_SETATTR, tree, b"", flags, ctypes.byref(attr), ctypes.sizeof(attr))
-    _check(result, "mount_setattr")
+    _raise_on_errno(result, "mount_setattr")
 
 
 def make_read_only(path: str) -> None:
@@ -274,7 +274,7 @@ def own_files_as(uid: int, gid: int) -> None:
 
 
 def prctl(option: int, value: int = 0) -> int:
-    return _check(
+    return _raise_on_errno(
         _libc.prctl(option, ctypes.c_ulong(value), ctypes.c_ulong(0), ctypes.c_ulong(0), ctypes.c_ulong(0)),
         f"prctl {option}",
     )
@@ -282,7 +282,7 @@ def prctl(option: int, value: int = 0) -> int:
 
 def prctl_name(name: str) -> None:
     """Set the name that ps and /proc/<pid>/comm show, at most 15 bytes."""
-    _check(_libc.prctl(PR_SET_NAME, name.encode()[:15], 0, 0, 0), "prctl")
+    _raise_on_errno(_libc.prctl(PR_SET_NAME, name.encode()[:15], 0, 0, 0), "prctl")
 
 
 class _Program(ctypes.Structure):
@@ -297,7 +297,7 @@ def filter_system_calls(program: bytes) -> None:
     result = _libc.prctl(
         PR_SET_SECCOMP, ctypes.c_ulong(SECCOMP_MODE_FILTER), ctypes.byref(described), ctypes.c_ulong(0), 0
     )
-    _check(result, "seccomp")
+    _raise_on_errno(result, "seccomp")
 
 
 def notify_of_system_calls(program: bytes) -> int:
@@ -305,7 +305,7 @@ def notify_of_system_calls(program: bytes) -> int:
     its user notifications."""
     described = _Program(len(program) // INSTRUCTION_BYTES, program)
     arguments = SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, ctypes.byref(described)
-    return _check(_libc.syscall(_SYS_SECCOMP, *arguments), "seccomp")
+    return _raise_on_errno(_libc.syscall(_SYS_SECCOMP, *arguments), "seccomp")
 
 
 def set_capabilities(effective: int, permitted: int, inheritable: int) -> None:
@@ -320,11 +320,11 @@ def set_capabilities(effective: int, permitted: int, inheritable: int) -> None:
         permitted >> high,
         inheritable >> high,
     )
-    _check(_libc.capset(header, data), "capset")
+    _raise_on_errno(_libc.capset(header, data), "capset")
 
 
 def join_new_session_keyring() -> None:
-    _check(_libc.syscall(_SYS_KEYCTL, KEYCTL_JOIN_SESSION_KEYRING, None), "keyctl")
+    _raise_on_errno(_libc.syscall(_SYS_KEYCTL, KEYCTL_JOIN_SESSION_KEYRING, None), "keyctl")
 
 
 def enter_user_namespace(extra_flags: int = 0) -> None:

@@ -41,7 +41,7 @@ class Ranges:
 def find() -> Ranges:
     """Return our user's subordinate ID ranges, or what is missing for them and how to fix it."""
     name, given = _user_name(), [_read(Path(path)) for path in FILES]
-    uids, gids = map(_own, given)
+    uids, gids = map(_ranges_of_this_user, given)
     if absent := [path for path, own in zip(FILES, (uids, gids), strict=True) if not own]:
         missing, span = f"there is no range of users for {name} in {' and '.join(absent)}", _free_span(given)
         return Ranges(
@@ -55,7 +55,7 @@ def find() -> Ranges:
 def lacking() -> tuple[str, str] | None:
     """Return our user's name and a free range as `usermod` takes it, if that user has no subordinate IDs."""
     given = [_read(Path(path)) for path in FILES]
-    return None if all(map(_own, given)) else (_user_name(), _free_span(given))
+    return None if all(map(_ranges_of_this_user, given)) else (_user_name(), _free_span(given))
 
 
 def _user_name() -> str:
@@ -65,7 +65,7 @@ def _user_name() -> str:
         return str(os.getuid())
 
 
-def _own(lines: Iterable[tuple[str, Range]]) -> tuple[Range, ...]:
+def _ranges_of_this_user(lines: Iterable[tuple[str, Range]]) -> tuple[Range, ...]:
     names = (_user_name(), str(os.getuid()))
     return _distinct(each for user, each in lines if user in names)
 
@@ -135,7 +135,7 @@ def run_inside(work: Callable[[], None]) -> str:
 
     pid = forks.start(child)
     os.close(writer)
-    return _answer(reader, pid)
+    return _read_child_output(reader, pid)
 
 
 class _Outside:
@@ -160,12 +160,13 @@ class _Outside:
         os.close(answer)
 
     def run(self) -> str:
+        """Let the waiting child process proceed, and return its output."""
         os.write(self._go, b"+")
         os.close(self._go)
-        return _answer(self._answer, self._pid)
+        return _read_child_output(self._answer, self._pid)
 
 
-def _answer(reader: int, pid: int) -> str:
+def _read_child_output(reader: int, pid: int) -> str:
     with os.fdopen(reader, "rb") as file:
         text = file.read().decode(errors="replace")
     os.waitpid(pid, 0)

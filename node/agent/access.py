@@ -87,14 +87,14 @@ class Access:
         """Authenticate and authorize a request to the kubelet API. `shown` holds the connection's unverified
         certificates. Raises Unauthorized for an unknown caller, and Forbidden for one without the right.
         """
-        caller = self._by_certificate(shown) or await self._by_token(authorization)
+        caller = self._by_certificate(shown) or await self._authenticate_token(authorization)
         if caller is None:
             raise Unauthorized("Unauthorized")
         if caller.is_trusted:
             return
         verb, subresources = _VERBS.get(method, ""), subresources_of(path)
         for each in subresources:
-            if await self._may(caller, verb, each):
+            if await self._is_authorized(caller, verb, each):
                 return
         what = f"verb={verb}, resource=nodes, subresource(s)=[{' '.join(subresources)}]"
         raise Forbidden(f"Forbidden (user={caller.name}, {what})\n")
@@ -117,7 +117,7 @@ class Access:
         groups = [str(each.value) for each in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
         return Caller(names[0], (*groups, "system:authenticated")) if names else None
 
-    async def _by_token(self, authorization: str) -> Caller | None:
+    async def _authenticate_token(self, authorization: str) -> Caller | None:
         scheme, _, token = authorization.partition(" ")
         token = token.strip()
         if scheme.lower() != "bearer" or not token:
@@ -128,13 +128,13 @@ class Access:
             status = await self._ask(gvr.TOKEN_REVIEWS, {"token": token})
             if status is None:
                 return None
-            known = (_caller(status),)
+            known = (_caller_from_review(status),)
             self._callers.put(key, known, TOKEN_TTL_S)
         return known[0]
 
     # ---- authorization
 
-    async def _may(self, caller: Caller, verb: str, subresource: str) -> bool:
+    async def _is_authorized(self, caller: Caller, verb: str, subresource: str) -> bool:
         key = (caller, verb, subresource)
         known = self._answers.get(key)
         if known is not None:
@@ -167,7 +167,7 @@ class Access:
         return found
 
 
-def _caller(status: Object) -> Caller | None:
+def _caller_from_review(status: Object) -> Caller | None:
     if not status.get("authenticated"):
         return None
     user = status.get("user") or {}

@@ -22,13 +22,13 @@ def admit(pod: Object, node: Object, others: Iterable[Object]) -> None:
     _check_os(pod)
     confinement.check_apparmor(pod)
     if not placement.belongs(pod["spec"], node):
-        _predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
+        _fail_predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector")
     taints = node["spec"].get("taints") or [] if "spec" in node else []
     if not is_static(pod) and placement.repelled(pod["spec"], taints, placement.NO_EXECUTE):
-        _predicate("TaintToleration", "node(s) had taints that the pod didn't tolerate")
+        _fail_predicate("TaintToleration", "node(s) had taints that the pod didn't tolerate")
     taken = {port for other in others for port in _host_ports(other)}
-    if any(_conflicts(port, taken) for port in _host_ports(pod)):
-        _predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports")
+    if any(_port_conflicts(port, taken) for port in _host_ports(pod)):
+        _fail_predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports")
     check_resources(pod, node, others)
 
 
@@ -42,7 +42,7 @@ def _check_os(pod: Object) -> None:
         raise Rejected("PodOSSelectorNodeLabelDoesNotMatch", message)
 
 
-def _predicate(name: str, message: str) -> None:
+def _fail_predicate(name: str, message: str) -> None:
     raise Rejected(name, f"Predicate {name} failed: {message}")
 
 
@@ -52,7 +52,7 @@ def check_resources(pod: Object, node: Object, others: list[Object]) -> None:
         return
     pods = allocatable.get("pods")
     if pods is not None and len(others) + 1 > pods.value():
-        _insufficient("pods", 1, len(others), pods.value())
+        _fail_insufficient("pods", 1, len(others), pods.value())
     used: dict[str, Quantity] = {}
     for other in others:
         for name, amount in qos.pod_requests(other).items():
@@ -63,14 +63,15 @@ def check_resources(pod: Object, node: Object, others: list[Object]) -> None:
             continue
         have, taken = allocatable.get(name, ZERO), used.get(name, ZERO)
         if wanted > ZERO and taken + wanted > have:
-            _insufficient(name, shown(name, wanted), shown(name, taken), shown(name, have))
+            _fail_insufficient(name, shown(name, wanted), shown(name, taken), shown(name, have))
 
 
 def shown(name: str, amount: Quantity) -> int:
+    """Return an amount as the kubelet's messages give it: CPU in millicores, others in whole units."""
     return amount.milli_value() if name == "cpu" else amount.value()
 
 
-def _insufficient(name: str, requested: int, used: int, capacity: int) -> None:
+def _fail_insufficient(name: str, requested: int, used: int, capacity: int) -> None:
     raise Rejected(
         f"OutOf{name}",
         f"Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}",
@@ -85,7 +86,7 @@ def _host_ports(pod: Object) -> Iterator[tuple[str, str, int]]:
                 yield port.get("hostIP") or "0.0.0.0", str(port.get("protocol") or "TCP"), int(number)
 
 
-def _conflicts(port: tuple[str, str, int], taken: set[tuple[str, str, int]]) -> bool:
+def _port_conflicts(port: tuple[str, str, int], taken: set[tuple[str, str, int]]) -> bool:
     address, protocol, number = port
     return any(
         (protocol, number) == (other[1], other[2])

@@ -73,7 +73,9 @@ class Agent:
             runtime, client.clock, options.collection, self._image_disk, self._warn_node, self._status_changed
         )
         places = Places(options.root)
-        self._plugins = Plugins(places, client, name, self._driver_came, self._devices_changed, self._live)
+        self._plugins = Plugins(
+            places, client, name, self._driver_came, self._devices_changed, self._live_pod_uids
+        )
         self._are_pods_known = False
         self._measured = self._measure()
         self._limits = NodeLimits(
@@ -89,7 +91,12 @@ class Agent:
         SkipFollower(self._informers, self._time_skipped)
         self._refresher = Refresher(self._storage.volumes, self._manager.pods, client.clock)
         self._node_status = NodeStatus(
-            client, options.settings, self._measure, self._health, self._events, options.update_interval_s
+            client,
+            options.settings,
+            self._measure,
+            self._node_health,
+            self._events,
+            options.update_interval_s,
         )
         self._node.informer.add_handler(self._node_status.seen, self._node_changed)
         self._eviction = EvictionManager(
@@ -100,8 +107,8 @@ class Agent:
         self._static = self._make_static()
         access = Access(name, options.client_authorities, client.create, client.clock)
         self._server = KubeletServer(
-            name, self._parts, self._manager, network, client.clock, self._unhealthy, access,
-            self._more_metrics, self._configuration, self._make_stats(),
+            name, self._parts, self._manager, network, client.clock, self._why_unhealthy, access,
+            self._certificate_and_dns_metrics, self._configz_document, self._make_stats(),
         )  # fmt: skip
 
     async def start(self, sock: socket.socket, context: ssl.SSLContext) -> None:
@@ -137,7 +144,7 @@ class Agent:
             self._services.wait_synced(), self._node.informer.wait_synced(), self._pods.wait_synced(),
             self._networking.policies.wait_synced(),
         )  # fmt: skip
-        self._pods.add_handler(self._manager.added, self._updated, self._manager.deleted)
+        self._pods.add_handler(self._manager.added, self._on_pod_update, self._manager.deleted)
         if self._static is not None:
             self._static.look()
             self._spawn(self._static.run())
@@ -226,7 +233,7 @@ class Agent:
             says_pod_ip=self._network.name == "loopback",
         )
 
-    def _configuration(self) -> Object:
+    def _configz_document(self) -> Object:
         options = self._options
         return configz.document(
             options.settings, self._networking.dns_settings(), options.update_interval_s, options.seccomp_default,
@@ -252,7 +259,7 @@ class Agent:
 
     # ---- health
 
-    def _health(self) -> Health:
+    def _node_health(self) -> Health:
         isolated = getattr(self._runtime, "isolated", True)
         why = "" if isolated else str(getattr(self._runtime, "isolation", lambda: "")())
         problem = getattr(self._runtime, "problem", "")  # only an external runtime has this
@@ -274,7 +281,7 @@ class Agent:
             each for worker in self._manager.workers() for each in worker.containers
         )
 
-    def _more_metrics(self) -> list[str]:
+    def _certificate_and_dns_metrics(self) -> list[str]:
         dns = self._networking.dns
         lifetimes = metrics.certificate_lifetimes(self._options.certificates(), self._client.clock.wall())
         return [lifetimes, *(dns.metrics() if dns else ())]
@@ -293,7 +300,7 @@ class Agent:
     def _status_changed(self) -> None:
         self._node_status.changed()
 
-    def _unhealthy(self, check: str) -> str | None:
+    def _why_unhealthy(self, check: str) -> str | None:
         if check == "started" and not self._are_pods_known:
             return "it has not taken its pods yet"
         ended = [each.get_name() for each in self._tasks if each.done()]
@@ -325,7 +332,7 @@ class Agent:
             await self._storage.volumes.tear_down_orphans(known)
             await self._plugins.release_orphans(known)
 
-    def _live(self) -> set[str]:
+    def _live_pod_uids(self) -> set[str]:
         workers = self._manager.workers()
         return {each.uid for each in workers if not each.is_released and not is_terminal(each.pod)}
 
@@ -336,7 +343,7 @@ class Agent:
         elif pod is not None:
             self._parts.warn(pod, "FileSystemResizeFailed", message)
 
-    def _updated(self, old: Object, new: Object) -> None:
+    def _on_pod_update(self, old: Object, new: Object) -> None:
         self._manager.updated(old, new)
         self._refresher.pod_updated(old, new)
 

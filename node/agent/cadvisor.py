@@ -67,8 +67,8 @@ def text(
         for status in running:
             pids = stats.container_pids(status.pid, processes, children)
             used = kernel.container(status.id, pids, sum(processes[each].cpu_ns for each in pids) / stats.NS)
-            labels = {**of_pod, **_of_container(pod, status), "id": used.cgroup or f"/{status.id}"}
-            families.add({**used.figures, **_settings(status), "last_seen": int(time.time())}, labels)
+            labels = {**of_pod, **_container_labels(pod, status), "id": used.cgroup or f"/{status.id}"}
+            families.add({**used.figures, **_spec_figures(status), "last_seen": int(time.time())}, labels)
             for device, figures in used.disks.items():
                 families.add(figures, {**labels, "device": _device_name(device or disk)})
         for interface, figures in (kernel.network(running[0].pid) if running else {}).items():
@@ -103,13 +103,13 @@ def _add_devices(families: _Families, node: Object, disk: str) -> None:
         )
 
 
-def _of_container(pod: Object, status: ContainerStatus) -> Labels:
+def _container_labels(pod: Object, status: ContainerStatus) -> Labels:
     found = find_container(pod, status.config.name)
     image = found[1].get("image", "") if found else status.image_ref
     return {"container": status.config.name, "image": image, "name": status.id}
 
 
-def _settings(status: ContainerStatus) -> Figures:
+def _spec_figures(status: ContainerStatus) -> Figures:
     resources = status.config.resources
     return {
         "start_time_seconds": status.started_at_ns // stats.NS,

@@ -35,7 +35,7 @@ def log_directory(log_root: Path, pod: Object) -> Path:
 def link_log(log_root: Path, pod: Object, config: ContainerConfig, container_id: str) -> None:
     """Create the symlink by which log collectors find a container's log. Errors are ignored, since the
     container can start without it."""
-    link = _link(log_root, pod, config.name, container_id)
+    link = _log_link_path(log_root, pod, config.name, container_id)
     with suppress(OSError):
         if not link.parent.is_dir():
             link.parent.mkdir(parents=True)
@@ -44,10 +44,10 @@ def link_log(log_root: Path, pod: Object, config: ContainerConfig, container_id:
 
 
 def unlink_log(log_root: Path, pod: Object, removed: ContainerStatus) -> None:
-    _link(log_root, pod, removed.config.name, removed.id).unlink(missing_ok=True)
+    _log_link_path(log_root, pod, removed.config.name, removed.id).unlink(missing_ok=True)
 
 
-def _link(log_root: Path, pod: Object, container_name: str, container_id: str) -> Path:
+def _log_link_path(log_root: Path, pod: Object, container_name: str, container_id: str) -> Path:
     stem = f"{name(pod)}_{namespace(pod)}_{container_name}-{container_id}"
     return log_root.with_name(LINKS) / f"{stem[: MAX_NAME_BYTES - len('.log')]}.log"
 
@@ -78,16 +78,16 @@ def prepare_message(pod_directory: Path, container: Object, attempt: int) -> Mou
 
 def mark_taken_down(pod_directory: Path, running: ContainerStatus) -> None:
     """Create a marker file which records that the container is being stopped by a node shutdown. Raises OSError."""
-    path = _taken_down(pod_directory, running)
+    path = _taken_down_marker(pod_directory, running)
     path.parent.mkdir(parents=True, exist_ok=True)
     path.touch()
 
 
 def was_taken_down(pod_directory: Path, ended: ContainerStatus) -> bool:
-    return _taken_down(pod_directory, ended).exists()
+    return _taken_down_marker(pod_directory, ended).exists()
 
 
-def _taken_down(pod_directory: Path, status: ContainerStatus) -> Path:
+def _taken_down_marker(pod_directory: Path, status: ContainerStatus) -> Path:
     return message_file(pod_directory, status.config.name, status.config.attempt).with_name("taken-down")
 
 

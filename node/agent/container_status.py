@@ -41,7 +41,7 @@ def make(view: View, container: Object, role: Role, old: Object | None, ended_fo
         return old
     if old and ended_for_good and _ended_in_backoff(view, latest, old):
         return old
-    state, last_state = _states(view, container, role, latest, old, ended_for_good)
+    state, last_state = _state_and_last_state(view, container, role, latest, old, ended_for_good)
     ready = view.is_ready(container, latest)
     if role is Role.INIT:
         ready = has_exited(latest) and latest.exit_code == 0 and not view.is_of_old_round(latest)
@@ -51,7 +51,7 @@ def make(view: View, container: Object, role: Role, old: Object | None, ended_fo
         "lastState": last_state,
         "ready": ready,
         "restartCount": max(latest.config.attempt, int((old or {}).get("restartCount", 0))),
-        "image": _whole_name(latest.config.image),
+        "image": _normalized_image(latest.config.image),
         "imageID": latest.image_ref,
         "containerID": f"{view.host.runtime_name}://{latest.id}",
         "started": is_running(latest) if role is Role.INIT else view.is_started(container, latest),
@@ -69,7 +69,7 @@ def unknown(status: Object) -> Object:
 
 
 @lru_cache(maxsize=_IMAGE_NAMES_KEPT)
-def _whole_name(image: str) -> str:
+def _normalized_image(image: str) -> str:
     try:
         return normalise(image)
     except InvalidName:
@@ -141,10 +141,10 @@ def _declared(view: View, container: Object, latest: ContainerStatus) -> Object:
     extra["resources"] = allocated if given is None else given
     if requests := allocated.get("requests"):
         extra["allocatedResources"] = requests
-    return extra | _mounts(view, container)
+    return extra | _volume_mount_statuses(view, container)
 
 
-def _mounts(view: View, container: Object) -> Object:
+def _volume_mount_statuses(view: View, container: Object) -> Object:
     mounts = [_mount(each, view.host.runtime_name) for each in container.get("volumeMounts") or []]
     return {"volumeMounts": mounts} if mounts else {}
 
@@ -157,7 +157,7 @@ def _mount(mount: Object, runtime: str) -> Object:
     return shown
 
 
-def _states(
+def _state_and_last_state(
     view: View,
     container: Object,
     role: Role,
@@ -169,7 +169,7 @@ def _states(
     if is_running(latest):
         return {"running": {"startedAt": times.from_ns(latest.started_at_ns)}}, last_state
     if not has_exited(latest):
-        return _waiting(view, container), last_state
+        return _waiting_state(view, container), last_state
     ended = terminated(view, latest)
     if ended_for_good or not _will_restart(view, container, role, latest):
         return {"terminated": ended}, last_state
@@ -201,7 +201,7 @@ def _waiting_to_restart(view: View, container: Object, ended: ContainerStatus) -
     """
     problem = view.problems.get(container["name"])
     if problem is not None and (problem.image or view.backs_off_until(problem.retry_at_s)):
-        return _problem(view, problem)
+        return _waiting_for_problem(view, problem)
     if not view.backs_off_until(restart.restart_at_s(view, ended)) or not restart.waiting_s(view, ended):
         return {"waiting": RESET} if view.is_of_old_round(ended) else None
     wait = durations.written_s(restart.waiting_s(view, ended))
@@ -209,15 +209,15 @@ def _waiting_to_restart(view: View, container: Object, ended: ContainerStatus) -
     return {"waiting": {"reason": "CrashLoopBackOff", "message": message}}
 
 
-def _problem(view: View, problem: Problem) -> Object:
+def _waiting_for_problem(view: View, problem: Problem) -> Object:
     reason, message = problem.shown(view.now_s)
     return {"waiting": {"reason": reason, "message": message}}
 
 
-def _waiting(view: View, container: Object) -> Object:
+def _waiting_state(view: View, container: Object) -> Object:
     problem = view.problems.get(container["name"])
     if problem is not None and not is_deleting(view.pod):
-        return _problem(view, problem)
+        return _waiting_for_problem(view, problem)
     initializing = bool(init_containers(view.pod))
     return {"waiting": {"reason": "PodInitializing" if initializing else "ContainerCreating"}}
 
@@ -226,7 +226,7 @@ def _without_container(view: View, container: Object, role: Role, old: Object | 
     """Build the status of a container that was never created or that the runtime no longer has. A running container
     that vanished counts as failed.
     """
-    state, restarts = _waiting(view, container), int((old or {}).get("restartCount", 0))
+    state, restarts = _waiting_state(view, container), int((old or {}).get("restartCount", 0))
     last_state: Object = (old or {}).get("lastState") or {}
     old_state = (old or {}).get("state") or {}
     if "terminated" in old_state or ("waiting" in old_state and is_terminal(view.pod)):
@@ -244,7 +244,7 @@ def _without_container(view: View, container: Object, role: Role, old: Object | 
         "image": ("terminated" in state and (old or {}).get("image")) or container.get("image", ""),
         "imageID": (old or {}).get("imageID", ""),
         **({} if role is Role.EPHEMERAL else {"started": False}),
-        **_mounts(view, container),
+        **_volume_mount_statuses(view, container),
         **({"containerID": old["containerID"]} if old and old.get("containerID") else {}),
     }
 

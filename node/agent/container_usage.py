@@ -99,23 +99,25 @@ class Kernel:
         CPU time.
         """
         paths = own_cgroups(_text(self.proc / str(pids[0]) / "cgroup"), container_id)
-        groups = self._directories(paths)
+        groups = self._cgroup_directories(paths)
         figures = {"cpu_usage_seconds_total": cpu_s, "processes": len(pids)}
-        figures |= self._sum(pids, "status", _STATUS)
-        figures |= _of_groups(groups)
-        disks = _disks(groups) or {"": self._sum(pids, "io", _PROCESS_IO)}
+        figures |= self._sum_over_processes(pids, "status", _STATUS)
+        figures |= _read_cgroups(groups)
+        disks = _read_disk_io(groups) or {"": self._sum_over_processes(pids, "io", _PROCESS_IO)}
         return ContainerUsage(paths.get("memory") or paths.get(UNIFIED, ""), figures, disks)
 
     def groups(self, container_id: str, pid: int) -> dict[str, Path]:
         """Return the directories of a container's own cgroups by controller. `pid` is its main process."""
-        return self._directories(own_cgroups(_text(self.proc / str(pid) / "cgroup"), container_id))
+        return self._cgroup_directories(own_cgroups(_text(self.proc / str(pid) / "cgroup"), container_id))
 
     def counted(self, groups: Mapping[str, Path]) -> Figures:
         """Return what these cgroups have counted, with page faults."""
         memory = groups.get("memory") or groups.get(UNIFIED)
-        return _of_groups(groups) | (_named(_pairs(memory / "memory.stat"), _FAULTS) if memory else {})
+        return _read_cgroups(groups) | (
+            _scaled(_read_counters(memory / "memory.stat"), _FAULTS) if memory else {}
+        )
 
-    def _directories(self, paths: Mapping[str, str]) -> dict[str, Path]:
+    def _cgroup_directories(self, paths: Mapping[str, str]) -> dict[str, Path]:
         return {controller: self.cgroups / controller / path[1:] for controller, path in paths.items()}
 
     def pressure(self, pid: int, owner: str) -> Pressure:
@@ -123,10 +125,10 @@ class Kernel:
         `owner`: a container ID, sandbox ID or pod UID. Only cgroup v2 has it.
         """
         path = own_cgroups(_text(self.proc / str(pid) / "cgroup"), owner).get(UNIFIED)
-        return _pressure_of(self.cgroups / path[1:]) if path else {}
+        return _read_pressure(self.cgroups / path[1:]) if path else {}
 
     def machine_pressure(self) -> Pressure:
-        return _pressure_of(self.proc / "pressure", suffix="")
+        return _read_pressure(self.proc / "pressure", suffix="")
 
     def network(self, pid: int) -> dict[str, Figures]:
         """Return the traffic counters of each network interface of a process, or none if it shares the
@@ -145,10 +147,10 @@ class Kernel:
             if colon and name.strip() != "lo"
         }
 
-    def _sum(self, pids: Iterable[int], file: str, keys: Keys) -> Figures:
+    def _sum_over_processes(self, pids: Iterable[int], file: str, keys: Keys) -> Figures:
         total: Figures = {}
         for pid in pids:
-            for name, value in _named(_pairs(self.proc / str(pid) / file), keys).items():
+            for name, value in _scaled(_read_counters(self.proc / str(pid) / file), keys).items():
                 total[name] = total.get(name, 0) + value
         return total
 
@@ -166,28 +168,28 @@ def own_cgroups(listing: str, container_id: str) -> dict[str, str]:
     return found
 
 
-def _of_groups(groups: Mapping[str, Path]) -> Figures:
-    return (_unified(groups[UNIFIED]) if UNIFIED in groups else {}) | _hierarchies(groups)
+def _read_cgroups(groups: Mapping[str, Path]) -> Figures:
+    return (_read_cgroup_v2(groups[UNIFIED]) if UNIFIED in groups else {}) | _read_cgroup_v1(groups)
 
 
-def _unified(group: Path) -> Figures:
-    stat = _pairs(group / "cpu.stat")
+def _read_cgroup_v2(group: Path) -> Figures:
+    stat = _read_counters(group / "cpu.stat")
     has_quota = _text(group / "cpu.max")[:1].isdigit()
     return {
-        **_named(stat, _CPU_V2),
-        **(_named(stat, _THROTTLING) if has_quota else {}),
+        **_scaled(stat, _CPU_V2),
+        **(_scaled(stat, _THROTTLING) if has_quota else {}),
         **_memory(group, "memory.current", "inactive_file", _MEMORY_V2),
         **_single(group / "memory.swap.current", "memory_swap"),
         **_single(group / "memory.peak", "memory_max_usage_bytes"),
-        **_named(_pairs(group / "memory.events"), _OOM),
-        **pressure_figures(_pressure_of(group)),
+        **_scaled(_read_counters(group / "memory.events"), _OOM),
+        **pressure_figures(_read_pressure(group)),
     }
 
 
-def _pressure_of(directory: Path, suffix: str = ".pressure") -> Pressure:
+def _read_pressure(directory: Path, suffix: str = ".pressure") -> Pressure:
     found: Pressure = {}
     for resource in _RESOURCES:
-        for share, *values in _rows(directory / (resource + suffix), lambda words: len(words) == 5):
+        for share, *values in _read_rows(directory / (resource + suffix), lambda words: len(words) == 5):
             pairs = (each.partition("=") for each in values)
             figures = {key: int(value) if key == "total" else float(value) for key, _, value in pairs}
             found.setdefault(resource, {})[share] = figures
@@ -202,43 +204,43 @@ def pressure_figures(pressure: Pressure) -> Figures:
     }
 
 
-def _hierarchies(groups: Mapping[str, Path]) -> Figures:
+def _read_cgroup_v1(groups: Mapping[str, Path]) -> Figures:
     found: Figures = {}
     if group := groups.get("cpuacct"):
         found |= _single(group / "cpuacct.usage", "cpu_usage_seconds_total", NS)
-        found |= _named(_pairs(group / "cpuacct.stat"), _CPU_V1)
+        found |= _scaled(_read_counters(group / "cpuacct.stat"), _CPU_V1)
     if (group := groups.get("cpu")) and _text(group / "cpu.cfs_quota_us")[:1].isdigit():
-        found |= _named(_pairs(group / "cpu.stat"), _THROTTLING)
+        found |= _scaled(_read_counters(group / "cpu.stat"), _THROTTLING)
     if group := groups.get("memory"):
         found |= _memory(group, "memory.usage_in_bytes", "total_inactive_file", _MEMORY_V1)
         found |= _single(group / "memory.max_usage_in_bytes", "memory_max_usage_bytes")
-        found |= _named(_pairs(group / "memory.oom_control"), _OOM)
+        found |= _scaled(_read_counters(group / "memory.oom_control"), _OOM)
     return found
 
 
 def _memory(group: Path, usage_file: str, inactive: str, keys: Keys) -> Figures:
     """Read a cgroup's memory statistics. The working set is the usage minus the inactive file pages."""
-    stat, found = _pairs(group / "memory.stat"), _single(group / usage_file, "memory_usage_bytes")
+    stat, found = _read_counters(group / "memory.stat"), _single(group / usage_file, "memory_usage_bytes")
     if found:
         found["memory_working_set_bytes"] = max(found["memory_usage_bytes"] - stat.get(inactive, 0), 0)
-    return found | _named(stat, keys)
+    return found | _scaled(stat, keys)
 
 
-def _disks(groups: Mapping[str, Path]) -> dict[str, Figures]:
+def _read_disk_io(groups: Mapping[str, Path]) -> dict[str, Figures]:
     found: dict[str, Figures] = {}
     if group := groups.get(UNIFIED):
-        for device, *counts in _rows(group / "io.stat", lambda words: len(words) > 1):
+        for device, *counts in _read_rows(group / "io.stat", lambda words: len(words) > 1):
             pairs = (each.partition("=") for each in counts)
-            found[device] = _named({key: int(value) for key, _, value in pairs if value.isdigit()}, _IO_V2)
+            found[device] = _scaled({key: int(value) for key, _, value in pairs if value.isdigit()}, _IO_V2)
     if group := groups.get("blkio"):
         for file, ending in _IO_V1.items():
-            for device, operation, count in _rows(group / file, lambda words: len(words) == 3):
+            for device, operation, count in _read_rows(group / file, lambda words: len(words) == 3):
                 if operation in ("Read", "Write"):
                     found.setdefault(device, {})[f"fs_{operation.lower()}s{ending}"] = int(count)
     return found
 
 
-def _named(values: Mapping[str, int], keys: Keys) -> Figures:
+def _scaled(values: Mapping[str, int], keys: Keys) -> Figures:
     return {name: values[key] / units for key, (name, units) in keys.items() if key in values}
 
 
@@ -247,12 +249,12 @@ def _single(file: Path, name: str, units: float = 1) -> Figures:
     return {name: int(text) / units} if text.isdecimal() else {}
 
 
-def _pairs(file: Path) -> dict[str, int]:
-    rows = _rows(file, lambda words: len(words) > 1 and words[1].isdecimal())
+def _read_counters(file: Path) -> dict[str, int]:
+    rows = _read_rows(file, lambda words: len(words) > 1 and words[1].isdecimal())
     return {words[0].rstrip(":"): int(words[1]) for words in rows}
 
 
-def _rows(file: Path, is_wanted: Callable[[list[str]], bool]) -> list[list[str]]:
+def _read_rows(file: Path, is_wanted: Callable[[list[str]], bool]) -> list[list[str]]:
     return [words for line in _text(file).splitlines() if is_wanted(words := line.split())]
 
 

@@ -49,7 +49,7 @@ def of_pod(pod: Object, settings: DnsSettings) -> tuple[ResolvConf, list[str]]:
         base = ResolvConf([settings.host_server], host.searches, host.options)
     else:
         base = host
-    return _limited(_with_config(base, pod["spec"].get("dnsConfig") or {}))
+    return _apply_resolver_limits(_with_config(base, pod["spec"].get("dnsConfig") or {}))
 
 
 def _with_config(base: ResolvConf, config: Object) -> ResolvConf:
@@ -68,7 +68,7 @@ def _unique(names: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _limited(wanted: ResolvConf) -> tuple[ResolvConf, list[str]]:
+def _apply_resolver_limits(wanted: ResolvConf) -> tuple[ResolvConf, list[str]]:
     servers, searches = wanted.servers[:MAX_SERVERS], wanted.searches[:MAX_SEARCHES]
     while len(" ".join(searches)) > MAX_SEARCH_CHARACTERS:
         searches = searches[:-1]

@@ -53,10 +53,10 @@ def format_map(items: Mapping[str, str]) -> str:
 
 
 def _quote(text: str) -> str:
-    return '"' + "".join(_ESCAPES.get(each) or _printable(each) for each in text) + '"'
+    return '"' + "".join(_ESCAPES.get(each) or _escape_unprintable(each) for each in text) + '"'
 
 
-def _printable(character: str) -> str:
+def _escape_unprintable(character: str) -> str:
     if character.isprintable():
         return character
     code = ord(character)
@@ -82,9 +82,9 @@ def resource(pod: Object, container: Object, ref: Object, node: NodeFacts) -> st
         value = of_pod.get(what) or node.allocatable.get(what)
     if kind not in ("limits", "requests"):
         raise ConfigError(f"unsupported container resource : {ref['resource']}")
-    return _divided(parse(value if value is not None else "0"), parse(ref.get("divisor") or "1"))
+    return _divide_rounding_up(parse(value if value is not None else "0"), parse(ref.get("divisor") or "1"))
 
 
-def _divided(value: Quantity, divisor: Quantity) -> str:
+def _divide_rounding_up(value: Quantity, divisor: Quantity) -> str:
     unit = divisor.nanos or NANO
     return str(-(-value.nanos // unit))

@@ -19,7 +19,7 @@ class Use:
 def stand_for(pod: Object) -> set[str]:
     """Return the names of the extended resources that the pod gets through a ResourceClaim (DRA), and not
     from this node's capacity."""
-    return {each["resourceName"] for each in _extended(pod).get("requestMappings") or ()}
+    return {each["resourceName"] for each in _extended_claim_status(pod).get("requestMappings") or ()}
 
 
 def uses(pod: Object) -> list[Use]:
@@ -33,7 +33,7 @@ def uses(pod: Object) -> list[Use]:
         Use(each.get("resourceClaimName") or generated.get(each["name"], ""), each["name"])
         for each in pod["spec"].get("resourceClaims") or ()
     ]
-    extended = _extended(pod)
+    extended = _extended_claim_status(pod)
     for mapping in extended.get("requestMappings") or ():
         found.append(Use(extended["resourceClaimName"], "", mapping["requestName"], mapping["containerName"]))
     return [each for each in found if each.claim]
@@ -50,6 +50,6 @@ def of_container(every: list[Use], container: Object) -> list[Use]:
     return [*named, *(each for each in every if each.container and each.container == container["name"])]
 
 
-def _extended(pod: Object) -> Object:
+def _extended_claim_status(pod: Object) -> Object:
     found: Object = (pod.get("status") or {}).get("extendedResourceClaimStatus") or {}
     return found

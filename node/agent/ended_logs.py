@@ -69,7 +69,7 @@ class EndedLogs:
 def keep(log_root: Path, pod: Object, logs_of_pod: Path, now_s: float, keep_s: float) -> None:
     """Move a deleted pod's logs aside and keep them for `keep_s`, or remove them if that fails."""
     try:
-        _of(log_root.with_name(DIRECTORY)).keep(pod, logs_of_pod, now_s, keep_s)
+        _ended_logs_in(log_root.with_name(DIRECTORY)).keep(pod, logs_of_pod, now_s, keep_s)
     except OSError as error:
         log.warning("logs of an ended pod are lost", directory=str(logs_of_pod), reason=str(error))
         shutil.rmtree(logs_of_pod, ignore_errors=True)
@@ -101,7 +101,7 @@ def _end_of(path: Path, limit_bytes: int) -> bytes:
 
 
 @cache
-def _of(directory: Path) -> EndedLogs:
+def _ended_logs_in(directory: Path) -> EndedLogs:
     return EndedLogs(directory)
 
 

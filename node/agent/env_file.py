@@ -48,10 +48,10 @@ def value(volume: Path | None, source: Object) -> str | None:
 def parse(text: str, key: str) -> str | None:
     """Return the first value of the variable `key` in the text of an env file, or None. Raises ValueError for
     a malformed line before it."""
-    return next((text for name, text in _assignments(text) if name == key), None)
+    return next((text for name, text in _parse_assignments(text) if name == key), None)
 
 
-def _assignments(text: str) -> Iterator[tuple[str, str]]:
+def _parse_assignments(text: str) -> Iterator[tuple[str, str]]:
     lines = iter(enumerate((each.removesuffix("\r") for each in text.split("\n")), 1))
     for number, line in lines:
         line = line.lstrip(BLANK)

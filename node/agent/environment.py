@@ -44,7 +44,7 @@ def make(pod: Object, container: Object, sources: Sources) -> list[tuple[str, st
         known.update(_env_from(pod, source, sources.lookup))
     for variable in container.get("env") or []:
         if variable.get("valueFrom"):
-            value = _value_from(pod, container, variable["valueFrom"], sources)
+            value = _resolve_value_from(pod, container, variable["valueFrom"], sources)
         else:
             value = expand(variable.get("value") or "", known)
         if value is not None:
@@ -87,7 +87,7 @@ def _env_from(pod: Object, source: Object, lookup: Lookup) -> dict[str, str]:
     return {prefix + key: text for key, text in data_of(kind, found).items()}
 
 
-def _value_from(pod: Object, container: Object, source: Object, sources: Sources) -> str | None:
+def _resolve_value_from(pod: Object, container: Object, source: Object, sources: Sources) -> str | None:
     if ref := source.get("fieldRef"):
         return downward.field(pod, ref["fieldPath"], sources.pod_ips, sources.host_ips, sources.node)
     if ref := source.get("resourceFieldRef"):
@@ -143,11 +143,11 @@ def service_variables(services: Iterable[Object], pod_namespace: str, links: boo
             chosen[meta["name"]] = service
     variables: dict[str, str] = {}
     for name in sorted(chosen):
-        variables.update(_link(name, chosen[name]["spec"]))
+        variables.update(_service_variables(name, chosen[name]["spec"]))
     return variables
 
 
-def _link(name: str, spec: Object) -> dict[str, str]:
+def _service_variables(name: str, spec: Object) -> dict[str, str]:
     prefix = name.upper().replace("-", "_")
     address, ports = spec["clusterIP"], spec.get("ports") or []
     shown = f"[{address}]" if ":" in address else address

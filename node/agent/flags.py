@@ -45,7 +45,7 @@ def parser() -> Parser:
     )
     add(
         "--first-node",
-        type=_first_node,
+        type=_parse_first_node,
         metavar="NAME=DIR",
         help="name and --root-dir of this machine's first node, which holds the volumes that its nodes share",
     )
@@ -96,7 +96,7 @@ def parser() -> Parser:
         default=40,
         help="lifetime of the node's heartbeat Lease, which is renewed 4 times in this period",
     )
-    _dns_flags(flags)
+    _add_dns_flags(flags)
     add(
         "--ended-logs-max-age",
         type=parse_duration,
@@ -121,28 +121,28 @@ def parser() -> Parser:
         help="kernel settings that pods may have besides the safe ones, such as net.core.somaxconn or net.ipv4.*",
     )
     add("--pod-manifest-path", default="", metavar="DIR", help="directory with manifests of static pods")
-    _resource_flags(flags)
-    _network_flags(flags)
+    _add_resource_flags(flags)
+    _add_network_flags(flags)
     feature_gates.add_flag(flags)
     releases.add_node_flag(flags)
     return flags
 
 
-def _first_node(text: str) -> tuple[str, Path]:
+def _parse_first_node(text: str) -> tuple[str, Path]:
     name, _, directory = text.partition("=")
     if not name or not directory:
         raise ArgumentTypeError(f"{text!r} is not NAME=DIR")
     return name, Path(directory).resolve()
 
 
-def _by_node(text: str, convert: Callable[[str], int]) -> dict[str, int]:
+def _parse_per_node(text: str, convert: Callable[[str], int]) -> dict[str, int]:
     try:
         return node_size.by_node(text, convert) if text else {}
     except ValueError as error:
         raise ArgumentTypeError(str(error)) from error
 
 
-def _dns_flags(flags: Parser) -> None:
+def _add_dns_flags(flags: Parser) -> None:
     add = flags.add_argument
     add(
         "--cluster-dns",
@@ -167,12 +167,12 @@ def _dns_flags(flags: Parser) -> None:
     )
 
 
-def _resource_flags(flags: Parser) -> None:
+def _add_resource_flags(flags: Parser) -> None:
     add = flags.add_argument
     for resource, convert in (("cpu", node_size.cpu_milli), ("memory", node_size.memory_bytes)):
         add(
             f"--node-{resource}",
-            type=partial(_by_node, convert=convert),
+            type=partial(_parse_per_node, convert=convert),
             default="",
             metavar=node_size.METAVAR,
             help=f"{resource} that the node has, and that its pods share; by default the machine's",
@@ -234,7 +234,7 @@ def _resource_flags(flags: Parser) -> None:
     )
 
 
-def _network_flags(flags: Parser) -> None:
+def _add_network_flags(flags: Parser) -> None:
     add = flags.add_argument
     add(
         "--network",

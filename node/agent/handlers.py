@@ -75,19 +75,19 @@ class Handlers:
 
     async def _run(self, action: Object, target: Target, timeout_s: float) -> Result:
         if "exec" in action:
-            return await self._exec(action["exec"].get("command") or [], target, timeout_s)
+            return await self._run_exec(action["exec"].get("command") or [], target, timeout_s)
         if "httpGet" in action:
-            return await self._http(action["httpGet"], target, timeout_s)
+            return await self._run_http_get(action["httpGet"], target, timeout_s)
         if "tcpSocket" in action:
-            return await self._tcp(action["tcpSocket"], target, timeout_s)
+            return await self._run_tcp_socket(action["tcpSocket"], target, timeout_s)
         if "grpc" in action:
-            return await self._grpc(action["grpc"], target, timeout_s)
+            return await self._run_grpc(action["grpc"], target, timeout_s)
         if "sleep" in action:
             await asyncio.sleep(min(float(action["sleep"].get("seconds", 0)), timeout_s))
             return Result(True, "")
         return Result(False, "missing handler: a lifecycle hook needs exec, httpGet or sleep")
 
-    async def _exec(self, command: Sequence[str], target: Target, timeout_s: float) -> Result:
+    async def _run_exec(self, command: Sequence[str], target: Target, timeout_s: float) -> Result:
         done = await self.runtime.exec_sync(target.container_id, command, timeout_s)
         output = (done.stdout + done.stderr)[:MAX_OUTPUT_BYTES].decode(errors="replace")
         if target.is_hook and done.exit_code:
@@ -96,7 +96,7 @@ class Handlers:
             return Result(False, f"{why}, message: {quote(output)}")
         return Result(done.exit_code == 0, output)
 
-    async def _http(self, action: Object, target: Target, timeout_s: float) -> Result:
+    async def _run_http_get(self, action: Object, target: Target, timeout_s: float) -> Result:
         url = _url(action, target)
         headers = _headers(action, _HOOK_USER_AGENT if target.is_hook else USER_AGENT)
         answer = await self._get(url, headers, timeout_s)
@@ -127,7 +127,7 @@ class Handlers:
             why = str(error)
         return f'Get "{url}": {why}'
 
-    async def _tcp(self, action: Object, target: Target, timeout_s: float) -> Result:
+    async def _run_tcp_socket(self, action: Object, target: Target, timeout_s: float) -> Result:
         address = action.get("host") or target.address
         port = resolve_port(action["port"], target.container)
         try:
@@ -139,7 +139,7 @@ class Handlers:
         sock.close()
         return Result(True, "")
 
-    async def _grpc(self, action: Object, target: Target, timeout_s: float) -> Result:
+    async def _run_grpc(self, action: Object, target: Target, timeout_s: float) -> Result:
         port = int(action["port"])
         try:
             async with asyncio.timeout(timeout_s):

@@ -74,15 +74,17 @@ async def _get_once(
         try:
             reader, writer = await asyncio.open_connection(
                 sock=sock,
-                ssl=_unverified() if secure else None,
+                ssl=_unverified_context() if secure else None,
                 server_hostname=(host or address) if secure else None,
             )
         except BaseException:
             sock.close()
             raise
     try:
-        writer.write(_request(parts.path or "/", parts.query, host or _authority(address, port), headers))
-        return await _answer(reader, deadline_s)
+        writer.write(
+            _encode_request(parts.path or "/", parts.query, host or _authority(address, port), headers)
+        )
+        return await _read_response(reader, deadline_s)
     except ProtocolError as error:
         raise ValueError(str(error)) from error
     finally:
@@ -93,14 +95,14 @@ def _authority(address: str, port: int) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
-def _request(path: str, query: str, host: str, headers: Sequence[tuple[str, str]]) -> bytes:
+def _encode_request(path: str, query: str, host: str, headers: Sequence[tuple[str, str]]) -> bytes:
     if "host" not in {name.lower() for name, _ in headers}:
         headers = [("Host", host), *headers]
     target = f"{path}?{query}" if query else path
     return request_head("GET", target, [*headers, ("Connection", "close")]).encode("latin-1", "replace")
 
 
-async def _answer(reader: asyncio.StreamReader, deadline_s: float | None) -> Answer:
+async def _read_response(reader: asyncio.StreamReader, deadline_s: float | None) -> Answer:
     events: list[HttpEvent] = []
     failure: Exception | None = None
     try:
@@ -135,7 +137,7 @@ def _body(events: list[HttpEvent]) -> bytes:
     return b"".join(each.data for each in events if isinstance(each, Data))
 
 
-def _unverified() -> ssl.SSLContext:
+def _unverified_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -48,6 +48,7 @@ class ImageKeeper:
             await self.clock.sleep(LIST_INTERVAL_S)
 
     async def look(self) -> None:
+        """Refresh the list of images and the times of their last use."""
         found = await self.runtime.list_images()
         now_s = self.clock.monotonic()
         used = in_use(found, await self.runtime.list_containers())

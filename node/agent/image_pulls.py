@@ -63,10 +63,12 @@ class _Pull:
     was_asked: bool = False
 
     def asking(self) -> None:
+        """Record the start of a pull and its Pulling event."""
         self.was_asked, self.began_s = True, self.parts.clock.monotonic()
         self._record_event("Pulling", f'Pulling image "{self.image}"')
 
     def pulled(self, seconds: float) -> None:
+        """Record how long the pull took."""
         self.seconds = seconds
 
     def tell_outcome(self, status: ImageStatus) -> None:
@@ -98,7 +100,7 @@ async def ensure(parts: Parts, pod: Object, container: Object, wanted: Wanted) -
     """Return the image's status, after pulling it if the pull policy requires that. Raises ImageError if the image
     cannot be had.
     """
-    found = await _status(parts.runtime, wanted)
+    found = await _image_status(parts.runtime, wanted)
     pull = _Pull(parts, pod, container, wanted.image)
     if found is not None and not await _may_use(parts, pod, found):
         found = None
@@ -108,7 +110,7 @@ async def ensure(parts: Parts, pod: Object, container: Object, wanted: Wanted) -
     if not is_enough(found, wanted.policy):
         request = PullRequest(await secrets(parts, pod), pull.asking, pull.pulled)
         reference = await parts.runtime.pull_image(wanted.image, wanted.has_command, request, wanted.handler)
-        found = await _status(parts.runtime, wanted) or ImageStatus(reference)
+        found = await _image_status(parts.runtime, wanted) or ImageStatus(reference)
         if not await _may_use(parts, pod, found):
             message = "was pulled with a secret that this pod does not have, and its registry cannot be asked"
             raise ImageError("ErrImagePull", f'image "{wanted.image}" {message}')
@@ -128,7 +130,7 @@ async def _may_use(parts: Parts, pod: Object, found: ImageStatus) -> bool:
     return any(fingerprint in found.pulled_with for each in own for fingerprint in each.fingerprints)
 
 
-async def _status(runtime: Runtime, wanted: Wanted) -> ImageStatus | None:
+async def _image_status(runtime: Runtime, wanted: Wanted) -> ImageStatus | None:
     return await runtime.image_status(wanted.image, wanted.has_command, wanted.handler)
 
 
@@ -142,7 +144,7 @@ async def secrets(parts: Parts, pod: Object) -> list[Mapping[str, Any]]:
     account. A secret that is missing or of another type is left out, because most images need none.
     """
     found = await _pull_secrets(parts, pod)
-    return [document for each in found.values() for document in _documents(each or {})]
+    return [document for each in found.values() for document in _docker_configs_in(each or {})]
 
 
 async def report_missing_secrets(parts: Parts, pod: Object) -> None:
@@ -154,7 +156,7 @@ async def report_missing_secrets(parts: Parts, pod: Object) -> None:
 
 
 async def _pull_secrets(parts: Parts, pod: Object) -> dict[str, Object | None]:
-    refs = [Ref("Secret", namespace(pod), each["name"]) for each in _named(pod)]
+    refs = [Ref("Secret", namespace(pod), each["name"]) for each in _named_pull_secrets(pod)]
     parts.objects.retain(uid(pod), set(refs))
     found: dict[str, Object | None] = dict.fromkeys(each.name for each in refs)
     for ref in refs:
@@ -163,11 +165,11 @@ async def _pull_secrets(parts: Parts, pod: Object) -> dict[str, Object | None]:
     return found
 
 
-def _named(pod: Object) -> list[Object]:
+def _named_pull_secrets(pod: Object) -> list[Object]:
     return [each for each in pod["spec"].get("imagePullSecrets") or [] if each.get("name")]
 
 
-def _documents(secret: Object) -> Iterator[Mapping[str, Any]]:
+def _docker_configs_in(secret: Object) -> Iterator[Mapping[str, Any]]:
     key, is_whole = _SECRET_KEYS.get(secret.get("type", ""), ("", False))
     with suppress(ValueError, RecursionError):
         document = json.loads(base64.b64decode((secret.get("data") or {}).get(key, "")))
@@ -189,7 +191,7 @@ async def follow(runtime: Runtime, clock: Clock, workers: Callable[[], Iterable[
 
 async def _is_here(runtime: Runtime, wanted: Wanted) -> bool:
     try:
-        found = await _status(runtime, wanted)
+        found = await _image_status(runtime, wanted)
     except ImageError:
         return False
     return found is not None and is_enough(found, wanted.policy) and not found.pulled_with

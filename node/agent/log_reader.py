@@ -29,7 +29,7 @@ async def read(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncI
     """Yield a container's log in chunks, formatted for the client and cut off at `options.limit_bytes`.
     Raises OSError if there is no log."""
     left = options.limit_bytes
-    async for chunk in _chunks(path, options, is_running):
+    async for chunk in _read_chunks(path, options, is_running):
         shown = chunk[:left]
         if left is not None:
             left -= len(shown)
@@ -40,7 +40,7 @@ async def read(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncI
         await asyncio.sleep(0)
 
 
-async def _chunks(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
+async def _read_chunks(path: Path, options: LogOptions, is_running: IsRunning) -> AsyncIterator[bytes]:
     view = _View(options)
     file = path.open("rb")
     try:
@@ -55,13 +55,13 @@ async def _chunks(path: Path, options: LogOptions, is_running: IsRunning) -> Asy
             return
         while True:
             # Both are asked before reading, so that the last output is not missed.
-            running, is_rotated = await _may_be_running(is_running), _rotated(path, file)
+            running, is_rotated = await _may_be_running(is_running), _was_rotated(path, file)
             while (chunk := _some(file, view)) is not None:
                 yield chunk
             if is_rotated:
                 file = _next_file(path, file)
                 await asyncio.sleep(0)
-            elif running or _rotated(path, file):
+            elif running or _was_rotated(path, file):
                 await asyncio.sleep(POLL_S)
             else:
                 return
@@ -105,7 +105,8 @@ class _View:
         self._unfinished: Record | None = None  # a record that is longer than one read
 
     def show(self, line: bytes) -> bytes:
-        record = self._record(line)
+        """Format a line of a CRI log for the client, or return b"" if the options leave it out."""
+        record = self._parse_record(line)
         if record is None or (time := _time(record.timestamp)) is None:
             return b""
         seconds, stamp = time
@@ -117,7 +118,7 @@ class _View:
             return b""
         return stamp + record.shown(False) if is_stamped else record.shown(False)
 
-    def _record(self, line: bytes) -> Record | None:
+    def _parse_record(self, line: bytes) -> Record | None:
         if self._unfinished is None:
             record = cri_log.parse(line)
         else:
@@ -138,7 +139,7 @@ def _time(text: bytes) -> tuple[float, bytes] | None:
         return None
 
 
-def _rotated(path: Path, file: BufferedReader) -> bool:
+def _was_rotated(path: Path, file: BufferedReader) -> bool:
     return _inode(path) not in (None, os.fstat(file.fileno()).st_ino)
 
 

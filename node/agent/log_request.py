@@ -32,9 +32,9 @@ class LogOptions:
                 since_s = times.parse(query["sinceTime"])
             stream, tail = query.get("stream", ""), query.get("tail") or query.get("tailLines")
             return cls(
-                follow=_flag(query, "follow"),
-                previous=_flag(query, "previous"),
-                timestamps=_flag(query, "timestamps"),
+                follow=_query_flag(query, "follow"),
+                previous=_query_flag(query, "previous"),
+                timestamps=_query_flag(query, "timestamps"),
                 tail_lines=int(tail) if tail and tail != "all" else None,
                 since_s=since_s,
                 limit_bytes=int(query["limitBytes"]) if query.get("limitBytes") else None,
@@ -52,7 +52,7 @@ class LogOptions:
         return self.stream in ("", "stdout", "stderr")
 
 
-def _flag(query: Mapping[str, str], name: str) -> bool:
+def _query_flag(query: Mapping[str, str], name: str) -> bool:
     return query.get(name, "false").lower() not in ("0", "false")
 
 
@@ -66,19 +66,19 @@ def container_id(status: Object, pod_name: str, container: str, previous: bool) 
     if previous:
         if not last.get("containerID"):
             raise LogError(f'previous terminated container "{container}" in pod "{pod_name}" not found')
-        return _bare(last["containerID"])
+        return _without_scheme(last["containerID"])
     if "running" in state:
-        return _bare(found["containerID"])
+        return _without_scheme(found["containerID"])
     ended = state.get("terminated") or {}
     for each in (ended, last):
         if each.get("containerID"):
-            return _bare(each["containerID"])
+            return _without_scheme(each["containerID"])
     if ended or last:
         raise LogError(f'container "{container}" in pod "{pod_name}" is terminated')
-    raise LogError(f'container "{container}" in pod "{pod_name}" is waiting to start{_why(state)}')
+    raise LogError(f'container "{container}" in pod "{pod_name}" is waiting to start{_why_no_logs(state)}')
 
 
-def _why(state: Object) -> str:
+def _why_no_logs(state: Object) -> str:
     reason = (state.get("waiting") or {}).get("reason", "")
     known = {
         "ErrImagePull": "image can't be pulled",
@@ -87,5 +87,5 @@ def _why(state: Object) -> str:
     return f": {known.get(reason, reason)}" if "waiting" in state else " - no logs yet"
 
 
-def _bare(full: str) -> str:
+def _without_scheme(full: str) -> str:
     return full.partition("://")[2] or full

@@ -131,8 +131,8 @@ def _listening(args: argparse.Namespace) -> socket.socket:
 
 
 def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Runtime) -> Options:
-    thresholds, alias = _thresholds(args), args.node_alias or args.node_name
-    labels = dict(_pairs(args.node_labels))
+    thresholds, alias = _eviction_thresholds(args), args.node_alias or args.node_name
+    labels = dict(_parse_pairs(args.node_labels))
     annotations, shared = {local_path.ROOT_ANNOTATION: str(root / local_path.DIRECTORY)}, None
     if args.first_node:
         labels[shared_volumes.MACHINE], first_root = args.first_node
@@ -140,7 +140,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         annotations[shared_volumes.ROOT_ANNOTATION] = str(shared)
     settings = Settings(
         name=args.node_name,
-        reserved=_reserved(args),
+        reserved=_reserved_resources(args),
         thresholds=thresholds,
         node_ip=network.node_ip,
         pod_cidr=ipv6.split(args.pod_cidr)[0],
@@ -151,7 +151,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         external_ips=args.external_ips,
         max_pods=args.max_pods,
         labels=labels,
-        taints=_taints(args.register_with_taints),
+        taints=_parse_taints(args.register_with_taints),
         provider_id=args.provider_id,
         version=releases.git_version(args.emulated_version),
         is_in_user_namespace=unsupported.is_rootless(),
@@ -168,7 +168,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
         keep_logs_s=args.ended_logs_max_age,
         seccomp_default=args.seccomp_default,
         unsafe_sysctls=[each for each in args.allowed_unsafe_sysctls.split(",") if each],
-        dns=_dns(args),
+        dns=_dns_settings(args),
         name_servers=_name_servers(args),
         service_cidr=args.service_cidr,
         cluster_cidr=args.cluster_cidr,
@@ -193,7 +193,7 @@ def _options(args: argparse.Namespace, root: Path, network: Network, runtime: Ru
     )
 
 
-def _thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
+def _eviction_thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
     try:
         return parse_thresholds(
             args.eviction_hard,
@@ -205,10 +205,10 @@ def _thresholds(args: argparse.Namespace) -> tuple[Threshold, ...]:
         raise FatalError(f"--eviction-…: {error}") from error
 
 
-def _reserved(args: argparse.Namespace) -> dict[str, Quantity]:
+def _reserved_resources(args: argparse.Namespace) -> dict[str, Quantity]:
     total: dict[str, Quantity] = {}
     for flag in ("kube_reserved", "system_reserved"):
-        for name, text in _pairs(getattr(args, flag)):
+        for name, text in _parse_pairs(getattr(args, flag)):
             where = f"--{flag.replace('_', '-')}: {name}={text}"
             if name not in RESERVABLE:
                 raise FatalError(f"{where}: only {', '.join(RESERVABLE)} can be reserved")
@@ -222,12 +222,12 @@ def _reserved(args: argparse.Namespace) -> dict[str, Quantity]:
     return total
 
 
-def _pairs(text: str) -> list[tuple[str, str]]:
+def _parse_pairs(text: str) -> list[tuple[str, str]]:
     pieces = (each.partition("=") for each in text.split(",") if each)
     return [(key, value) for key, _, value in pieces]
 
 
-def _dns(args: argparse.Namespace) -> dns.DnsSettings:
+def _dns_settings(args: argparse.Namespace) -> dns.DnsSettings:
     return dns.DnsSettings(
         servers=[each for each in args.cluster_dns.split(",") if each],
         domain=args.cluster_domain,
@@ -248,7 +248,7 @@ def _name_servers(args: argparse.Namespace) -> Callable[[], Sequence[Server]]:
     return HostServers(Path(args.resolv_conf), time.monotonic)
 
 
-def _taints(text: str) -> list[dict[str, str]]:
+def _parse_taints(text: str) -> list[dict[str, str]]:
     found = []
     for each in (piece for piece in text.split(",") if piece):
         left, _, effect = each.rpartition(":")

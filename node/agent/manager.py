@@ -74,7 +74,7 @@ class PodManager:
 
     def added(self, pod: Object) -> None:
         if is_mirror(pod):
-            self._mirror(pod)
+            self._track_mirror_pod(pod)
             return
         if not _has_safe_names(pod):
             return
@@ -91,7 +91,7 @@ class PodManager:
         ended = frozenset(each.id for each in found if each.state is SandboxState.NOT_READY)
         worker = PodWorker(self._parts, pod, tuple(each.id for each in found), given, ended)
         if not found and not is_terminal(pod) and not is_deleting(pod):
-            self._admit(worker)
+            self._admit_or_reject(worker)
         self._run(worker)
 
     def updated(self, _old: Object, pod: Object) -> None:
@@ -131,7 +131,7 @@ class PodManager:
             if directory.name not in self._workers:
                 cleanup.remove(directory)
 
-    def _mirror(self, mirror: Object) -> None:
+    def _track_mirror_pod(self, mirror: Object) -> None:
         key = namespace(mirror), name(mirror)
         self.mirrors[key] = mirror
         for worker in self._workers.values():
@@ -178,7 +178,7 @@ class PodManager:
                 self.retry_resizes()  # it may have given up one resource for another
                 return
 
-    def _admit(self, worker: PodWorker) -> None:
+    def _admit_or_reject(self, worker: PodWorker) -> None:
         others: Iterable[Object] = [each.pod for each in self._workers.values() if each.occupies]
         try:
             self.check(worker.pod)
@@ -193,9 +193,9 @@ class PodManager:
         self._workers[worker.uid] = worker
         task = asyncio.create_task(worker.run(), name=f"pod {worker.uid}")
         self._tasks[worker.uid] = task
-        task.add_done_callback(lambda done: self._ended(worker, done))
+        task.add_done_callback(lambda done: self._on_worker_done(worker, done))
 
-    def _ended(self, worker: PodWorker, task: asyncio.Task[None]) -> None:
+    def _on_worker_done(self, worker: PodWorker, task: asyncio.Task[None]) -> None:
         self._tasks.pop(worker.uid, None)
         if task.cancelled() or (error := task.exception()) is None:
             self._workers.pop(worker.uid, None)

@@ -100,7 +100,7 @@ def observe_status(old: Object, new: Object, age_s: float) -> None:
         before, now = old.get(field) or (), new.get(field) or ()
         if before == now:
             continue
-        if started := len(_started(now) - _started(before)):
+        if started := len(_container_ids(now) - _container_ids(before)):
             STARTED.add((kind,), started)
         known = _ended(before)
         for key, end in _ended(now).items():
@@ -109,10 +109,10 @@ def observe_status(old: Object, new: Object, age_s: float) -> None:
 
 
 def _has_started_any(status: Object) -> bool:
-    return any(_started(status.get(field) or ()) for field in _CONTAINER_TYPES)
+    return any(_container_ids(status.get(field) or ()) for field in _CONTAINER_TYPES)
 
 
-def _started(statuses: Any) -> set[str]:
+def _container_ids(statuses: Any) -> set[str]:
     return {each["containerID"] for each in statuses if each.get("containerID")}
 
 

@@ -62,6 +62,7 @@ class NodeLimits:
         await asyncio.Event().wait()  # the agent ends when one of its tasks does
 
     def share(self) -> stats.Share | None:
+        """Return the node's memory and cgroups if it was given a size, and otherwise None."""
         if not self._size.is_given:
             return None
         return stats.Share(self._memory_bytes, node_group.directories(self._limiter))

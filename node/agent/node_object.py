@@ -253,10 +253,10 @@ def _extended(capacity: Object) -> dict[str, str]:
 
 def conditions(health: Health, now_s: float, old: Sequence[Object]) -> list[Object]:
     made = [
-        _pressure(health, "MemoryPressure", "InsufficientMemory", "SufficientMemory", "memory"),
-        _pressure(health, "DiskPressure", "DiskPressure", "NoDiskPressure", "disk"),
-        _pressure(health, "PIDPressure", "InsufficientPID", "SufficientPID", "PID"),
-        _ready(health),
+        _pressure_condition(health, "MemoryPressure", "InsufficientMemory", "SufficientMemory", "memory"),
+        _pressure_condition(health, "DiskPressure", "DiskPressure", "NoDiskPressure", "disk"),
+        _pressure_condition(health, "PIDPressure", "InsufficientPID", "SufficientPID", "PID"),
+        _ready_condition(health),
     ]
     if health.not_isolated:
         made.append(
@@ -271,7 +271,7 @@ def conditions(health: Health, now_s: float, old: Sequence[Object]) -> list[Obje
         made.append(
             {"type": NOT_ENFORCED, "status": "True", "reason": "NoCgroup", "message": health.not_enforced}
         )
-    return [_dated(each, now_s, old) for each in made]
+    return [_with_timestamps(each, now_s, old) for each in made]
 
 
 _MESSAGES = {
@@ -284,7 +284,7 @@ _MESSAGES = {
 }
 
 
-def _pressure(health: Health, kind: str, reason_if: str, reason_if_not: str, what: str) -> Object:
+def _pressure_condition(health: Health, kind: str, reason_if: str, reason_if_not: str, what: str) -> Object:
     under = kind in health.pressure
     return {
         "type": kind,
@@ -294,7 +294,7 @@ def _pressure(health: Health, kind: str, reason_if: str, reason_if_not: str, wha
     }
 
 
-def _ready(health: Health) -> Object:
+def _ready_condition(health: Health) -> Object:
     if health.not_ready:
         return {
             "type": "Ready", "status": "False", "reason": "KubeletNotReady", "message": health.not_ready
@@ -305,7 +305,7 @@ def _ready(health: Health) -> Object:
     }  # fmt: skip
 
 
-def _dated(condition: Object, now_s: float, old: Sequence[Object]) -> Object:
+def _with_timestamps(condition: Object, now_s: float, old: Sequence[Object]) -> Object:
     now = rfc3339(now_s)
     before = next((each for each in old if each.get("type") == condition["type"]), None)
     kept = before is not None and before.get("status") == condition["status"]

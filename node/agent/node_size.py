@@ -26,12 +26,12 @@ class NodeSize:
 
 def cpu_milli(text: str) -> int:
     """Parse a node's CPU. Raises ValueError."""
-    return _within(text, "10m", "4096", "CPU, such as 2 or 500m").milli_value()
+    return _parse_in_range(text, "10m", "4096", "CPU, such as 2 or 500m").milli_value()
 
 
 def memory_bytes(text: str) -> int:
     """Parse a node's memory, which has to exceed what eviction keeps free. Raises ValueError."""
-    return _within(text, "128Mi", "1Pi", "memory, such as 2Gi or 512Mi").value()
+    return _parse_in_range(text, "128Mi", "1Pi", "memory, such as 2Gi or 512Mi").value()
 
 
 def by_node(text: str, convert: Callable[[str], int]) -> dict[str, int]:
@@ -51,7 +51,7 @@ def of_node(node: str, cpu: dict[str, int], memory: dict[str, int]) -> NodeSize:
     return NodeSize(*(each.get(node, each.get(_EVERY_NODE, 0)) for each in (cpu, memory)))
 
 
-def _within(text: str, least: str, most: str, what: str) -> Quantity:
+def _parse_in_range(text: str, least: str, most: str, what: str) -> Quantity:
     try:
         amount = parse(text)
     except QuantityError:

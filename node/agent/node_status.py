@@ -75,7 +75,7 @@ class NodeStatus:
 
     async def register(self) -> None:
         """Register the node, retrying until that succeeds."""
-        await self._persist("node not registered", self._register)
+        await self._retry_until_success("node not registered", self._register_node)
         self.registered.set()
         log.info("node registered", node=self._settings.name, uid=self.node["metadata"].get("uid", ""))
         self._events.event(self._reference(), "Normal", "Starting", "Starting kubelet.")
@@ -89,12 +89,12 @@ class NodeStatus:
         """Renew the Lease and update the status forever, in separate tasks so that neither holds up the other."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_lease())
-            group.create_task(self._keep_status())
+            group.create_task(self._update_status_forever())
 
     # ---- registration
 
-    async def _register(self) -> None:
-        wanted = self._make({})
+    async def _register_node(self) -> None:
+        wanted = self._make_node({})
         try:
             self.node = await self._client.create(gvr.NODES, wanted)
         except StatusError as error:
@@ -129,13 +129,13 @@ class NodeStatus:
 
     # ---- status
 
-    async def _keep_status(self) -> None:
+    async def _update_status_forever(self) -> None:
         while True:
             timer = self._client.clock.call_later(self._update_interval_s, self._changed.set)
             await self._changed.wait()
             timer.cancel()
             self._changed.clear()
-            await self._persist("node status not written", self._write_status)
+            await self._retry_until_success("node status not written", self._write_status)
 
     def _lacks_port(self) -> bool:
         """Say whether the annotation by which the API server finds this agent is missing or outdated."""
@@ -144,7 +144,7 @@ class NodeStatus:
 
     async def _write_status(self, force: bool = False) -> None:
         old = self.node.get("status") or {}
-        wanted = self._make(old)["status"]
+        wanted = self._make_node(old)["status"]
         due = self._client.clock.monotonic() - self._written_at_s >= REPORT_INTERVAL_S
         if not force and not due and not self._lacks_port() and not node_object.changed(old, wanted):
             return
@@ -161,16 +161,16 @@ class NodeStatus:
             log.warning("the node's object was deleted; it comes back when the agent restarts")
             return
         self._written_at_s = self._client.clock.monotonic()
-        self._tell_change(old, wanted)
+        self._record_readiness_event(old, wanted)
 
-    def _tell_change(self, old: Object, wanted: Object) -> None:
+    def _record_readiness_event(self, old: Object, wanted: Object) -> None:
         ready = _is_ready({"status": wanted})
         if ready != _is_ready({"status": old}):
             reason = "NodeReady" if ready else "NodeNotReady"
             message = f"Node {self._settings.name} status is now: {reason}"
             self._events.event(self._reference(), "Normal", reason, message)
 
-    def _make(self, old_status: Object) -> Object:
+    def _make_node(self, old_status: Object) -> Object:
         now_s = self._client.clock.wall()
         return node_object.make(self._settings, self._measure(), self._health(), now_s, old_status)
 
@@ -203,11 +203,11 @@ class NodeStatus:
             except StatusError as error:
                 if not is_not_found(error):
                     raise
-                return await self._client.create(gvr.LEASES, self._lease(), LEASE_NAMESPACE)
-        renewed = {**lease, "spec": {**(lease.get("spec") or {}), **self._lease()["spec"]}}
+                return await self._client.create(gvr.LEASES, self._make_lease(), LEASE_NAMESPACE)
+        renewed = {**lease, "spec": {**(lease.get("spec") or {}), **self._make_lease()["spec"]}}
         return await self._client.update(gvr.LEASES, renewed)
 
-    def _lease(self) -> Object:
+    def _make_lease(self) -> Object:
         meta: Object = {"name": self._settings.name, "namespace": LEASE_NAMESPACE}
         if node_uid := (self.node.get("metadata") or {}).get("uid"):
             owner = {"apiVersion": "v1", "kind": "Node", "name": self._settings.name, "uid": node_uid}
@@ -225,7 +225,7 @@ class NodeStatus:
 
     # ---- helpers
 
-    async def _persist(self, what: str, attempt: Callable[[], Any]) -> None:
+    async def _retry_until_success(self, what: str, attempt: Callable[[], Any]) -> None:
         backoff = Backoff(self._client.random, FIRST_RETRY_S, MAX_RETRY_S)
         while True:
             try:

@@ -24,6 +24,7 @@ DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadlin
 
 
 def decide(view: View) -> Outcome | None:
+    """Return how the pod has ended or must end, or None while it goes on."""
     if view.outcome is not None:
         return view.outcome
     if is_terminal(view.pod):

@@ -104,7 +104,7 @@ NO_DEVICES = NoDevices()
 async def _without_policies(_pod: Object, _sandbox_id: str) -> None: ...
 
 
-async def _no_class(_name: str) -> None: ...
+async def _no_runtime_class(_name: str) -> None: ...
 
 
 class Objects(Protocol):
@@ -140,7 +140,7 @@ class Parts:
     devices: Devices = NO_DEVICES
     # Installs the pod's NetworkPolicy rules before its containers start.
     build_walls: Callable[[Object, str], Awaitable[None]] = _without_policies
-    runtime_class: Callable[[str], Awaitable[Object | None]] = _no_class
+    runtime_class: Callable[[str], Awaitable[Object | None]] = _no_runtime_class
 
     def tell(self, pod: Object, reason: str, message: str, container: str = "") -> None:
         self.events.event(pod, "Normal", reason, message, field_path=field_path(pod, container))

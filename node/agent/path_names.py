@@ -27,11 +27,11 @@ def segment(name: str) -> str:
 
 def refusal(pod: Object) -> str:
     """Return a message about the first name in the pod that is unsafe as a file name, or "" if all are safe."""
-    unsafe = (f"{field} {name!r}" for field, name in _names(pod) if not is_segment(name))
+    unsafe = (f"{field} {name!r}" for field, name in _names_used_in_paths(pod) if not is_segment(name))
     return next((f"its {each} cannot be the name of a file" for each in unsafe), "")
 
 
-def _names(pod: Object) -> Iterator[tuple[str, object]]:
+def _names_used_in_paths(pod: Object) -> Iterator[tuple[str, object]]:
     yield "uid", pod["metadata"].get("uid")
     yield "name", pod["metadata"].get("name")
     yield "namespace", namespace(pod)

@@ -81,7 +81,7 @@ class PodCertificates:
         if source.issued is not None and self._clock.wall() < source.issued.renew_at_s:
             return source.issued
         try:
-            source.issued = await self._obtain(pod, source, wanted)
+            source.issued = await self._obtain_credential(pod, source, wanted)
         except (StatusError, ClientError, VolumeError) as error:
             if source.issued is None:
                 raise VolumeError(f"credential bundle is not issued yet: {error}") from error
@@ -91,7 +91,7 @@ class PodCertificates:
     def forget(self, pod_uid: str) -> None:
         self._sources.pop(pod_uid, None)
 
-    async def _obtain(self, pod: Object, source: _Source, wanted: Object) -> Credential:
+    async def _obtain_credential(self, pod: Object, source: _Source, wanted: Object) -> Credential:
         if source.refusal:
             raise VolumeError(source.refusal)
         pauses_s: tuple[float, ...] = (0.0,)

@@ -33,14 +33,14 @@ def make(view: View, phase: str, statuses: Sequence[Object], old: Sequence[Objec
     containers_ready = _containers_ready(view, phase, by_name)
     made = [
         _condition("PodReadyToStartContainers", _has_sandbox(view)),
-        _initialized(view, phase, by_name, old),
-        _ready(view, phase, containers_ready, old),
+        _initialized_condition(view, phase, by_name, old),
+        _ready_condition(view, phase, containers_ready, old),
         containers_ready,
         _condition("PodScheduled", True),
-        *_restarting(view, phase),
-        *_resize(view),
+        *_restarting_conditions(view, phase),
+        *_resize_conditions(view),
     ]
-    return [_dated(view, each, old) for each in made]
+    return [_with_timestamps(view, each, old) for each in made]
 
 
 def _condition(kind: str, holds: bool, reason: str = "", message: str = "") -> Object:
@@ -52,7 +52,7 @@ def _condition(kind: str, holds: bool, reason: str = "", message: str = "") -> O
     return condition
 
 
-def _dated(view: View, condition: Object, old: Sequence[Object]) -> Object:
+def _with_timestamps(view: View, condition: Object, old: Sequence[Object]) -> Object:
     before = next((each for each in old if each.get("type") == condition["type"]), None)
     since = rfc3339(view.now_s)
     if before is not None and before.get("status") == condition["status"]:
@@ -62,7 +62,7 @@ def _dated(view: View, condition: Object, old: Sequence[Object]) -> Object:
     return {**condition, "lastProbeTime": None, "lastTransitionTime": since, **observed}
 
 
-def _restarting(view: View, phase: str) -> list[Object]:
+def _restarting_conditions(view: View, phase: str) -> list[Object]:
     kind = "AllContainersRestarting"
     if not rounds.are_possible(view.pod):
         return []
@@ -75,7 +75,7 @@ def _restarting(view: View, phase: str) -> list[Object]:
     ]
 
 
-def _resize(view: View) -> list[Object]:
+def _resize_conditions(view: View) -> list[Object]:
     state, made = view.resizing, []
     if state.pending is not None:
         made.append(_condition("PodResizePending", True, state.pending.reason, state.pending.message))
@@ -101,7 +101,7 @@ def _is_due(view: View) -> bool:
 
 def disruption(view: View, reason: str, message: str, old: Sequence[Object]) -> Object:
     """Build the DisruptionTarget condition of a pod that is being ended by its node."""
-    return _dated(view, _condition("DisruptionTarget", True, reason, message), old)
+    return _with_timestamps(view, _condition("DisruptionTarget", True, reason, message), old)
 
 
 def _has_sandbox(view: View) -> bool:
@@ -114,19 +114,21 @@ def was_initialized(old: Sequence[Object]) -> bool:
     return any(each.get("type") == "Initialized" and each.get("status") == "True" for each in old)
 
 
-def _initialized(view: View, phase: str, statuses: dict[str, Object], old: Sequence[Object]) -> Object:
+def _initialized_condition(
+    view: View, phase: str, statuses: dict[str, Object], old: Sequence[Object]
+) -> Object:
     if phase == "Succeeded":
         return _condition("Initialized", True, "PodCompleted")
     if was_initialized(old) or any(view.latest(each["name"]) for each in main_containers(view.pod)):
         return _condition("Initialized", True)
-    incomplete = [each["name"] for each in init_containers(view.pod) if not _initialised(each, statuses)]
+    incomplete = [each["name"] for each in init_containers(view.pod) if not _is_init_done(each, statuses)]
     if incomplete:
-        message = f"containers with incomplete status: {_names(incomplete)}"
+        message = f"containers with incomplete status: {_format_names(incomplete)}"
         return _condition("Initialized", False, "ContainersNotInitialized", message)
     return _condition("Initialized", True)
 
 
-def _initialised(container: Object, statuses: dict[str, Object]) -> bool:
+def _is_init_done(container: Object, statuses: dict[str, Object]) -> bool:
     status = statuses.get(container["name"], {})
     return bool(status.get("started") if is_sidecar(container) else status.get("ready"))
 
@@ -139,12 +141,12 @@ def _containers_ready(view: View, phase: str, statuses: dict[str, Object]) -> Ob
     counted = [each for each in init_containers(view.pod) if is_sidecar(each)] + main_containers(view.pod)
     unready = [each["name"] for each in counted if not statuses.get(each["name"], {}).get("ready")]
     if unready:
-        message = f"containers with unready status: {_names(unready)}"
+        message = f"containers with unready status: {_format_names(unready)}"
         return _condition("ContainersReady", False, "ContainersNotReady", message)
     return _condition("ContainersReady", True)
 
 
-def _ready(view: View, phase: str, containers_ready: Object, old: Sequence[Object]) -> Object:
+def _ready_condition(view: View, phase: str, containers_ready: Object, old: Sequence[Object]) -> Object:
     if containers_ready["status"] != "True":
         return {**containers_ready, "type": "Ready"}
     messages = []
@@ -161,5 +163,5 @@ def _ready(view: View, phase: str, containers_ready: Object, old: Sequence[Objec
     return _condition("Ready", True)
 
 
-def _names(names: Iterable[str]) -> str:
+def _format_names(names: Iterable[str]) -> str:
     return "[" + " ".join(names) + "]"

@@ -49,6 +49,7 @@ class PodObserver:
         return max(mine, key=lambda each: each.config.attempt, default=None)
 
     async def look(self, pod: Object) -> tuple[tuple[SandboxStatus, ...], tuple[ContainerStatus, ...]]:
+        """Read the current state of the pod's sandboxes and containers from the runtime."""
         sandboxes: list[SandboxStatus] = []
         containers: list[ContainerStatus] = []
         began_s = self._parts.clock.monotonic()
@@ -58,14 +59,14 @@ class PodObserver:
                 containers += await self._parts.runtime.list_containers(sandbox_id)
             except NotFound:
                 self._sandbox_ids.remove(sandbox_id)
-        self._measure(began_s)
+        self._observe_relist_metrics(began_s)
         sandboxes.sort(key=lambda each: (each.config.attempt, each.created_at_ns), reverse=True)
         self._sandboxes = tuple(sandboxes)
         self._containers = tuple(self._with_last_words(pod, each) for each in containers)
         await self._collect(pod)
         return self._sandboxes, self._containers
 
-    def _measure(self, began_s: float) -> None:
+    def _observe_relist_metrics(self, began_s: float) -> None:
         metrics.RELIST_S.observe((), self._parts.clock.monotonic() - began_s)
         if self._looked_at_s is not None:
             metrics.RELIST_INTERVAL_S.observe((), began_s - self._looked_at_s)
@@ -104,9 +105,9 @@ class PodObserver:
                 else:
                     keep.append(dead)
         self._containers = tuple(keep)
-        await self._collect_sandboxes()
+        await self._remove_unused_sandboxes()
 
-    async def _collect_sandboxes(self) -> None:
+    async def _remove_unused_sandboxes(self) -> None:
         used = {each.sandbox_id for each in self._containers}
         for old in self._sandboxes[1:]:
             if old.id not in used and old.state is SandboxState.NOT_READY:

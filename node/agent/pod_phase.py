@@ -15,6 +15,7 @@ from node.agent.view import View
 
 
 def make(view: View, main: Sequence[Object], init: Sequence[Object]) -> str:
+    """Compute the phase of a pod."""
     decided = outcome.decide(view)
     stopped = not view.running and not view.starting and not view.stopping
     if decided is not None and (stopped or not (view.containers or view.starting)):

@@ -67,15 +67,15 @@ def plan(view: View) -> Plan:
     step = Step(view)
     if deadline_s := outcome.active_deadline_s(view):
         step.wake(deadline_s)
-    if _volumes(step) and _sandbox(step):
-        _ephemeral(step)
+    if _ensure_volumes(step) and _sandbox(step):
+        _start_ephemeral_containers(step)
         if _round(step) and _init(step):
             for container in main_containers(view.pod):
                 _keep_running(step, container, Role.MAIN)
     return Plan(tuple(step.actions), None, step.wake_at_s)
 
 
-def _volumes(step: Step) -> bool:
+def _ensure_volumes(step: Step) -> bool:
     view = step.view
     if view.volumes_ready:
         return True
@@ -150,7 +150,7 @@ def _awaits_last_sidecar(view: View) -> bool:
     return any(not view.is_started(each, view.in_sandbox(each["name"])) for each in last)
 
 
-def _ephemeral(step: Step) -> None:
+def _start_ephemeral_containers(step: Step) -> None:
     for container in ephemeral_containers(step.view.pod):
         if step.view.latest(container["name"]) is None:
             _keep_running(step, container, Role.EPHEMERAL)
@@ -171,7 +171,7 @@ def _keep_running(step: Step, container: Object, role: Role) -> None:
     if problem is not None and view.backs_off_until(problem.retry_at_s):
         step.wake(problem.retry_at_s)
         if problem.image:
-            _image_backoff(step, problem)
+            _plan_image_backoff(step, problem)
         return
     if latest is not None and has_exited(latest) and not _may_restart(step, container, role, latest):
         return
@@ -182,7 +182,7 @@ def _keep_running(step: Step, container: Object, role: Role) -> None:
     step.actions.append(StartContainer(name, role, attempt, restart.next_backoff_s(view, ended), view.round))
 
 
-def _image_backoff(step: Step, problem: Problem) -> None:
+def _plan_image_backoff(step: Step, problem: Problem) -> None:
     if step.view.now_s < problem.backs_off_at_s:
         step.wake(problem.backs_off_at_s)
     else:
@@ -222,7 +222,7 @@ def _check_running(step: Step, container: Object, role: Role, status: ContainerS
     elif probes.liveness is False:
         _stop(step, status, *_after_failed_probe(view, container, role, "liveness"))
     elif resize.is_due(view.pod, container, status):
-        _resize(step, container, status)
+        _plan_resize(step, container, status)
 
 
 def _after_failed_probe(view: View, container: Object, role: Role, kind: str) -> tuple[float, str]:
@@ -247,7 +247,7 @@ def _wake_when_settled(step: Step, container: Object, status: ContainerStatus) -
         step.wake(at_s)
 
 
-def _resize(step: Step, container: Object, status: ContainerStatus) -> None:
+def _plan_resize(step: Step, container: Object, status: ContainerStatus) -> None:
     view, name = step.view, container["name"]
     if status.id in view.resizing.under_way:
         return

@@ -29,9 +29,11 @@ def make(view: View, old: Object) -> Object:
     ended = decided is not None or is_deleting(view.pod) or view.gone
     if not ended and _is_replacing(view, old):
         return old
-    init = [_container(view, each, _init_role(each), old, ended) for each in init_containers(view.pod)]
-    main = [_container(view, each, Role.MAIN, old, ended) for each in main_containers(view.pod)]
-    debug = [_container(view, each, Role.EPHEMERAL, old, ended) for each in ephemeral_containers(view.pod)]
+    init = [_container_status(view, each, _init_role(each), old, ended) for each in init_containers(view.pod)]
+    main = [_container_status(view, each, Role.MAIN, old, ended) for each in main_containers(view.pod)]
+    debug = [
+        _container_status(view, each, Role.EPHEMERAL, old, ended) for each in ephemeral_containers(view.pod)
+    ]
     phase = pod_phase.make(view, main, init)
     if phase in TERMINAL_PHASES:
         init, main = _final(init, main, old)
@@ -61,7 +63,7 @@ def make(view: View, old: Object) -> Object:
         status["allocatedResources"] = {name: str(amount) for name, amount in requests.items()}
     if generation := view.pod["metadata"].get("generation"):
         status["observedGeneration"] = generation
-    return {**status, **_addresses(view, old), **_why(view, phase)}
+    return {**status, **_addresses(view, old), **_reason_and_message(view, phase)}
 
 
 def _final(init: list[Object], main: list[Object], old: Object) -> tuple[list[Object], list[Object]]:
@@ -83,21 +85,21 @@ def _init_role(container: Object) -> Role:
     return Role.SIDECAR if is_sidecar(container) else Role.INIT
 
 
-def _container(view: View, container: Object, role: Role, old: Object, ended: bool) -> Object:
-    status = container_status.make(view, container, role, _shown(old, container), ended)
+def _container_status(view: View, container: Object, role: Role, old: Object, ended: bool) -> Object:
+    status = container_status.make(view, container, role, _find_container_status(old, container), ended)
     health = view.device_health.get(container["name"])
     return {**status, "allocatedResourcesStatus": health} if health else status
 
 
 def _is_replacing(view: View, old: Object) -> bool:
     return any(
-        container_status.is_being_replaced(view, container, role, _shown(old, container))
+        container_status.is_being_replaced(view, container, role, _find_container_status(old, container))
         for role, container in containers_by_role(view.pod)
         if role in (Role.MAIN, Role.SIDECAR)
     )
 
 
-def _shown(status: Object, container: Object) -> Object | None:
+def _find_container_status(status: Object, container: Object) -> Object | None:
     listed = (each for key in STATUS_LISTS for each in status.get(key) or [])
     return next((each for each in listed if each.get("name") == container["name"]), None)
 
@@ -113,7 +115,7 @@ def _addresses(view: View, old: Object) -> Object:
     return {key: old[key] for key in ("podIP", "podIPs") if old.get(key)}
 
 
-def _why(view: View, phase: str) -> Object:
+def _reason_and_message(view: View, phase: str) -> Object:
     decided = outcome.decide(view)
     if decided is None or decided.phase != phase:
         return {}

@@ -167,7 +167,7 @@ class PodWorker:
                 self._wake.clear()
                 began_s, self._has_timer = self._parts.clock.monotonic(), True
                 try:
-                    wake_at_s = await self._step()
+                    wake_at_s = await self._sync_once()
                     failures = 0
                 except (RuntimeError_, OSError, AgentError) as error:
                     failures += 1
@@ -175,17 +175,17 @@ class PodWorker:
                     wake_at_s = self._parts.clock.wall() + retry_s(failures)
                 metrics.POD_WORKER_S.observe(("sync",), self._parts.clock.monotonic() - began_s)
                 if not self.finished.is_set():
-                    await self._sleep(wake_at_s)
+                    await self._sleep_until_woken(wake_at_s)
         finally:
-            await self._let_go()
+            await self._cancel_probes_and_tasks()
 
-    async def _step(self) -> float | None:
+    async def _sync_once(self) -> float | None:
         view = await self._take_view()
-        self._probes.sync(view, self._address(view), termination.is_stopping(view))
+        self._probes.sync(view, self._pod_ip(view), termination.is_stopping(view))
         self.resizer.look(view)
         plan = pod_state.plan(view)
         if self.outcome is None and plan.outcome is not None:
-            self._reach(plan.outcome)
+            self._set_outcome(plan.outcome)
         if self._kill_at_s is None and (plan.outcome is not None or termination.is_stopping(view)):
             self._kill_at_s = view.now_s
         if not self.gone:
@@ -194,12 +194,12 @@ class PodWorker:
             metrics.observe_status(old, new, view.now_s - self._started_at_s)
             self._parts.status.set(self.pod, new)
         for action in plan.actions:
-            await self._perform(action, view)
+            await self._perform_action(action, view)
         if self._kill_at_s is not None:
             self._cancel_starts()
         return plan.wake_at_s
 
-    def _reach(self, reached: Outcome) -> None:
+    def _set_outcome(self, reached: Outcome) -> None:
         self.outcome = reached
         if reached.message == DEADLINE_MESSAGE and not is_terminal(self.pod):
             self._parts.tell(self.pod, reached.reason, reached.message)
@@ -240,11 +240,11 @@ class PodWorker:
         sandboxes, containers = await self._observer.look(self.pod)
         return replace(before, sandboxes=sandboxes, containers=containers)
 
-    def _address(self, view: View) -> str:
+    def _pod_ip(self, view: View) -> str:
         ips = view.sandbox.ips if view.sandbox and not view.sandbox.config.host_network else view.host.ips
         return ips[0] if ips else ""
 
-    async def _sleep(self, wake_at_s: float | None) -> None:
+    async def _sleep_until_woken(self, wake_at_s: float | None) -> None:
         now_s, self._has_timer = self._parts.clock.wall(), wake_at_s is not None
         wait_s = RESYNC_S if wake_at_s is None else min(max(wake_at_s - now_s, 0.0) + 0.001, RESYNC_S)
         with suppress(TimeoutError):
@@ -253,7 +253,7 @@ class PodWorker:
 
     # ---- actions
 
-    async def _perform(self, action: Action, view: View) -> None:
+    async def _perform_action(self, action: Action, view: View) -> None:
         match action:
             case SetUpVolumes():
                 self._ground.volumes.is_busy = True
@@ -267,7 +267,7 @@ class PodWorker:
             case StartContainer():
                 self._start(action)
             case PrepareStop():
-                self._spawn(self._stopper.prepare(self.pod, action, self._address(view)))
+                self._spawn(self._stopper.prepare(self.pod, action, self._pod_ip(view)))
             case StopContainer():
                 self._stop(action, view)
             case ResizeContainer():
@@ -297,10 +297,10 @@ class PodWorker:
         under_way = self._stops.get(action.container_id)
         if under_way is not None:
             under_way[1].cancel()
-        task = self._spawn(self._stop_one(action, self._address(view)))
+        task = self._spawn(self._stop_container(action, self._pod_ip(view)))
         self._stops[action.container_id] = (action.deadline_s, task)
 
-    async def _stop_one(self, action: StopContainer, address: str) -> None:
+    async def _stop_container(self, action: StopContainer, address: str) -> None:
         try:
             await self._stopper.stop(self.pod, action, address)
         finally:
@@ -336,7 +336,7 @@ class PodWorker:
     def _spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(self._tried(work), name=f"pod {namespace(self.pod)}/{name(self.pod)}")
         self._tasks.add(task)
-        task.add_done_callback(self._done)
+        task.add_done_callback(self._on_task_done)
         return task
 
     async def _tried(self, work: Coroutine[None, None, None]) -> None:
@@ -348,11 +348,11 @@ class PodWorker:
             log.exception("pod action failed", pod=full_name(self.pod))
             await self._parts.clock.sleep(FAILURE_PAUSE_S)
 
-    def _done(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         self.wake()
 
-    async def _let_go(self) -> None:
+    async def _cancel_probes_and_tasks(self) -> None:
         self._probes.close()
         tasks = list(self._tasks)
         for task in tasks:

@@ -94,7 +94,7 @@ class PodProbes:
             if key not in self._tasks:
                 target = Target(status.id, container, address)
                 self._tasks[key] = asyncio.create_task(self._probe(key[1], status, target))
-        self._forget(view)
+        self._forget_gone_containers(view)
 
     def hurry_readiness(self) -> None:
         """Have the next `sync` probe each unready container at once, as a kubelet does when its pod is edited."""
@@ -116,7 +116,7 @@ class PodProbes:
         )
         return [each for each in kinds if container.get(each.field)]
 
-    def _forget(self, view: View) -> None:
+    def _forget_gone_containers(self, view: View) -> None:
         known = {each.id for each in view.containers}
         for container_id in [each for each in self.results if each not in known]:
             del self.results[container_id]

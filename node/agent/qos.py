@@ -37,7 +37,7 @@ def pod_requests(pod: Object) -> Resources:
     """Return what the pod occupies on a node: its pod-level requests, else those of its containers, plus overhead.
     Limits stand in for requests that are not given.
     """
-    total = of_containers(pod["spec"], _requests)
+    total = of_containers(pod["spec"], _requests_or_limits)
     total.update(_pod_level_requests(pod))
     add(total, amounts(pod["spec"].get("overhead")))
     return total
@@ -60,7 +60,7 @@ def _pod_level_requests(pod: Object) -> Resources:
     return {**pod_limits(pod), **of_pod_level(pod["spec"], "requests")}
 
 
-def _requests(container: Mapping[str, Any]) -> Resources:
+def _requests_or_limits(container: Mapping[str, Any]) -> Resources:
     return {**of_container(container, "limits"), **of_container(container, "requests")}
 
 
@@ -69,7 +69,7 @@ def runtime_resources(pod: Object, container: Object, node_memory_bytes: int) ->
     limits = {**pod_limits(pod), **limits}
     cpu_request = requests.get("cpu", limits.get("cpu", ZERO))
     return RuntimeResources(
-        cpu_shares=_shares(cpu_request),
+        cpu_shares=_cpu_shares(cpu_request),
         cpu_quota_us=_quota_us(limits.get("cpu", ZERO)),
         cpu_period_us=PERIOD_US,
         memory_limit_bytes=limits.get("memory", ZERO).value(),
@@ -83,7 +83,7 @@ def _pod_resources(pod: Object) -> PodResources | None:
         return None
     limits = {**_limits_of_all_containers(pod), **pod_limits(pod)}
     return PodResources(
-        _shares(pod_requests(pod).get("cpu", ZERO)),
+        _cpu_shares(pod_requests(pod).get("cpu", ZERO)),
         _quota_us(limits.get("cpu", ZERO)),
         PERIOD_US,
         limits.get("memory", ZERO).value(),
@@ -101,16 +101,16 @@ def _memory_request(pod: Object, container: Object) -> int:
     """Return the container's memory request in bytes, plus its share of what the pod requests beyond its
     containers.
     """
-    own = _requests(container).get("memory", ZERO).value()
+    own = _requests_or_limits(container).get("memory", ZERO).value()
     of_pod = _pod_level_requests(pod).get("memory")
     if of_pod is None:
         return own
     sharing = [*main_containers(pod), *sidecars(pod)]
-    asked = sum(_requests(each).get("memory", ZERO).value() for each in sharing)
+    asked = sum(_requests_or_limits(each).get("memory", ZERO).value() for each in sharing)
     return own + max(of_pod.value() - asked, 0) // len(sharing)
 
 
-def _shares(request: Quantity) -> int:
+def _cpu_shares(request: Quantity) -> int:
     return max(MIN_SHARES, request.milli_value() * SHARES_PER_CPU // 1000)
 
 

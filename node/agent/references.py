@@ -17,15 +17,17 @@ class Ref:
 
 
 def of_pod(pod: Object) -> set[Ref]:
-    return of_environment(pod) | {Ref(kind, namespace(pod), name) for kind, name in _volumes(pod) if name}
+    return of_environment(pod) | {
+        Ref(kind, namespace(pod), name) for kind, name in _references_in_volumes(pod) if name
+    }
 
 
 def of_environment(pod: Object) -> set[Ref]:
-    found = {each for _, container in containers_by_role(pod) for each in _variables(container)}
+    found = {each for _, container in containers_by_role(pod) for each in _references_in_env(container)}
     return {Ref(kind, namespace(pod), name) for kind, name in found if name}
 
 
-def _variables(container: Object) -> Iterator[tuple[str, str]]:
+def _references_in_env(container: Object) -> Iterator[tuple[str, str]]:
     for source in container.get("envFrom") or []:
         yield "ConfigMap", (source.get("configMapRef") or {}).get("name", "")
         yield "Secret", (source.get("secretRef") or {}).get("name", "")
@@ -35,7 +37,7 @@ def _variables(container: Object) -> Iterator[tuple[str, str]]:
         yield "Secret", (source.get("secretKeyRef") or {}).get("name", "")
 
 
-def _volumes(pod: Object) -> Iterator[tuple[str, str]]:
+def _references_in_volumes(pod: Object) -> Iterator[tuple[str, str]]:
     for volume in pod["spec"].get("volumes") or []:
         yield "ConfigMap", (volume.get("configMap") or {}).get("name", "")
         yield "Secret", (volume.get("secret") or {}).get("secretName", "")

@@ -156,6 +156,7 @@ def grows(pod: Object, given: Allocation) -> bool:
 
 
 def notes(pod: Object, container: Object) -> dict[str, str]:
+    """Return the annotations that record the resources with which a container runs."""
     noted = {RESOURCES_ANNOTATION: container.get("resources") or {}}
     if whole := pod_level(pod):
         noted[POD_RESOURCES_ANNOTATION] = whole
@@ -218,8 +219,8 @@ def needs_restart(container: Object, status: ContainerStatus, whole: Object | No
     """
     before = actuated(status, POD_RESOURCES_ANNOTATION) or {}
     changed = changed_resources(
-        _effective(actuated(status) or {}, before),
-        _effective(container.get("resources") or {}, whole or before),
+        _with_pod_level_limits(actuated(status) or {}, before),
+        _with_pod_level_limits(container.get("resources") or {}, whole or before),
     )
     policies = container.get("resizePolicy") or []
     return any(
@@ -228,7 +229,7 @@ def needs_restart(container: Object, status: ContainerStatus, whole: Object | No
     )
 
 
-def _effective(own: Object, whole: Object) -> Object:
+def _with_pod_level_limits(own: Object, whole: Object) -> Object:
     return {**own, "limits": {**(whole.get("limits") or {}), **(own.get("limits") or {})}}
 
 
@@ -257,18 +258,19 @@ def event_text(what: str, pod: Object, error: str = "") -> str:
     allocated = allocation(pod)
     details: dict[str, Any] = {
         key: [
-            {"name": each["name"], "resources": _shown(allocated[each["name"]])} for each in pod["spec"][key]
+            {"name": each["name"], "resources": _limits_and_requests(allocated[each["name"]])}
+            for each in pod["spec"][key]
         ]
         for key in ("initContainers", "containers")
         if pod["spec"].get(key)
     }
     details["generation"] = pod["metadata"].get("generation", 0)
     if POD in allocated:
-        details["resources"] = _shown(allocated[POD])
+        details["resources"] = _limits_and_requests(allocated[POD])
     if error:
         details["error"] = error
     return f"Pod resize {what}: {json.dumps(details, separators=(',', ':'))}"
 
 
-def _shown(given: Object) -> Object:
+def _limits_and_requests(given: Object) -> Object:
     return {key: given[key] for key in ("limits", "requests") if key in given}

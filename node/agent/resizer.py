@@ -35,6 +35,7 @@ class Resizer:
 
     @property
     def wants(self) -> bool:
+        """Return whether the pod's desired resources differ from the allocated ones."""
         return resize.differs(self.desired, self.given)
 
     def decide(self, node: Object, others: Iterable[Object]) -> bool:
@@ -69,11 +70,11 @@ class Resizer:
         try:
             found = find_container(pod, status.config.name) if status is not None else None
             if found is not None and status is not None and status.id == container_id:
-                await self._change(pod, found[1], status)
+                await self._resize_container(pod, found[1], status)
         finally:
             self.state = replace(self.state, under_way=self.state.under_way - {container_id})
 
-    async def _change(self, pod: Object, container: Object, status: ContainerStatus) -> None:
+    async def _resize_container(self, pod: Object, container: Object, status: ContainerStatus) -> None:
         wanted = qos.runtime_resources(pod, container, self._parts.memory_bytes)
         wanted = replace(wanted, oom_score_adj=status.config.resources.oom_score_adj)  # as runc leaves it
         annotations = {**status.config.annotations, **resize.notes(pod, container)}
@@ -81,9 +82,9 @@ class Resizer:
             await self._parts.runtime.update_container(status.id, wanted, annotations)
             self.state = replace(self.state, trouble=None)
         except RuntimeError_ as error:
-            self._failed(pod, resize.trouble_message(status.config.name, error))
+            self._record_failure(pod, resize.trouble_message(status.config.name, error))
 
-    def _failed(self, pod: Object, message: str) -> None:
+    def _record_failure(self, pod: Object, message: str) -> None:
         before = self.state.trouble
         if before is None or before.message.split("(")[0] != message.split("(")[0]:
             self._parts.warn(pod, "ResizeError", resize.event_text("error", pod, message))

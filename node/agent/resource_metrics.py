@@ -45,9 +45,9 @@ def text(summary: Object) -> str:
     """Render a /stats/summary document as /metrics/resource in Prometheus' text format, which requires all
     lines of a metric to be together."""
     used = {
-        "container": list(_containers(summary)),
+        "container": list(_labelled_containers(summary)),
         "node": [("", summary["node"])],
-        "pod": list(_pods(summary)),
+        "pod": list(_labelled_pods(summary)),
     }
     lines = []
     for whose, metrics in _FAMILIES:
@@ -62,17 +62,17 @@ def text(summary: Object) -> str:
     return "\n".join(lines)
 
 
-def _containers(summary: Object) -> Iterator[tuple[str, Object]]:
+def _labelled_containers(summary: Object) -> Iterator[tuple[str, Object]]:
     for pod in summary["pods"]:
         for each in pod["containers"]:
-            yield _labels(container=each["name"], **_names(pod)), each
+            yield _labels(container=each["name"], **_pod_labels(pod)), each
 
 
-def _pods(summary: Object) -> Iterator[tuple[str, Object]]:
-    return ((_labels(**_names(pod)), pod) for pod in summary["pods"])
+def _labelled_pods(summary: Object) -> Iterator[tuple[str, Object]]:
+    return ((_labels(**_pod_labels(pod)), pod) for pod in summary["pods"])
 
 
-def _names(pod: Object) -> dict[str, Any]:
+def _pod_labels(pod: Object) -> dict[str, Any]:
     return {"namespace": pod["podRef"]["namespace"], "pod": pod["podRef"]["name"]}
 
 

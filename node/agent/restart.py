@@ -66,14 +66,14 @@ def wants_restart(pod: Object, container: Object, role: Role, exit_code: int) ->
 def waiting_s(view: View, ended: ContainerStatus) -> int:
     """Return the CrashLoopBackOff delay in seconds before the container `ended` is restarted. It is 0 if the
     container did not crash or ran long enough."""
-    carried_s, before = _carried_s(view, ended), view.previous(ended.config.name)
+    carried_s, before = _previous_backoff_s(view, ended), view.previous(ended.config.name)
     if before is None or not _failed_probe(view, ended):
         return carried_s
     # A kubelet kills and restarts in one step, in which the last end that it knows is that of the run before.
     return 0 if (ended.finished_at_ns - before.finished_at_ns) / NS_PER_S >= carried_s else carried_s
 
 
-def _carried_s(view: View, ended: ContainerStatus) -> int:
+def _previous_backoff_s(view: View, ended: ContainerStatus) -> int:
     if _did_not_crash(view, ended):
         return 0
     created_s, finished_s = ended.created_at_ns / NS_PER_S, ended.finished_at_ns / NS_PER_S
@@ -104,5 +104,5 @@ def next_backoff_s(view: View, ended: ContainerStatus | None) -> int:
     was_killed = _failed_probe(view, ended) or ended.id in view.replaced
     if was_killed and view.previous(ended.config.name) is None:
         return 0  # a kubelet begins the backoff when it starts a container of which it has seen an end
-    carried = _carried_s(view, ended)
+    carried = _previous_backoff_s(view, ended)
     return min(carried * 2, MAX_BACKOFF_S) if carried else INITIAL_BACKOFF_S

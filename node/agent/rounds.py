@@ -43,6 +43,7 @@ def are_possible(pod: Object) -> bool:
 
 
 def of(status: ContainerStatus) -> int:
+    """Return the round of restarts of all containers in which this container was created."""
     return int(status.config.annotations.get(ANNOTATION, "0"))
 
 

@@ -22,8 +22,8 @@ def user(pod: Object, container: Object, image: ImageStatus) -> int | None:
     """Return the UID to run the container as, or None for the image's own. Raises ConfigError if `runAsNonRoot` is
     violated or cannot be verified.
     """
-    given: int | None = _setting(pod, container, "runAsUser")
-    if not _setting(pod, container, "runAsNonRoot"):
+    given: int | None = _security_setting(pod, container, "runAsUser")
+    if not _security_setting(pod, container, "runAsNonRoot"):
         return given
     where = f'(pod: "{full_name(pod)}", container: {container["name"]})'
     if given is not None:
@@ -47,6 +47,6 @@ def user(pod: Object, container: Object, image: ImageStatus) -> int | None:
     return None
 
 
-def _setting(pod: Object, container: Object, name: str) -> Any:
+def _security_setting(pod: Object, container: Object, name: str) -> Any:
     own = (container.get("securityContext") or {}).get(name)
     return (pod["spec"].get("securityContext") or {}).get(name) if own is None else own

@@ -76,20 +76,20 @@ class KubeletServer:
         self._listeners: list[asyncio.Server] = []
 
     async def start(self, sock: socket.socket, context: ssl.SSLContext) -> None:
-        app = web.Application(middlewares=[_guard(self._access)])
+        app = web.Application(middlewares=[_access_middleware(self._access)])
         app.router.add_get("/healthz", self._healthz)
         app.router.add_get("/healthz/{name}", self._healthz)
-        app.router.add_get("/metrics", self._metrics)
+        app.router.add_get("/metrics", self._serve_metrics)
         app.router.add_get("/metrics/resource", self._resource_metrics)
-        app.router.add_get("/metrics/cadvisor", self._cadvisor)
-        app.router.add_get("/metrics/probes", self._probes)
+        app.router.add_get("/metrics/cadvisor", self._serve_cadvisor)
+        app.router.add_get("/metrics/probes", self._serve_probe_metrics)
         app.router.add_get("/metrics/slis", self._health_metrics)
-        app.router.add_get("/configz", self._configz)
-        app.router.add_get("/pods", self._pods)
-        app.router.add_get("/pods/", self._pods)
-        app.router.add_get("/stats/summary", self._summary)
+        app.router.add_get("/configz", self._serve_configz)
+        app.router.add_get("/pods", self._serve_pods)
+        app.router.add_get("/pods/", self._serve_pods)
+        app.router.add_get("/stats/summary", self._serve_summary)
         _add_node_logs(app, self._parts.log_root)
-        app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
+        app.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._serve_logs)
         StreamingServer(self._manager, self._parts.runtime, self._network).add_to(app)
         self._runner = web.AppRunner(
             app,
@@ -129,10 +129,10 @@ class KubeletServer:
     async def _health_metrics(self, request: web.Request) -> web.Response:
         return health.metrics(request, self._slis.registry)
 
-    async def _configz(self, request: web.Request) -> web.Response:
-        return _json(self._configuration())
+    async def _serve_configz(self, request: web.Request) -> web.Response:
+        return _json_response(self._configuration())
 
-    async def _metrics(self, request: web.Request) -> web.Response:
+    async def _serve_metrics(self, request: web.Request) -> web.Response:
         if "name[]" in request.query:
             return health.metrics(request)
         runtime, pods = self._parts.runtime, self._manager.pods()
@@ -143,21 +143,21 @@ class KubeletServer:
         more = (usage.metrics(volumes), await self._stats.log_metrics(), *self._more_metrics())
         body = own + "".join(more).encode()
         body += pod_metrics.volumes(self._manager.workers(), self._parts.volumes)
-        return _metrics(body + generate_latest(metrics.REGISTRY) + generate_latest(REGISTRY))
+        return _metrics_response(body + generate_latest(metrics.REGISTRY) + generate_latest(REGISTRY))
 
-    async def _cadvisor(self, request: web.Request) -> web.Response:
-        return _metrics(await self._stats.cadvisor())
+    async def _serve_cadvisor(self, request: web.Request) -> web.Response:
+        return _metrics_response(await self._stats.cadvisor())
 
-    async def _probes(self, request: web.Request) -> web.Response:
-        return _metrics(pod_metrics.probes(self._manager.workers()))
+    async def _serve_probe_metrics(self, request: web.Request) -> web.Response:
+        return _metrics_response(pod_metrics.probes(self._manager.workers()))
 
     async def _resource_metrics(self, request: web.Request) -> web.Response:
         """Serve the resource metrics that metrics-server reads."""
-        return _metrics(resource_metrics.text(await self._stats.cpu_and_memory()).encode())
+        return _metrics_response(resource_metrics.text(await self._stats.cpu_and_memory()).encode())
 
-    async def _summary(self, request: web.Request) -> web.Response:
+    async def _serve_summary(self, request: web.Request) -> web.Response:
         is_brief = request.query.get("only_cpu_and_memory") == "true"
-        return _json(await (self._stats.cpu_and_memory() if is_brief else self._stats.summary()))
+        return _json_response(await (self._stats.cpu_and_memory() if is_brief else self._stats.summary()))
 
     @cached_property
     def _stats(self) -> StatsProvider:
@@ -166,22 +166,22 @@ class KubeletServer:
             self._node_name, self._parts, self._manager.workers, partial(machine.measure, root), root
         )
 
-    async def _pods(self, request: web.Request) -> web.Response:
+    async def _serve_pods(self, request: web.Request) -> web.Response:
         items = [{**pod, "status": self._parts.status.current(pod)} for pod in self._manager.pods()]
-        return _json({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
+        return _json_response({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
 
     # ---- logs
 
-    async def _logs(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_logs(self, request: web.Request) -> web.StreamResponse:
         try:
             options = LogOptions.parse(request.query, self._clock.wall())
             if not options.is_valid:
                 return web.Response(status=422, text="invalid log options")
-            return await self._log_of(request, options)
+            return await self._serve_container_log(request, options)
         except LogError as error:
             return web.Response(status=400, text=str(error))
 
-    async def _log_of(self, request: web.Request, options: LogOptions) -> web.StreamResponse:
+    async def _serve_container_log(self, request: web.Request, options: LogOptions) -> web.StreamResponse:
         pod, container = request.match_info["pod"], request.match_info["container"]
         worker = self._manager.worker(request.match_info["namespace"], pod)
         if worker is None:
@@ -193,11 +193,11 @@ class KubeletServer:
         with suppress(RuntimeError_):
             found = await runtime.container_status(container_id)
             if Path(found.log_path).is_file():
-                return await self._stream(request, found, options)
+                return await self._stream_log(request, found, options)
         # A kubelet has answered 200 by the time it looks for the log.
         return web.Response(text=f"unable to retrieve container logs for {runtime.name}://{container_id}")
 
-    async def _stream(
+    async def _stream_log(
         self, request: web.Request, status: ContainerStatus, options: LogOptions
     ) -> web.StreamResponse:
         async def is_running() -> bool:
@@ -219,7 +219,7 @@ class KubeletServer:
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-def _guard(access: Access) -> Any:
+def _access_middleware(access: Access) -> Any:
     @web.middleware
     async def guard(request: web.Request, handler: Handler) -> web.StreamResponse:
         tls = request.get_extra_info("ssl_object")
@@ -235,11 +235,11 @@ def _guard(access: Access) -> Any:
     return guard
 
 
-def _metrics(body: bytes) -> web.Response:
+def _metrics_response(body: bytes) -> web.Response:
     return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE_LATEST})
 
 
-def _json(body: Any) -> web.Response:
+def _json_response(body: Any) -> web.Response:
     return web.Response(body=orjson.dumps(body), content_type="application/json")
 
 

@@ -66,16 +66,18 @@ class StartQueue:
         }
 
     def image_came(self, image: str) -> None:
-        self._forget([each for each in self.problems.values() if each.image == image])
+        self._clear_problems([each for each in self.problems.values() if each.image == image])
 
     def forget_old_images(self, pod: Object) -> None:
         """Forget the failed pulls of images that the pod no longer names, so that their backoff ends."""
         needed = {each.image for each in self.missing_images(pod)}
-        self._forget([each for each in self.problems.values() if each.image and each.image not in needed])
+        self._clear_problems(
+            [each for each in self.problems.values() if each.image and each.image not in needed]
+        )
 
     def objects_changed(self) -> None:
-        self._forget([each for each in self.problems.values() if not each.image])
+        self._clear_problems([each for each in self.problems.values() if not each.image])
 
-    def _forget(self, solved: list[Problem]) -> None:
+    def _clear_problems(self, solved: list[Problem]) -> None:
         for each in solved:
             del self.problems[each.container]

@@ -82,7 +82,7 @@ class Starter:
         try:
             edits = await self._prepare_devices(pod, spec)
             image = await self._pull(pod, spec, sandbox.config.handler)
-            config = edits.apply(await self._config(pod, spec, action, sandbox, image))
+            config = edits.apply(await self._container_config(pod, spec, action, sandbox, image))
             if old is not None and old.state is ContainerState.CREATED:
                 await self.parts.runtime.remove_container(old.id)
                 container_files.unlink_log(self.parts.log_root, pod, old)
@@ -115,10 +115,10 @@ class Starter:
         """Pull a container's image and image volumes, and return the status of its own image."""
         await image_pulls.report_missing_secrets(self.parts, pod)
         for wanted in image_pulls.needed(pod, spec, handler):
-            status = await self._pull_one(pod, spec, wanted)
+            status = await self._pull_image(pod, spec, wanted)
         return status
 
-    async def _pull_one(self, pod: Object, spec: Object, wanted: Wanted) -> ImageStatus:
+    async def _pull_image(self, pod: Object, spec: Object, wanted: Wanted) -> ImageStatus:
         try:
             return await image_pulls.ensure(self.parts, pod, spec, wanted)
         except ImageError as error:
@@ -131,7 +131,7 @@ class Starter:
             self._warn(pod, spec, "Failed", f"Error: {error.reason}")
             raise Failed(error.reason, str(error), wanted.image) from error
 
-    async def _config(
+    async def _container_config(
         self, pod: Object, spec: Object, action: StartContainer, sandbox: SandboxStatus, image: ImageStatus
     ) -> ContainerConfig:
         refs = references.of_environment(pod)
@@ -141,9 +141,9 @@ class Starter:
             for ref in refs:
                 await self.parts.objects.get(ref)
             seen = self._memory_volumes(sandbox)
-            sources = self._sources(pod, sandbox, seen)
+            sources = self._env_sources(pod, sandbox, seen)
             env = dict(environment.make(pod, spec, sources))
-            mounts = self._mounts(pod, spec, action.attempt, env, seen)
+            mounts = self._container_mounts(pod, spec, action.attempt, env, seen)
             target, user = await self._target(spec, sandbox), run_as.user(pod, spec, image)
             security = confinement.security_context(pod, spec, user, self.parts.seccomp)
             made = container_config.container(
@@ -185,7 +185,9 @@ class Starter:
         root = root_of(sandbox.id)
         return {each: root / each.relative_to("/") for each in paths}
 
-    def _sources(self, pod: Object, sandbox: SandboxStatus, seen: Mapping[Path, Path]) -> environment.Sources:
+    def _env_sources(
+        self, pod: Object, sandbox: SandboxStatus, seen: Mapping[Path, Path]
+    ) -> environment.Sources:
         def volume(name: str) -> Path | None:
             path = self.parts.volumes.path(uid(pod), name)
             return path and seen.get(path, path)
@@ -202,7 +204,7 @@ class Starter:
             says_pod_ip=self.parts.says_pod_ip,
         )
 
-    def _mounts(
+    def _container_mounts(
         self, pod: Object, spec: Object, attempt: int, env: dict[str, str], seen: Mapping[Path, Path]
     ) -> Sequence[Mount]:
         directory = self.parts.volumes.pod_directory(uid(pod))

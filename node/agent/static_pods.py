@@ -60,7 +60,7 @@ class StaticPods:
         while True:
             self.look()
             try:
-                await self._mirror()
+                await self._sync_mirror_pods()
             except (StatusError, ClientError) as error:
                 log.warning("mirror pods not up to date", error=str(error))
             await asyncio.sleep(CHECK_S)
@@ -89,7 +89,7 @@ class StaticPods:
                     self._complained.add(str(path))
                     log.warning("manifest not used", file=path, error=repr(error))
 
-    async def _mirror(self) -> None:
+    async def _sync_mirror_pods(self) -> None:
         wanted = {(namespace(each), name(each)): each for each in self._pods.values()}
         for key, mirror in list(self._manager.mirrors.items()):
             pod = wanted.get(key)

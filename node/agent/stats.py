@@ -153,6 +153,7 @@ class Rates:
         return total
 
     def keep(self, keys: set[str]) -> None:
+        """Forget the samples of all but these keys."""
         self._last = {key: each for key, each in self._last.items() if key in keys}
         self._totals = {key: each for key, each in self._totals.items() if key in keys}
 
@@ -177,10 +178,10 @@ def summary(
     measured = [
         (pod, [(each, container_usage(each, processes)) for each in running(its)]) for pod, its in pods
     ]
-    shown = [_pod(pod, containers, sample) for pod, containers in measured]
+    shown = [_pod_stats(pod, containers, sample) for pod, containers in measured]
     of_pods = sample.total("pods", [each for _, containers in measured for each in containers])
     if share is not None:
-        of_pods = _as_counted(of_pods, kernel.counted(share.groups))
+        of_pods = _with_cgroup_figures(of_pods, kernel.counted(share.groups))
     limit = share.memory_bytes if share else _memory_info().get("MemTotal:", 0)
     own = processes.get(os.getpid(), Process(0, 0, 0))
     agent, began = Usage(own.cpu_ns, own.memory_bytes), rfc3339(_BOOTED_S + own.started_ticks / TICKS_PER_S)
@@ -205,7 +206,9 @@ def running(containers: Iterable[ContainerStatus]) -> list[ContainerStatus]:
 def container_usage(status: ContainerStatus, processes: Mapping[int, Process]) -> Usage:
     """Measure a running container by its cgroups, or else by its processes."""
     kernel = Kernel()
-    return _as_counted(usage_of(status.pid, processes), kernel.counted(kernel.groups(status.id, status.pid)))
+    return _with_cgroup_figures(
+        usage_of(status.pid, processes), kernel.counted(kernel.groups(status.id, status.pid))
+    )
 
 
 def pods_memory_bytes(containers: Iterable[ContainerStatus], groups: Mapping[str, Path]) -> int:
@@ -216,7 +219,7 @@ def pods_memory_bytes(containers: Iterable[ContainerStatus], groups: Mapping[str
     return sum(container_usage(each, processes).memory_bytes for each in running(containers))
 
 
-def _as_counted(summed: Usage, counted: Figures) -> Usage:
+def _with_cgroup_figures(summed: Usage, counted: Figures) -> Usage:
     cpu_s = counted.get("cpu_usage_seconds_total")
     cpu_ns = summed.cpu_ns if cpu_s is None else round(cpu_s * NS)
     memory = int(counted.get(WORKING_SET, summed.memory_bytes))
@@ -264,20 +267,20 @@ class _Sample:
         return figures
 
 
-def _pod(pod: Object, containers: _Measured, sample: _Sample) -> Object:
+def _pod_stats(pod: Object, containers: _Measured, sample: _Sample) -> Object:
     kernel, whole = Kernel(), sample.total(uid(pod), containers)
     groups = ((status.pid, owner) for status, _ in containers for owner in (uid(pod), status.sandbox_id))
     pressure = next(filter(None, starmap(kernel.pressure, groups)), None)
     return {
         "podRef": {"name": name(pod), "namespace": namespace(pod), "uid": uid(pod)},
         "startTime": (pod.get("status") or {}).get("startTime"),
-        "containers": [_container(status, used, sample) for status, used in containers],
+        "containers": [_container_stats(status, used, sample) for status, used in containers],
         "process_stats": {"process_count": whole.processes},
         **sample.figures(uid(pod), whole, qos.memory_limit_bytes(pod), pressure),
     }
 
 
-def _container(status: ContainerStatus, used: Usage, sample: _Sample) -> Object:
+def _container_stats(status: ContainerStatus, used: Usage, sample: _Sample) -> Object:
     limit, pressure = status.config.resources.memory_limit_bytes, Kernel().pressure(status.pid, status.id)
     return {
         "name": status.config.name,

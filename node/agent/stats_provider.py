@@ -59,49 +59,49 @@ class StatsProvider:
 
     async def cpu_and_memory(self) -> Object:
         """Return the part of /stats/summary that is cheap to measure."""
-        return await asyncio.to_thread(self._sample, self._pods())
+        return await asyncio.to_thread(self._sample_summary, self._active_pods())
 
     async def summary(self) -> Object:
-        pods = self._pods()
-        found, uses = await asyncio.to_thread(self._sample, pods), await self._files_of(pods)
-        found["node"] |= await self._of_node()
+        pods = self._active_pods()
+        found, uses = await asyncio.to_thread(self._sample_summary, pods), await self._cached_disk_use(pods)
+        found["node"] |= await self._node_stats()
         written = [each for use in uses.values() for each in use.containers.values()]
         disk = found["node"]["fs"]
-        found["node"]["runtime"]["containerFs"] = _part_of(
+        found["node"]["runtime"]["containerFs"] = _with_usage(
             disk, sum(each.rootfs_bytes for each in written), sum(each.rootfs_inodes for each in written)
         )
         for shown, (pod, containers) in zip(found["pods"], pods, strict=True):
             _add_files(shown, uses[uid(pod)], disk)
-            shown["volume"] += await self._other_volumes(pod, disk)
+            shown["volume"] += await self._volume_stats(pod, disk)
             if first := stats.running(containers):
-                shown |= _network(Kernel().network(first[0].pid), disk["time"])
+                shown |= _network_stats(Kernel().network(first[0].pid), disk["time"])
         return found
 
     async def cadvisor(self) -> bytes:
         """Render /metrics/cadvisor."""
         from node.agent import cadvisor  # imported late, as few clusters are monitored
 
-        node = await self._of_node()
+        node = await self._node_stats()
         if self._share() is None:
-            node |= await asyncio.to_thread(_of_machine)
+            node |= await asyncio.to_thread(_machine_usage)
         else:
             node |= (await self.cpu_and_memory())["node"]
         machine = self._measure()
         node["capacity"] = {"cpu_cores": machine.cpu_milli / 1000, "memory_bytes": machine.memory_bytes}
-        return await asyncio.to_thread(cadvisor.text, self._pods(), self._parts.log_root, node)
+        return await asyncio.to_thread(cadvisor.text, self._active_pods(), self._parts.log_root, node)
 
     async def log_metrics(self) -> str:
         """Render the metric of how much the logs of running containers take."""
-        return await asyncio.to_thread(_log_metrics, self._pods(), self._parts.log_root)
+        return await asyncio.to_thread(_log_metrics, self._active_pods(), self._parts.log_root)
 
-    def _pods(self) -> _Pods:
+    def _active_pods(self) -> _Pods:
         return [(each.pod, each.containers) for each in self._workers() if not is_terminal(each.pod)]
 
-    def _sample(self, pods: _Pods) -> Object:
+    def _sample_summary(self, pods: _Pods) -> Object:
         with self._sampling:
             return stats.summary(self._node_name, pods, self._rates, self._parts.clock.wall(), self._share())
 
-    async def _files_of(self, pods: _Pods) -> Mapping[str, PodUse]:
+    async def _cached_disk_use(self, pods: _Pods) -> Mapping[str, PodUse]:
         now_s = self._parts.clock.monotonic()
         wanted = {uid(pod): {each.config.name for each in stats.running(its)} for pod, its in pods}
         known = {key: set(use.containers) for key, use in self._uses.items()}
@@ -113,7 +113,7 @@ class StatsProvider:
             self._uses, self._uses_at_s = {uid(each.pod): each for each in uses}, now_s
         return self._uses
 
-    async def _of_node(self) -> Object:
+    async def _node_stats(self) -> Object:
         time, machine = rfc3339(self._parts.clock.wall()), self._measure()
         disk = {"time": time, **of_file_system(str(self._root))}
         images = (
@@ -123,25 +123,25 @@ class StatsProvider:
             "fs": disk,
             "runtime": {"imageFs": images | {"usedBytes": sum(each.size_bytes for each in machine.images)}},
             "rlimit": {"time": time, "maxpid": machine.max_pids, "curproc": machine.pids},
-            **_network(await asyncio.to_thread(self._interfaces), time),
+            **_network_stats(await asyncio.to_thread(self._read_interfaces), time),
         }
 
-    def _interfaces(self) -> Mapping[str, Figures]:
+    def _read_interfaces(self) -> Mapping[str, Figures]:
         path = self._netns_path()
         with suppress(OSError, NetworkError):
             return namespaces.run_in(path, Kernel().interfaces) if path else Kernel().interfaces()
         return {}
 
-    async def _other_volumes(self, pod: Object, disk: Object) -> list[Object]:
+    async def _volume_stats(self, pod: Object, disk: Object) -> list[Object]:
         found = await self._parts.volumes.usage(pod)
         for volume in pod["spec"].get("volumes") or ():
             path = self._parts.volumes.path(uid(pod), volume["name"])
             if path is not None and any(each in volume for each in _SMALL_VOLUMES):
-                found.append({"name": volume["name"], **_part_of(disk, *tree(path))})
+                found.append({"name": volume["name"], **_with_usage(disk, *tree(path))})
         return found
 
 
-def _of_machine() -> Object:
+def _machine_usage() -> Object:
     used = stats.node_usage()
     return {"cpu": {"usageCoreNanoSeconds": used.cpu_ns}, "memory": {"workingSetBytes": used.memory_bytes}}
 
@@ -149,22 +149,22 @@ def _of_machine() -> Object:
 def _add_files(shown: Object, use: PodUse, disk: Object) -> None:
     for each in shown["containers"]:
         own = use.containers[each["name"]]
-        each["rootfs"] = _part_of(disk, own.rootfs_bytes, own.rootfs_inodes)
-        each["logs"] = _part_of(disk, own.log_bytes, own.log_inodes)
-    shown["ephemeral-storage"] = _part_of(disk, use.disk_bytes, use.inodes)
+        each["rootfs"] = _with_usage(disk, own.rootfs_bytes, own.rootfs_inodes)
+        each["logs"] = _with_usage(disk, own.log_bytes, own.log_inodes)
+    shown["ephemeral-storage"] = _with_usage(disk, use.disk_bytes, use.inodes)
     shown["volume"] = [
         {"name": volume, "time": disk["time"], "usedBytes": size}
         if volume in use.memory_volumes
-        else {"name": volume, **_part_of(disk, size, use.volume_inodes[volume])}
+        else {"name": volume, **_with_usage(disk, size, use.volume_inodes[volume])}
         for volume, size in use.volumes.items()
     ]
 
 
-def _part_of(disk: Object, used_bytes: int, inodes: int) -> Object:
+def _with_usage(disk: Object, used_bytes: int, inodes: int) -> Object:
     return disk | {"usedBytes": used_bytes, "inodesUsed": inodes}
 
 
-def _network(interfaces: Mapping[str, Figures], time: str) -> Object:
+def _network_stats(interfaces: Mapping[str, Figures], time: str) -> Object:
     shown = {
         interface: {"name": interface, **{key: figures[figure] for key, figure in TRAFFIC.items()}}
         for interface, figures in interfaces.items()

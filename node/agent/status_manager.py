@@ -87,6 +87,7 @@ class StatusManager:
             entry.written = dict(pod.get("status") or {})
 
     def finish(self, pod: Object) -> None:
+        """Mark a pod as finished, and write its status without delay."""
         entry = self._entries.get(uid(pod))
         if entry is None:
             entry = self._entries[uid(pod)] = _Entry(pod, dict(pod.get("status") or {}), {})

@@ -23,7 +23,7 @@ def make(pod_uid: str, old: Object, new: Object) -> Object | None:
     for key in ("reason", "message"):
         if key in old and key not in new:
             status[key] = None
-    if changed := _conditions(old.get("conditions") or [], new.get("conditions") or []):
+    if changed := _conditions_patch(old.get("conditions") or [], new.get("conditions") or []):
         status["conditions"] = changed
     for key in ("podIPs", "hostIPs"):  # merged by ip: without this, an old address would stay
         if key in status and old.get(key):
@@ -31,7 +31,7 @@ def make(pod_uid: str, old: Object, new: Object) -> Object | None:
     return {"metadata": {"uid": pod_uid}, "status": status} if status else None
 
 
-def _conditions(old: list[Object], new: list[Object]) -> list[Object]:
+def _conditions_patch(old: list[Object], new: list[Object]) -> list[Object]:
     before = {each["type"]: each for each in old}
     changed = [
         {**_cleared(before.get(each["type"]), each), **each}
@@ -61,8 +61,8 @@ def same(one: Any, other: Any) -> bool:
     if isinstance(one, list) or isinstance(other, list):
         first, second = one or [], other or []
         return len(first) == len(second) and all(same(a, b) for a, b in zip(first, second, strict=True))
-    return bool(one == other or (_empty(one) and _empty(other)))
+    return bool(one == other or (_is_empty(one) and _is_empty(other)))
 
 
-def _empty(value: Any) -> bool:
+def _is_empty(value: Any) -> bool:
     return value is None or value in ("", False)

@@ -28,18 +28,21 @@ class Stopper:
 
     @property
     def prepared(self) -> frozenset[str]:
+        """Return the IDs of the containers whose preStop hook has been started."""
         return frozenset(self._hooks)
 
     def prepare(self, pod: Object, action: PrepareStop, address: str) -> Coroutine[None, None, None]:
         """Return a coroutine that runs a container's preStop hook ahead of its stop. The hook counts as begun
         at once, before the coroutine runs."""
         ended = self._hooks[action.container_id] = asyncio.Event()
-        return self._prepare(pod, action, address, ended)
+        return self._run_pre_stop(pod, action, address, ended)
 
-    async def _prepare(self, pod: Object, action: PrepareStop, address: str, ended: asyncio.Event) -> None:
+    async def _run_pre_stop(
+        self, pod: Object, action: PrepareStop, address: str, ended: asyncio.Event
+    ) -> None:
         try:
             self.parts.tell(pod, "Killing", action.message, action.name)
-            await self._pre_stop(pod, action, address)
+            await self._run_pre_stop_hook(pod, action, address)
         finally:
             ended.set()
 
@@ -48,9 +51,9 @@ class Stopper:
         has already begun, or if only the grace period of an earlier stop got shorter."""
         if action.run_pre_stop:
             self.parts.tell(pod, "Killing", action.message, action.name)
-            await self._pre_stop(pod, action, address)
+            await self._run_pre_stop_hook(pod, action, address)
         elif action.container_id in self._hooks:
-            await self._hook_ended(action)
+            await self._wait_for_hook(action)
         left_s = max(action.deadline_s - self.parts.clock.wall(), MIN_GRACE_S)
         with suppress(NotFound):
             await self.signal(pod, action.container_id, action.name, left_s)
@@ -68,12 +71,14 @@ class Stopper:
             self.parts.warn(pod, "FailedKillPod", f"error killing pod: {error}", name)
             await runtime.stop_container(container_id, 0)
 
-    async def _hook_ended(self, action: StopContainer) -> None:
+    async def _wait_for_hook(self, action: StopContainer) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(action.deadline_s - self.parts.clock.wall()):
                 await self._hooks[action.container_id].wait()
 
-    async def _pre_stop(self, pod: Object, action: StopContainer | PrepareStop, address: str) -> None:
+    async def _run_pre_stop_hook(
+        self, pod: Object, action: StopContainer | PrepareStop, address: str
+    ) -> None:
         found = find_container(pod, action.name)
         left_s = action.deadline_s - self.parts.clock.wall()
         if isinstance(action, StopContainer) and action.hook_s is not None:

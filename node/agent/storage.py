@@ -55,7 +55,7 @@ class Storage:
             local_volumes=options.root / local_path.DIRECTORY,
             local_directory=lambda volume: self.local_volumes.directory(volume),
             find=client.find,
-            all_of=self._all_of,
+            all_of=self._list_all,
             now_s=client.clock.wall,
             places=plugins.places,
             storage=plugins.storage,
@@ -98,5 +98,5 @@ class Storage:
         patch = {"metadata": {"annotations": {local_path.HELD_ANNOTATION: names or None}}}
         await self._client.patch(gvr.NODES, self._options.settings.name, patch)
 
-    async def _all_of(self, kind: GVR) -> list[Object]:
+    async def _list_all(self, kind: GVR) -> list[Object]:
         return (await self._client.list(kind)).items

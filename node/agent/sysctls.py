@@ -45,10 +45,10 @@ def check(pod: Object, unsafe: Sequence[str]) -> None:
         name = each["name"].replace("/", ".")
         owner = next((NAMESPACES[start] for start in NAMESPACES if name.startswith(start)), None)
         if owner is None or not (name in SAFE or any(fnmatchcase(name, pattern) for pattern in unsafe)):
-            _refuse(f'"{each["name"]}" not allowlisted')
+            _reject_sysctl(f'"{each["name"]}" not allowlisted')
         elif pod["spec"].get(owner[0]):
-            _refuse(f'"{each["name"]}" not allowed with host {owner[1]} enabled')
+            _reject_sysctl(f'"{each["name"]}" not allowed with host {owner[1]} enabled')
 
 
-def _refuse(why: str) -> None:
+def _reject_sysctl(why: str) -> None:
     raise Rejected("SysctlForbidden", f"forbidden sysctl: {why}")

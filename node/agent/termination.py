@@ -31,7 +31,7 @@ _SLACK_S = 0.5  # deadlines closer than this are the same
 def plan(view: View, outcome: Outcome | None) -> Plan:
     began_s = view.now_s if view.kill_at_s is None else view.kill_at_s
     deadline_s = began_s + max(_grace_s(view, outcome), _SHORTEST_GRACE_S)
-    actions, wake_at_s = _stops(view, deadline_s)
+    actions, wake_at_s = _plan_stops(view, deadline_s)
     alive = [each for each in view.containers if is_alive(each)]
     if not alive and not view.starting and not view.stopping and not view.sandbox_busy:
         ready = [each.id for each in view.sandboxes if each.state is SandboxState.READY]
@@ -49,7 +49,7 @@ def _grace_s(view: View, outcome: Outcome | None) -> float:
     return min(outcome.grace_s, grace_s(view.pod)) if is_deleting(view.pod) else outcome.grace_s
 
 
-def _stops(view: View, deadline_s: float) -> tuple[list[Action], float | None]:
+def _plan_stops(view: View, deadline_s: float) -> tuple[list[Action], float | None]:
     running = [each for each in view.containers if is_alive(each)]
     names = [each["name"] for each in sidecars(view.pod)]
     first = [each for each in running if each.config.name not in names]
@@ -62,12 +62,12 @@ def _stops(view: View, deadline_s: float) -> tuple[list[Action], float | None]:
         if not served or overdue:
             actions += [each for status in mine for each in _stop(view, status, deadline_s)]
         else:
-            actions += [each for status in mine for each in _prepare(view, status, deadline_s)]
+            actions += [each for status in mine for each in _plan_pre_stop(view, status, deadline_s)]
         served = served or any(is_running(each) for each in mine)
     return actions, (deadline_s if running and not overdue else None)
 
 
-def _prepare(view: View, status: ContainerStatus, deadline_s: float) -> list[Action]:
+def _plan_pre_stop(view: View, status: ContainerStatus, deadline_s: float) -> list[Action]:
     if status.id in view.prepared or status.id in view.stopping or not is_running(status):
         return []
     name = status.config.name

@@ -53,14 +53,14 @@ class TokenCache:
         if known is not None and old_before_s(pod) <= known.issued_at_s <= now_s < known.renew_at_s:
             return known
         try:
-            self._tokens[key] = await self._request(pod, audience, life_s, now_s)
+            self._tokens[key] = await self._request_token(pod, audience, life_s, now_s)
         except (StatusError, ClientError) as error:
             if known is None or now_s >= known.expires_at_s:
                 raise VolumeError(f"failed to fetch token: {error}") from error
             return known
         return self._tokens[key]
 
-    async def _request(self, pod: Object, audience: str, life_s: int, now_s: float) -> Token:
+    async def _request_token(self, pod: Object, audience: str, life_s: int, now_s: float) -> Token:
         account = pod["spec"].get("serviceAccountName") or "default"
         bound = {"apiVersion": "v1", "kind": "Pod", "name": name(pod), "uid": uid(pod)}
         spec: Object = {"expirationSeconds": life_s, "boundObjectRef": bound}

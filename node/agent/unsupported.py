@@ -22,8 +22,8 @@ def report(parts: Parts, pod: Object, before: Object | None = None) -> None:
     `before`. Only a new ephemeral container can add any."""
     if before is not None and len(ephemeral_containers(before)) == len(ephemeral_containers(pod)):
         return
-    known = _find(parts, before) if before is not None else []
-    for each in _find(parts, pod):
+    known = _find_unsupported(parts, before) if before is not None else []
+    for each in _find_unsupported(parts, pod):
         if each not in known:
             parts.warn(pod, table.REASON, str(each))
 
@@ -32,11 +32,11 @@ def check(parts: Parts, pod: Object, container: Object) -> None:
     """Raise ConfigError if the pod asks for a protection of this container that the node cannot provide. What
     an ephemeral container asks for stops only that container."""
     own = [container] if container in ephemeral_containers(pod) else []
-    if why := table.refusal(_find(parts, {"spec": {**pod["spec"], "ephemeralContainers": own}})):
+    if why := table.refusal(_find_unsupported(parts, {"spec": {**pod["spec"], "ephemeralContainers": own}})):
         raise ConfigError(why)
 
 
-def _find(parts: Parts, pod: Object) -> list[Finding]:
+def _find_unsupported(parts: Parts, pod: Object) -> list[Finding]:
     return pods.in_pod(pod, parts.runtime.name, parts.runtime.version, is_rootless())
 
 

@@ -14,12 +14,12 @@ class WaitingEvents:
         self._reported: dict[str, tuple[str, int]] = {}  # by container: its last reported wait
 
     def back_off(self, pod: Object, action: BackOff) -> None:
-        if self._first(action.name, ("restart", action.attempt)):
+        if self._note_if_new(action.name, ("restart", action.attempt)):
             message = f"Back-off restarting failed container {action.name} in pod {full_name(pod)}"
             self._parts.warn(pod, "BackOff", message, action.name)
 
     def image_back_off(self, pod: Object, action: ImageBackOff) -> None:
-        if self._first(action.name, ("image", action.failures)):
+        if self._note_if_new(action.name, ("image", action.failures)):
             self._parts.tell(pod, "BackOff", f'Back-off pulling image "{action.image}"', action.name)
             self._parts.warn(pod, "Failed", "Error: ImagePullBackOff", action.name)
 
@@ -27,7 +27,7 @@ class WaitingEvents:
         """Forget which BackOff events were recorded for a container, because it is being started."""
         self._reported.pop(container, None)
 
-    def _first(self, container: str, what: tuple[str, int]) -> bool:
+    def _note_if_new(self, container: str, what: tuple[str, int]) -> bool:
         if self._reported.get(container) == what:
             return False
         self._reported[container] = what

@@ -43,12 +43,12 @@ def is_answer(data: bytes, query: bytes) -> bool:
     if len(data) < wire.HEADER_BYTES or data[:2] != query[:2] or not data[2] & 0x80:
         return False
     try:
-        return _question(data) == _question(query)
+        return _parse_question(data) == _parse_question(query)
     except (Malformed, struct.error):
         return False
 
 
-def _question(data: bytes) -> tuple[Name, bytes]:
+def _parse_question(data: bytes) -> tuple[Name, bytes]:
     if data[4:6] != b"\0\1":
         raise Malformed
     name, end = wire.read_name(data, wire.HEADER_BYTES, follow=False)
@@ -105,13 +105,13 @@ def aged(data: bytes, age_s: int) -> bytearray:
 def answers(data: bytes) -> list[Record]:
     """Extract the answer records of a DNS response, in a form that can be put into another message."""
     return [
-        Record(each.name, each.type, each.ttl_s, _data(data, each))
+        Record(each.name, each.type, each.ttl_s, _record_data(data, each))
         for each in records(data)
         if each.section == ANSWER
     ]
 
 
-def _data(data: bytes, found: Found) -> tuple[bytes, ...]:
+def _record_data(data: bytes, found: Found) -> tuple[bytes, ...]:
     whole = data[found.at : found.at + found.length]
     before = NAMES_AFTER.get(found.type)
     if before is None:

@@ -58,12 +58,12 @@ class Forwarder:
         if task is None:
             if len(self._asked) >= MAX_ASKED:
                 return None
-            task = asyncio.get_running_loop().create_task(self._ask(question))
+            task = asyncio.get_running_loop().create_task(self._query_and_cache(question))
             self._asked[question] = task
             task.add_done_callback(lambda _: self._asked.pop(question))
         return await asyncio.shield(task)
 
-    async def _ask(self, question: bytes) -> bytes | None:
+    async def _query_and_cache(self, question: bytes) -> bytes | None:
         self.asked += 1
         answer = await self._upstream.ask(question)
         if answer is None:
@@ -73,10 +73,10 @@ class Forwarder:
         except Malformed:
             return None
         if answer[3] & wire.RCODE in (wire.NOERROR, wire.NXDOMAIN) and len(answer) <= MAX_KEPT_BYTES:
-            self._keep(question, answer, lifetime_s)
+            self._cache_answer(question, answer, lifetime_s)
         return answer
 
-    def _keep(self, question: bytes, answer: bytes, lifetime_s: int) -> None:
+    def _cache_answer(self, question: bytes, answer: bytes, lifetime_s: int) -> None:
         now_s = self._now_s()
         self._kept[question] = _Kept(answer, now_s, now_s + lifetime_s)
         self._kept.move_to_end(question)

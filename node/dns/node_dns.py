@@ -78,7 +78,7 @@ class NodeDns:
         self._forwarder = Forwarder(upstream, clock.monotonic)
         self._forwarders = Forwarders(upstream, options.egress, network.connect, clock.monotonic)
         self._corefile = Follower(
-            informers, options.domain, self._forwarders.is_allowed, self._use, options.warn
+            informers, options.domain, self._forwarders.is_allowed, self._apply_corefile, options.warn
         )
         directory = InformedDirectory(informers)
         zone = Zone(options.domain, directory, lambda: self.address, lambda: int(clock.wall()))
@@ -98,29 +98,29 @@ class NodeDns:
         address = str((service or {"spec": {}})["spec"].get("clusterIP") or "")
         return "" if address == "None" or ":" in address else address
 
-    def _use(self, corefile: Corefile | None) -> None:
+    def _apply_corefile(self, corefile: Corefile | None) -> None:
         self._forwarders.forget()
         self._of_cluster.use(corefile.route if corefile else Route, self._forwarders.get)
 
     # ---- beside the service proxy, which calls these whenever something has changed
 
     def listeners(self) -> Iterator[Listener]:
-        yield from self._wanted()
+        yield from self._wanted_listeners()
 
     async def give_way(self, taken: Container[Listener]) -> None:
         """Close the DNS listeners whose addresses Services have `taken` over, or that are no longer wanted."""
-        wanted = self._wanted()
+        wanted = self._wanted_listeners()
         for listener in [each for each in self._running if each in taken or each not in wanted]:
             await self._running.pop(listener).close()
             if self._held is not None:
-                await self._held.release(*self._endpoint(listener))
+                await self._held.release(*self._listen_arguments(listener))
 
     async def stand_in(self, taken: Container[Listener]) -> dict[Listener, str]:
         """Serve DNS at each wanted address that no Service has `taken`. Return the listeners that failed, with the
         reasons.
         """
         await self._corefile.wait_applied()
-        free = {each: resolver for each, resolver in self._wanted().items() if each not in taken}
+        free = {each: resolver for each, resolver in self._wanted_listeners().items() if each not in taken}
         failed: dict[Listener, str] = {}
         for listener in free.keys() - self._running.keys():
             await asyncio.sleep(0)  # the loop closes what the proxy has just let go
@@ -140,7 +140,7 @@ class NodeDns:
         await self._forwarder.close()
         await self._forwarders.close()
 
-    def _wanted(self) -> dict[Listener, Resolver]:
+    def _wanted_listeners(self) -> dict[Listener, Resolver]:
         addresses = dict.fromkeys((self._usual_address, self._service_address()), self._of_cluster)
         return {
             Listener(address, PORT, protocol): resolver
@@ -149,12 +149,12 @@ class NodeDns:
             if address
         }
 
-    def _endpoint(self, listener: Listener) -> tuple[str, int, socket.SocketKind, str]:
+    def _listen_arguments(self, listener: Listener) -> tuple[str, int, socket.SocketKind, str]:
         kind = socket.SOCK_STREAM if listener.protocol == "TCP" else socket.SOCK_DGRAM
         return listener.address, listener.port, kind, self._network.host_netns_path or ""
 
     async def _start(self, listener: Listener, resolver: Resolver) -> DatagramServer | StreamServer:
-        address, port, kind, namespace = self._endpoint(listener)
+        address, port, kind, namespace = self._listen_arguments(listener)
         if self._held is None:
             bound = await self._network.listen(address, port, kind)
         else:

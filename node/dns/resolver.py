@@ -63,41 +63,41 @@ class Resolver:
         if ready is not None and not faults.now.dns:
             self.answers[ready.rcode] += 1
             return data[:2] + ready.take()
-        return self._answer(data, by_udp=True)
+        return self._answer_query(data, by_udp=True)
 
     def answer_stream(self, data: bytes) -> bytes | Coroutine[Any, Any, bytes] | None:
         """Answer a TCP query, whose reply is not limited to the size of a datagram."""
-        return self._answer(data, by_udp=False)
+        return self._answer_query(data, by_udp=False)
 
-    def _answer(self, data: bytes, by_udp: bool) -> bytes | Coroutine[Any, Any, bytes] | None:
+    def _answer_query(self, data: bytes, by_udp: bool) -> bytes | Coroutine[Any, Any, bytes] | None:
         try:
             query = wire.parse_query(data)
         except Malformed:
             refused = wire.refusal(data)
-            return self._told(data, refused) if refused else None
+            return self._count_and_serialize(data, refused) if refused else None
         limit = query.limit if by_udp else wire.LARGEST_LIMIT
         if faults.now.dns:
             failure = wire.encode(query, Answer(wire.SERVFAIL, authoritative=False), limit)
-            return None if faults.now.dns == "silent" else self._told(data, failure)
+            return None if faults.now.dns == "silent" else self._count_and_serialize(data, failure)
         route = self._route(query.name, query.type)
-        known = _refusal(query) or self._known(route)
+        known = _refuse_unsupported(query) or self._known(route)
         if (
             not isinstance(known, Answer)
             and not route.changes
             and (route.name, route.type) == (query.name, query.type)
         ):
-            return self._forward(data[:2], query, known, limit)
+            return self._forward_query(data[:2], query, known, limit)
         if not isinstance(known, Answer) or known.alias:
-            return self._follow(data[:2], query, route, limit)
+            return self._resolve_and_reply(data[:2], query, route, limit)
         reply = wire.encode(query, route.for_client(known), limit)
-        answer = self._told(data, reply)
+        answer = self._count_and_serialize(data, reply)
         if by_udp and len(data) <= MAX_QUESTION_BYTES and len(answer) <= MAX_ANSWER_BYTES:
             if len(self._ready) >= MAX_READY:
                 self._ready.clear()
             self._ready[data[2:]] = reply
         return answer
 
-    def _told(self, data: bytes, reply: Reply) -> bytes:
+    def _count_and_serialize(self, data: bytes, reply: Reply) -> bytes:
         self.answers[reply.rcode] += 1
         return data[:2] + reply.take()
 
@@ -105,7 +105,7 @@ class Resolver:
         """Return the answer to a DNS query if the Corefile or the cluster's zone has it, or else the
         forwarder that has to be asked."""
         if _is_of_host(route.name):
-            return self._host(route.name, route.type)
+            return self._answer_host_name(route.name, route.type)
         if route.answer is not None:
             return route.answer
         found = self._zone.answer(route.name, route.type) if self._zone and route.asks_cluster else None
@@ -117,11 +117,11 @@ class Resolver:
         if route.cluster_ttl_s not in (None, TTL_S):
             found = route.with_cluster_ttl(found)
         if _is_of_host(found.alias):
-            there = self._host(found.alias, route.type)
+            there = self._answer_host_name(found.alias, route.type)
             return Answer(there.rcode, [*found.records, *there.records])
         return found
 
-    def _host(self, name: Name, kind: int) -> Answer:
+    def _answer_host_name(self, name: Name, kind: int) -> Answer:
         address = self._host_address()
         if name != HOST or not address:
             return Answer(wire.NXDOMAIN)
@@ -130,11 +130,13 @@ class Resolver:
 
     # ---- forwarding
 
-    async def _forward(self, identity: bytes, query: Query, forwarder: Forwarder, limit: int) -> bytes:
+    async def _forward_query(self, identity: bytes, query: Query, forwarder: Forwarder, limit: int) -> bytes:
         found = await forwarder.ask(query)
         if found is None or _is_refused(query, found):
             rcode = wire.SERVFAIL if found is None else wire.NXDOMAIN
-            return self._told(identity, wire.encode(query, Answer(rcode, authoritative=False), limit))
+            return self._count_and_serialize(
+                identity, wire.encode(query, Answer(rcode, authoritative=False), limit)
+            )
         self.answers[found[3] & wire.RCODE] += 1
         answer = bytearray(found)
         answer[:2] = identity
@@ -144,9 +146,9 @@ class Resolver:
         answer[wire.HEADER_BYTES : end] = query.question
         return wire.truncate(bytes(answer), query, limit)
 
-    async def _follow(self, identity: bytes, query: Query, route: Route, limit: int) -> bytes:
+    async def _resolve_and_reply(self, identity: bytes, query: Query, route: Route, limit: int) -> bytes:
         answer = await self._resolve(route, MAX_ALIASES) or Answer(wire.SERVFAIL, authoritative=False)
-        return self._told(identity, wire.encode(query, answer, limit))
+        return self._count_and_serialize(identity, wire.encode(query, answer, limit))
 
     async def _resolve(self, route: Route, aliases_left: int) -> Answer | None:
         """Answer a DNS query after the Corefile's rewrites, and add the records of an ExternalName's target.
@@ -168,7 +170,7 @@ class Resolver:
             yield RCODES[code] if code < len(RCODES) else str(code), count
 
 
-def _refusal(query: Query) -> Answer | None:
+def _refuse_unsupported(query: Query) -> Answer | None:
     if query.edns and query.edns.version:
         return Answer(wire.BADVERS, authoritative=False)
     if query.group != wire.INTERNET or query.type in (wire.AXFR, wire.IXFR):

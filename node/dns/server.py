@@ -39,7 +39,7 @@ class DatagramServer(asyncio.DatagramProtocol):
         await open_endpoint(self, bound)
 
     async def close(self) -> None:
-        await _end(self._tasks)
+        await _cancel_and_wait(self._tasks)
         if self._transport is not None:
             self._transport.close()
             await asyncio.sleep(0)  # the loop closes the socket in its next turn
@@ -91,7 +91,7 @@ class _Connection(asyncio.Protocol):
         self._idle: asyncio.TimerHandle | None = None
 
     async def close(self) -> None:
-        await _end(self._tasks)
+        await _cancel_and_wait(self._tasks)
         if self._transport is not None:
             self._transport.abort()
 
@@ -101,7 +101,7 @@ class _Connection(asyncio.Protocol):
         if len(self._server.connections) > MAX_CONNECTIONS:
             self._transport.abort()
             return
-        self._wait()
+        self._restart_idle_timer()
 
     def connection_lost(self, error: Exception | None) -> None:
         self._server.connections.discard(self)
@@ -112,10 +112,10 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._data += data
-        self._wait()
+        self._restart_idle_timer()
         self._read()
 
-    def _wait(self) -> None:
+    def _restart_idle_timer(self) -> None:
         if self._idle is not None:
             self._idle.cancel()
         assert self._transport is not None
@@ -160,7 +160,7 @@ def _spawn(tasks: set[asyncio.Task[None]], work: Coroutine[Any, Any, None]) -> N
     task.add_done_callback(tasks.discard)
 
 
-async def _end(tasks: set[asyncio.Task[None]]) -> None:
+async def _cancel_and_wait(tasks: set[asyncio.Task[None]]) -> None:
     ended = list(tasks)
     for task in ended:
         task.cancel()

@@ -123,8 +123,8 @@ class Upstream:
         last = None
         try:
             async with asyncio.timeout(TOTAL_TIMEOUT_S):
-                for server in 2 * self._in_order():
-                    answer = await self._try(server, os.urandom(2) + question)
+                for server in 2 * self._servers_by_preference():
+                    answer = await self._query_server(server, os.urandom(2) + question)
                     if answer is not None and answer[3] & wire.RCODE not in FAILURES:
                         return answer
                     last = answer or last
@@ -132,19 +132,19 @@ class Upstream:
             pass
         return last
 
-    def _in_order(self) -> list[Server]:
+    def _servers_by_preference(self) -> list[Server]:
         now_s = self._now_s()
         self._silent_until_s = {each: till for each, till in self._silent_until_s.items() if till > now_s}
         return sorted(self.servers(), key=lambda server: self._silent_until_s.get(server, 0.0))
 
-    async def _try(self, server: Server, query: bytes) -> bytes | None:
+    async def _query_server(self, server: Server, query: bytes) -> bytes | None:
         try:
             async with asyncio.timeout(TRY_TIMEOUT_S):
                 answer = b""
                 if not self._only_tcp:
-                    answer = await _by_udp(await self._connect(server, socket.SOCK_DGRAM), query)
+                    answer = await _query_over_udp(await self._connect(server, socket.SOCK_DGRAM), query)
                 if not answer or answer[2] & wire.TRUNCATED >> 8:
-                    answer = await _by_tcp(await self._connect(server, socket.SOCK_STREAM), query)
+                    answer = await _query_over_tcp(await self._connect(server, socket.SOCK_STREAM), query)
         except (OSError, TimeoutError, EOFError):
             self._silent_until_s[server] = self._now_s() + SILENCE_S
             return None
@@ -152,7 +152,7 @@ class Upstream:
         return answer
 
 
-async def _by_udp(made: socket.socket, query: bytes) -> bytes:
+async def _query_over_udp(made: socket.socket, query: bytes) -> bytes:
     loop = asyncio.get_running_loop()
     with made:
         await loop.sock_sendall(made, query)
@@ -162,17 +162,17 @@ async def _by_udp(made: socket.socket, query: bytes) -> bytes:
                 return answer
 
 
-async def _by_tcp(made: socket.socket, query: bytes) -> bytes:
+async def _query_over_tcp(made: socket.socket, query: bytes) -> bytes:
     loop = asyncio.get_running_loop()
     with made:
         await loop.sock_sendall(made, len(query).to_bytes(2) + query)
-        answer = await _exactly(made, int.from_bytes(await _exactly(made, 2)))
+        answer = await _receive_exactly(made, int.from_bytes(await _receive_exactly(made, 2)))
     if not foreign.is_answer(answer, query):
         raise EOFError
     return answer
 
 
-async def _exactly(made: socket.socket, size: int) -> bytes:
+async def _receive_exactly(made: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
         more = await asyncio.get_running_loop().sock_recv(made, size - len(data))

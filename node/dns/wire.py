@@ -229,6 +229,7 @@ def truncate(message: bytes, query: Query, limit: int) -> bytes:
 
 
 def opt(rcode: int = NOERROR, dnssec_ok: bool = False) -> bytes:
+    """Encode an EDNS OPT record."""
     return b"\0" + _FIXED.pack(OPT, OWN_LIMIT, rcode >> 4 << 24 | (DNSSEC_OK if dnssec_ok else 0), 0)
 
 

@@ -75,48 +75,48 @@ class Zone:
     def answer(self, name: Name, kind: int) -> Answer | None:
         """Return the answer for a name of the cluster, or None if the cluster is not authoritative for it."""
         if name[-len(self._domain) :] == self._domain:
-            return self._own(name, name[: -len(self._domain)], kind)
+            return self._answer_in_zone(name, name[: -len(self._domain)], kind)
         if kind == wire.PTR and name[-2:] in (IPV4, IPV6):
             return self._reverse(name)
         return None
 
-    def _own(self, name: Name, inner: Name, kind: int) -> Answer:
+    def _answer_in_zone(self, name: Name, inner: Name, kind: int) -> Answer:
         if kind in (wire.AXFR, wire.IXFR):
             return Answer(wire.REFUSED)
         if len(inner) < 2:
-            return self._top(name, inner, kind)
+            return self._answer_near_apex(name, inner, kind)
         if inner == ("ns", "dns"):
-            return self._answer(_addresses(name, kind, [self._address()]))
+            return self._make_answer(_address_records(name, kind, [self._address()]))
         places = self._places(inner)
         if isinstance(places, str):
             return self._alias(name, places, kind)
         if places is None:
-            return self._answer((), wire.NXDOMAIN)
+            return self._make_answer((), wire.NXDOMAIN)
         if kind == wire.SRV:
-            return self._answer(*_ports(name, places))
-        return self._answer(_addresses(name, kind, (place.address for place in places)))
+            return self._make_answer(*_ports(name, places))
+        return self._make_answer(_address_records(name, kind, (place.address for place in places)))
 
-    def _answer(
+    def _make_answer(
         self, records: Sequence[Record], rcode: int = wire.NOERROR, additional: Sequence[Record] = ()
     ) -> Answer:
         return Answer(rcode, records, () if records else (self._authority(),), additional)
 
     # ---- the domain itself
 
-    def _top(self, name: Name, inner: Name, kind: int) -> Answer:
+    def _answer_near_apex(self, name: Name, inner: Name, kind: int) -> Answer:
         if inner == ("dns-version",):
             text = bytes((len(VERSION),)) + VERSION
             records = [Record(name, wire.TXT, VERSION_TTL_S, (text,))] if kind == wire.TXT else []
-            return self._answer(records)
+            return self._make_answer(records)
         if inner not in ((), (SERVICES,), (PODS,)):
-            return self._answer((), wire.NXDOMAIN)
+            return self._make_answer((), wire.NXDOMAIN)
         if not inner and kind == wire.SOA:
-            return self._answer([self._authority()])
+            return self._make_answer([self._authority()])
         if not inner and kind == wire.NS:
             server = ("ns", "dns", *self._domain)
-            known = _addresses(server, wire.A, [self._address()])
-            return self._answer([Record(name, wire.NS, TTL_S, (server,))], additional=known)
-        return self._answer(())
+            known = _address_records(server, wire.A, [self._address()])
+            return self._make_answer([Record(name, wire.NS, TTL_S, (server,))], additional=known)
+        return self._make_answer(())
 
     def _authority(self) -> Record:
         """Build the zone's SOA record. Its last field says how long a negative answer may be cached (RFC 2308)."""
@@ -133,7 +133,7 @@ class Zone:
         """
         *more, namespace, branch = inner
         if branch == PODS:
-            return self._pod(more, namespace)
+            return self._resolve_pod_name(more, namespace)
         if branch != SERVICES or len(more) > 3:
             return None
         if not more:
@@ -141,7 +141,7 @@ class Zone:
         service = self._directory.service(namespace, more[-1])
         return self._service(service, more[:-1]) if service is not None else None
 
-    def _pod(self, more: Sequence[str], namespace: str) -> list[Place] | None:
+    def _resolve_pod_name(self, more: Sequence[str], namespace: str) -> list[Place] | None:
         if not more:
             return [] if self._directory.has_namespace(namespace) else None
         if len(more) > 1:
@@ -175,16 +175,16 @@ class Zone:
         while len(records) < MAX_ALIASES:
             there = wire.name_of(target)
             if not there or _is_address(target):
-                return self._answer((), wire.NXDOMAIN)
+                return self._make_answer((), wire.NXDOMAIN)
             records.append(Record(name, wire.CNAME, TTL_S, (there,)))
             if kind == wire.CNAME:
-                return self._answer(records)
+                return self._make_answer(records)
             if there[-len(self._domain) :] != self._domain:
                 return Answer(records=records, alias=there)
             places = self._places(there[: -len(self._domain)]) if len(there) > len(self._domain) + 1 else None
             if not isinstance(places, str):
-                found = _addresses(there, kind, (place.address for place in places or ()))
-                return self._answer([*records, *found] if found else ())
+                found = _address_records(there, kind, (place.address for place in places or ()))
+                return self._make_answer([*records, *found] if found else ())
             name, target = there, places
         return Answer(wire.SERVFAIL)
 
@@ -201,7 +201,9 @@ class Zone:
             found = [(metadata["name"], metadata["namespace"], SERVICES, *self._domain)]
         if not found and address:
             found = list(self._endpoint_names(address))
-        return self._answer([Record(name, wire.PTR, TTL_S, (each,)) for each in found]) if found else None
+        return (
+            self._make_answer([Record(name, wire.PTR, TTL_S, (each,)) for each in found]) if found else None
+        )
 
     def _endpoint_names(self, address: str) -> Iterator[Name]:
         seen = set()
@@ -238,12 +240,12 @@ def _endpoints(
             if (one.get("conditions") or {}).get("ready") is False:
                 continue
             for address in one["addresses"]:
-                name = (one.get("hostname") or _dashed(address)).lower()
+                name = (one.get("hostname") or _dashed_address(address)).lower()
                 if not endpoint or endpoint == name:
                     yield from (Place((name, *service), address, number) for number in ports)
 
 
-def _dashed(address: str) -> str:
+def _dashed_address(address: str) -> str:
     name = address.replace(".", "-").replace(":", "-")
     return name + "0" if name.endswith("-") else name
 
@@ -259,7 +261,7 @@ def _is_address(text: str) -> bool:
     return True
 
 
-def _addresses(name: Name, kind: int, addresses: Iterable[str]) -> list[Record]:
+def _address_records(name: Name, kind: int, addresses: Iterable[str]) -> list[Record]:
     return [
         Record(name, kind, TTL_S, (ipaddress.ip_address(address).packed,))
         for address in dict.fromkeys(addresses)
@@ -278,15 +280,17 @@ def _ports(name: Name, places: Sequence[Place]) -> tuple[list[Record], int, list
     weight = max(100 // len(places), 1) if places else 0
     targets = dict.fromkeys((place.host, place.port) for place in places if place.port and place.host)
     records = [
-        Record(name, wire.SRV, TTL_S, (_service_data(weight, port), wire.plain(host)))
+        Record(name, wire.SRV, TTL_S, (_srv_record_data(weight, port), wire.plain(host)))
         for host, port in targets
     ]
     hosts = dict.fromkeys((place.host, place.address) for place in places) if records else {}
-    known = [record for host, address in hosts for record in _addresses(host, _kind(address), [address])]
+    known = [
+        record for host, address in hosts for record in _address_records(host, _kind(address), [address])
+    ]
     return records, wire.NOERROR, known
 
 
-def _service_data(weight: int, port: int) -> bytes:
+def _srv_record_data(weight: int, port: int) -> bytes:
     return b"\0\0" + weight.to_bytes(2) + port.to_bytes(2)
 
 

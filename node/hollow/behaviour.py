@@ -59,39 +59,40 @@ def of(pod: Object, defaults: Defaults) -> Behaviour:
     """Derive what a simulated pod does (delays, run time, exit code, readiness) from its commands and
     annotations. An unreadable annotation is ignored."""
     runs_for_s, code = _from_commands(pod, defaults)
-    runs_for_s = _run_for(pod, runs_for_s)
-    code = _number(said(pod, EXIT_CODE), code)
+    runs_for_s = _run_duration_s(pod, runs_for_s)
+    code = _parse_number(said(pod, EXIT_CODE), code)
     policy = restart_policy(pod)
     return Behaviour(
-        start_delay_s=_seconds(said(pod, START_AFTER), defaults.start_delay_s),
+        start_delay_s=_parse_seconds(said(pod, START_AFTER), defaults.start_delay_s),
         runs_for_s=runs_for_s,
         exit_code=code,
         ready=said(pod, READY) != "false",
         waiting=said(pod, WAITING),
-        stop_delay_s=min(_seconds(said(pod, STOP_AFTER), defaults.stop_delay_s), grace_s(pod)),
+        stop_delay_s=min(_parse_seconds(said(pod, STOP_AFTER), defaults.stop_delay_s), grace_s(pod)),
         restarts=policy == "Always" or (policy == "OnFailure" and code != 0),
     )
 
 
 def said(obj: Object, key: str) -> str:
+    """Return the value of an annotation, or else of the label with that key, or ""."""
     return meta.annotations(obj).get(key) or meta.labels(obj).get(key) or ""
 
 
-def _run_for(pod: Object, otherwise_s: float | None) -> float | None:
+def _run_duration_s(pod: Object, otherwise_s: float | None) -> float | None:
     text = said(pod, RUN_FOR)
     if text == FOREVER:
         return None
-    return _seconds(text, otherwise_s) if text else otherwise_s
+    return _parse_seconds(text, otherwise_s) if text else otherwise_s
 
 
-def _seconds(text: str, otherwise: float | None) -> float:
+def _parse_seconds(text: str, otherwise: float | None) -> float:
     try:
         return parse_duration(text)
     except argparse.ArgumentTypeError:
         return otherwise or 0.0
 
 
-def _number(text: str, otherwise: int) -> int:
+def _parse_number(text: str, otherwise: int) -> int:
     return int(text) if text.isdigit() else otherwise
 
 
@@ -123,7 +124,7 @@ def command_outcome(words: list[str]) -> tuple[float, int] | None:
     program = words[0].rsplit("/", 1)[-1]
     if program in _SHELLS and len(words) >= 3 and words[1].startswith("-") and words[1].endswith("c"):
         return _script_outcome(words[2])
-    return _simple_outcome(program, words[1:])
+    return _command_outcome(program, words[1:])
 
 
 def _script_outcome(script: str) -> tuple[float, int] | None:
@@ -133,25 +134,25 @@ def _script_outcome(script: str) -> tuple[float, int] | None:
         if not words:
             continue
         if words[0] == "exit":
-            return total_s, _number(words[1] if len(words) > 1 else "", code)
-        outcome = _simple_outcome(words[0].rsplit("/", 1)[-1], words[1:])
+            return total_s, _parse_number(words[1] if len(words) > 1 else "", code)
+        outcome = _command_outcome(words[0].rsplit("/", 1)[-1], words[1:])
         if outcome is None:
             return None
         total_s, code = total_s + outcome[0], outcome[1]
     return total_s, code
 
 
-def _simple_outcome(program: str, arguments: list[str]) -> tuple[float, int] | None:
+def _command_outcome(program: str, arguments: list[str]) -> tuple[float, int] | None:
     if program == "true" or program in _SILENT:
         return 0.0, 0
     if program == "false":
         return 0.0, 1
     if program == "sleep" and arguments:
-        return _sleep_s(arguments[0])
+        return _sleep_outcome(arguments[0])
     return None
 
 
-def _sleep_s(text: str) -> tuple[float, int] | None:
+def _sleep_outcome(text: str) -> tuple[float, int] | None:
     if text in ("inf", "infinity"):
         return float("inf"), 0
     match = re.fullmatch(r"(\d+(?:\.\d+)?)([smhd]?)", text)

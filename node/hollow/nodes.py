@@ -99,7 +99,9 @@ class HollowNodes:
         await self._know_leases()
         async with asyncio.TaskGroup() as group:
             group.create_task(run_workers(self._statuses, self._keep_status, WORKERS, "hollow-nodes"))
-            group.create_task(run_workers(self._renewals, self._keep_lease, RENEWERS, "hollow-leases"))
+            group.create_task(
+                run_workers(self._renewals, self._renew_and_reschedule, RENEWERS, "hollow-leases")
+            )
 
     def missing(self) -> str | None:
         """Return a message that says how many nodes are not registered yet, or None if all are."""
@@ -136,13 +138,13 @@ class HollowNodes:
         not_ready = said(node, NOT_READY) if node is not None else ""
         due_s = self._reported_s.get(name, float("-inf")) + REPORT_INTERVAL_S
         if node is None:
-            await self._register(name)
+            await self._register_node(name)
         elif now_s >= due_s or not _shows(node, not_ready):
-            await self._report(name, not_ready)
+            await self._patch_status(name, not_ready)
         else:
             return due_s - now_s
         self._is_registered(name)
-        return self._reported_s[name] - now_s + self._spread_s(REPORT_INTERVAL_S)
+        return self._reported_s[name] - now_s + self._with_jitter_s(REPORT_INTERVAL_S)
 
     def _is_registered(self, name: str) -> None:
         reported_s = self._client.clock.monotonic()
@@ -152,16 +154,16 @@ class HollowNodes:
             reported_s += (self._client.random() - 0.5) * REPORT_INTERVAL_S
         self._reported_s[name] = reported_s
 
-    async def _register(self, name: str) -> None:
+    async def _register_node(self, name: str) -> None:
         wanted = node_object.make(self._settings(name), self._machine(), Health(), self._client.clock.wall())
         try:
             await self._client.create(gvr.NODES, wanted)
         except StatusError as error:
             if not is_already_exists(error):
                 raise
-            await self._report(name, "")
+            await self._patch_status(name, "")
 
-    async def _report(self, name: str, not_ready: str) -> None:
+    async def _patch_status(self, name: str, not_ready: str) -> None:
         now_s = self._client.clock.wall()
         status = node_object.status(self._settings(name), self._machine(), Health(not_ready), now_s, None)
         with missing_is_fine():
@@ -216,36 +218,36 @@ class HollowNodes:
                 return
             for lease in page.items:
                 if meta.name_of(lease) in self._names:
-                    self._leases[meta.name_of(lease)] = _identity(lease)
+                    self._leases[meta.name_of(lease)] = _identifying_metadata(lease)
             token = page.continue_token
             if not token:
                 return
 
-    async def _keep_lease(self, name: str) -> float | None:
+    async def _renew_and_reschedule(self, name: str) -> float | None:
         if name not in self._leases and self._informer.get("", name) is None:
             return OWNER_WAIT_S
         if not self.is_silent(name):
             await self._renew(name)
         now_s = self._client.clock.monotonic()
-        due_s = now_s + self._spread_s(self._interval_s)
+        due_s = now_s + self._with_jitter_s(self._interval_s)
         return due_s - due_s % RENEWAL_TICK_S + RENEWAL_TICK_S - now_s
 
     async def _renew(self, name: str) -> None:
         try:
             if name in self._leases:
-                written = await self._client.update(gvr.LEASES, self._lease(name))
+                written = await self._client.update(gvr.LEASES, self._make_lease(name))
             else:
-                written = await self._client.create(gvr.LEASES, self._lease(name))
+                written = await self._client.create(gvr.LEASES, self._make_lease(name))
         except StatusError as error:
             if is_conflict(error) or is_already_exists(error):
                 lease = await self._client.get(gvr.LEASES, name, LEASE_NAMESPACE)
-                self._leases[name] = _identity(lease)
+                self._leases[name] = _identifying_metadata(lease)
             elif is_not_found(error):
                 self._leases.pop(name, None)
             raise
-        self._leases[name] = _identity(written)
+        self._leases[name] = _identifying_metadata(written)
 
-    def _lease(self, name: str) -> Object:
+    def _make_lease(self, name: str) -> Object:
         metadata = self._leases.get(name) or {"name": name, "namespace": LEASE_NAMESPACE}
         node = self._informer.get("", name)
         if node is not None and "ownerReferences" not in metadata:
@@ -262,11 +264,11 @@ class HollowNodes:
             },
         }
 
-    def _spread_s(self, interval_s: float) -> float:
+    def _with_jitter_s(self, interval_s: float) -> float:
         return interval_s * (0.95 + 0.1 * self._client.random())
 
 
-def _identity(lease: Object) -> Object:
+def _identifying_metadata(lease: Object) -> Object:
     keys = ("name", "namespace", "uid", "resourceVersion", "ownerReferences")
     return {key: lease["metadata"][key] for key in keys if key in lease["metadata"]}
 

@@ -79,13 +79,13 @@ def adopt(pod: Object, behaviour: Behaviour, now_s: float, ip: str, host_ip: str
 def step(each: HollowPod, now_s: float) -> float | None:
     """Advance the pod to `now_s`. Return the time of its next change, or None if only an event can change it."""
     while True:
-        due_s = _due_s(each)
+        due_s = _next_stage_at_s(each)
         if due_s is None or due_s > now_s:
             return due_s
-        _move(each, due_s)
+        _advance_stage(each, due_s)
 
 
-def _due_s(each: HollowPod) -> float | None:
+def _next_stage_at_s(each: HollowPod) -> float | None:
     behaviour = each.behaviour
     if each.stage is Stage.GONE:
         return None
@@ -102,7 +102,7 @@ def _due_s(each: HollowPod) -> float | None:
             return None
 
 
-def _move(each: HollowPod, at_s: float) -> None:
+def _advance_stage(each: HollowPod, at_s: float) -> None:
     if is_deleting(each.pod):
         each.killed = each.stage is not Stage.ENDED
         each.enter(Stage.GONE, at_s)
@@ -136,14 +136,18 @@ def status(each: HollowPod) -> Object:
         "startTime": rfc3339(each.started_s or each.seen_s),
         "hostIP": each.host_ip,
         "hostIPs": [{"ip": each.host_ip}],
-        "containerStatuses": [_container(each, c, _state(each), ready) for c in main_containers(each.pod)],
+        "containerStatuses": [
+            _container_status(each, c, _container_state(each), ready) for c in main_containers(each.pod)
+        ],
     }
     if generation := each.pod["metadata"].get("generation"):
         made["observedGeneration"] = generation
     if started := each.stage is not Stage.CREATED:
         made |= {"podIP": each.ip, "podIPs": [{"ip": each.ip}]}
     if init := init_containers(each.pod):
-        made["initContainerStatuses"] = [_init(each, container, started) for container in init]
+        made["initContainerStatuses"] = [
+            _init_container_status(each, container, started) for container in init
+        ]
     return made
 
 
@@ -163,7 +167,7 @@ def _phase(each: HollowPod) -> str:
             return "Failed" if each.killed or each.behaviour.exit_code != 0 else "Succeeded"
 
 
-def _state(each: HollowPod) -> Object:
+def _container_state(each: HollowPod) -> Object:
     match each.stage:
         case Stage.CREATED:
             return {"waiting": {"reason": each.behaviour.waiting or "ContainerCreating"}}
@@ -174,10 +178,10 @@ def _state(each: HollowPod) -> Object:
             message = f"back-off {wait_s:.0f}s restarting failed container"
             return {"waiting": {"reason": "CrashLoopBackOff", "message": message}}
         case _:
-            return _terminated(each)
+            return _terminated_state(each)
 
 
-def _terminated(each: HollowPod) -> Object:
+def _terminated_state(each: HollowPod) -> Object:
     code = KILLED if each.killed else each.behaviour.exit_code
     return {
         "terminated": {
@@ -189,7 +193,7 @@ def _terminated(each: HollowPod) -> Object:
     }
 
 
-def _container(each: HollowPod, container: Object, state: Object, ready: bool) -> Object:
+def _container_status(each: HollowPod, container: Object, state: Object, ready: bool) -> Object:
     ran = each.restarts > 0 or each.stage is Stage.BACKOFF
     return {
         "name": container["name"],
@@ -199,16 +203,16 @@ def _container(each: HollowPod, container: Object, state: Object, ready: bool) -
         "started": each.stage is Stage.RUNNING,
         "restartCount": each.restarts,
         "state": state,
-        "lastState": _terminated(each) if ran and each.stage is not Stage.GONE else {},
+        "lastState": _terminated_state(each) if ran and each.stage is not Stage.GONE else {},
     }
 
 
-def _init(each: HollowPod, container: Object, started: bool) -> Object:
+def _init_container_status(each: HollowPod, container: Object, started: bool) -> Object:
     if is_sidecar(container) or not started:
-        return _container(each, container, _state(each), each.stage is Stage.RUNNING)
+        return _container_status(each, container, _container_state(each), each.stage is Stage.RUNNING)
     at = rfc3339(each.started_s)
     done = {"exitCode": 0, "reason": "Completed", "startedAt": at, "finishedAt": at}
-    return _container(each, container, {"terminated": done}, True)
+    return _container_status(each, container, {"terminated": done}, True)
 
 
 def _conditions(each: HollowPod, phase: str, ready: bool) -> list[Object]:

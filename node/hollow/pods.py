@@ -59,12 +59,14 @@ class HollowPods:
         """Reconcile the pods of the hollow nodes until cancelled."""
         await self._informer.wait_synced()
         self._resume_addresses()
-        self._informer.add_handler(self._added, lambda _, new: self._updated(new), self._deleted)
+        self._informer.add_handler(
+            self._on_pod_added, lambda _, new: self._updated(new), self._on_pod_deleted
+        )
         await run_workers(self._queue, self._reconcile, WRITERS, "hollow-pods")
 
     # ---- from the watch
 
-    def _added(self, obj: Object) -> None:
+    def _on_pod_added(self, obj: Object) -> None:
         host_ip = self._address_of(obj["spec"]["nodeName"])
         if host_ip is None:
             return
@@ -84,7 +86,7 @@ class HollowPods:
         began = is_deleting(obj) and not is_deleting(each.pod)
         if began:
             each.deleted_s = self._client.clock.wall()
-        if began or _says(obj) != _says(each.pod):
+        if began or _annotations_and_labels(obj) != _annotations_and_labels(each.pod):
             each.behaviour = behaviour.of(obj, self._defaults)
             each.version += 1
             self._queue.add(uid(obj))
@@ -92,7 +94,7 @@ class HollowPods:
             self._queue.add(uid(obj))
         each.pod = obj
 
-    def _deleted(self, obj: Object) -> None:
+    def _on_pod_deleted(self, obj: Object) -> None:
         self._pods.pop(uid(obj), None)
 
     # ---- to the API
@@ -155,5 +157,5 @@ class HollowPods:
         return str(ipaddress.ip_address(self._last_address))
 
 
-def _says(obj: Object) -> object:
+def _annotations_and_labels(obj: Object) -> object:
     return meta.annotations(obj), meta.labels(obj)

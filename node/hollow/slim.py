@@ -27,11 +27,11 @@ _STATUS = ("phase", "podIP", "startTime")
 
 def pod(obj: Object) -> Object:
     spec, status = obj["spec"], obj.get("status") or {}
-    kept = _picked(spec, _SPEC)
+    kept = _only_keys(spec, _SPEC)
     for key in ("containers", "initContainers"):
         if spec.get(key):
-            kept[key] = [_picked(container, _CONTAINER) for container in spec[key]]
-    made: Object = {"metadata": _metadata(obj), "spec": kept, "status": _picked(status, _STATUS)}
+            kept[key] = [_only_keys(container, _CONTAINER) for container in spec[key]]
+    made: Object = {"metadata": _slim_metadata(obj), "spec": kept, "status": _only_keys(status, _STATUS)}
     holds = {each["type"]: each["status"] == "True" for each in status.get("conditions") or ()}
     if holds.get("ContainersReady") and not holds.get("Ready"):
         made[MARKED] = True
@@ -41,13 +41,15 @@ def pod(obj: Object) -> Object:
 def node(obj: Object) -> Object:
     """Strip a node down to its metadata and its Ready condition."""
     conditions = (obj.get("status") or {}).get("conditions") or ()
-    ready = [_picked(each, ("type", "status", "message")) for each in conditions if each["type"] == "Ready"]
-    return {"metadata": _metadata(obj), "status": {"conditions": ready}}
+    ready = [
+        _only_keys(each, ("type", "status", "message")) for each in conditions if each["type"] == "Ready"
+    ]
+    return {"metadata": _slim_metadata(obj), "status": {"conditions": ready}}
 
 
-def _metadata(obj: Object) -> Object:
+def _slim_metadata(obj: Object) -> Object:
     metadata = obj["metadata"]
-    kept = _picked(metadata, _METADATA)
+    kept = _only_keys(metadata, _METADATA)
     for key in ("labels", "annotations"):
         ours = {name: text for name, text in (metadata.get(key) or {}).items() if name.startswith(PREFIX)}
         if ours:
@@ -55,5 +57,5 @@ def _metadata(obj: Object) -> Object:
     return kept
 
 
-def _picked(obj: Mapping[str, Any], keys: tuple[str, ...]) -> Object:
+def _only_keys(obj: Mapping[str, Any], keys: tuple[str, ...]) -> Object:
     return {key: obj[key] for key in keys if key in obj}

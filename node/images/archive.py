@@ -35,7 +35,7 @@ NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")  # ann
 Report = Callable[[str, int, int], None]  # called with the step, the amount done and the total
 
 
-def _silent(_what: str, _here: int, _whole: int) -> None: ...
+def _ignore_progress(_what: str, _here: int, _whole: int) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +68,11 @@ class Archive:
     def images(self) -> list[Found]:
         try:
             if "manifest.json" in self._members:
-                return [self._of_docker(each) for each in self._document("manifest.json")]
+                return [self._image_from_docker_entry(each) for each in self._read_json("manifest.json")]
             if "index.json" in self._members:
-                return list(self._of_layout(self._document("index.json").get("manifests") or []))
+                return list(
+                    self._images_from_oci_layout(self._read_json("index.json").get("manifests") or [])
+                )
         except (AttributeError, TypeError) as error:
             raise Damaged(f"the archive's list of images is not valid: {error}") from error
         raise Damaged(f"{NO_ARCHIVE}: it has neither manifest.json nor index.json")
@@ -89,7 +91,7 @@ class Archive:
             raise Unusable(f"it is for {platform}, not for {wanted}")
         return images[0]
 
-    def _of_docker(self, entry: dict[str, Any]) -> Found:
+    def _image_from_docker_entry(self, entry: dict[str, Any]) -> Found:
         try:
             layers = tuple(self._part(each) for each in entry["Layers"])
             names = tuple(normalise(each) for each in entry.get("RepoTags") or ())
@@ -97,23 +99,23 @@ class Archive:
         except (KeyError, TypeError) as error:
             raise Damaged(f"the archive's manifest.json is not valid: {error!r}") from error
 
-    def _of_layout(self, entries: list[dict[str, Any]]) -> Iterator[Found]:
+    def _images_from_oci_layout(self, entries: list[dict[str, Any]]) -> Iterator[Found]:
         for entry in entries:
             found = self._manifest(str(entry.get("digest")))
-            layers = tuple(self._part(_path(each)) for each in found.layers)
-            yield Found(tuple(_names(entry)), self._read(_path(found.config)), layers)
+            layers = tuple(self._part(_blob_path(each)) for each in found.layers)
+            yield Found(tuple(_names(entry)), self._read(_blob_path(found.config)), layers)
 
     def _manifest(self, digest: str) -> Manifest:
         """Return the manifest for a digest, following entries that are themselves indexes of platforms."""
         wanted = Descriptor(digest, 0)
         for _ in range(manifest.MAX_INDEX_DEPTH):
-            found = manifest.parse(self._read(_path(wanted)))
+            found = manifest.parse(self._read(_blob_path(wanted)))
             if isinstance(found, Manifest):
                 return found
             wanted = found
         raise Damaged("the index of the image refers to other indexes only")
 
-    def _document(self, name: str) -> Any:
+    def _read_json(self, name: str) -> Any:
         try:
             return json.loads(self._read(name))
         except (ValueError, RecursionError) as error:
@@ -163,7 +165,7 @@ def _members(file: Path) -> Iterator[tuple[str, Part | str]]:
                 yield name, posixpath.normpath(posixpath.join(inside, entry.linkname))
 
 
-def _path(part: Descriptor) -> str:
+def _blob_path(part: Descriptor) -> str:
     return f"blobs/{part.digest.replace(':', '/')}"
 
 
@@ -176,7 +178,7 @@ def _names(entry: dict[str, Any]) -> Iterator[str]:
 
 
 async def load(
-    store: Store, file: Path, report: Report = _silent, name: str = "", engine_id: str = ""
+    store: Store, file: Path, report: Report = _ignore_progress, name: str = "", engine_id: str = ""
 ) -> list[Loaded]:
     """Load all images of an archive into the store. `name` names an image that has none, or renames it. `engine_id`
     is the image's ID in the engine that exported the archive. Raises ImagesError or OSError.
@@ -189,14 +191,16 @@ async def load(
                 found = [archive.runnable()] if engine_id else archive.images()
                 is_loaded = not engine_id
                 return [
-                    Loaded(await keep(store, image, report, is_loaded), _name(store, image, each, engine_id))
-                    for image, each in zip(found, _checked(found, name), strict=True)
+                    Loaded(
+                        await keep(store, image, report, is_loaded), _tag_image(store, image, each, engine_id)
+                    )
+                    for image, each in zip(found, _names_for_images(found, name), strict=True)
                 ]
             finally:
                 archive.close()
 
 
-def _checked(found: Sequence[Found], name: str) -> list[tuple[str, ...]]:
+def _names_for_images(found: Sequence[Found], name: str) -> list[tuple[str, ...]]:
     if not found:
         raise Damaged("the archive has no images")
     if name:
@@ -210,7 +214,7 @@ def _checked(found: Sequence[Found], name: str) -> list[tuple[str, ...]]:
     return [each.names for each in found]
 
 
-async def keep(store: Store, image: Found, report: Report = _silent, is_loaded: bool = True) -> str:
+async def keep(store: Store, image: Found, report: Report = _ignore_progress, is_loaded: bool = True) -> str:
     """Unpack an image into the store, without a name, and return its ID. The caller holds the store's shared lock.
     `is_loaded` means that the image cannot be fetched again. Raises ImagesError or OSError.
     """
@@ -246,7 +250,7 @@ def image_id_of(image: Found) -> str:
     return f"sha256:{hashlib.sha256(image.config).hexdigest()}"
 
 
-def _name(store: Store, image: Found, names: tuple[str, ...], engine_id: str) -> tuple[str, ...]:
+def _tag_image(store: Store, image: Found, names: tuple[str, ...], engine_id: str) -> tuple[str, ...]:
     for each in names:
         source = BUILT if engine_id else LOADED
         store.name(each, image_id_of(image), source=source, engine_id=engine_id)

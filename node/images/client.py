@@ -71,25 +71,25 @@ class PullClient:
         key = json.dumps(request)
         task = self._under_way.get(key)
         if task is None:
-            task = self._under_way[key] = asyncio.create_task(self._timed(request))
-            task.add_done_callback(lambda done: self._ended(key, done))
+            task = self._under_way[key] = asyncio.create_task(self._pull_and_time(request))
+            task.add_done_callback(lambda done: self._on_pull_done(key, done))
         return await asyncio.shield(task)
 
-    def _ended(self, key: str, task: asyncio.Task[float]) -> None:
+    def _on_pull_done(self, key: str, task: asyncio.Task[float]) -> None:
         self._under_way.pop(key, None)
         if not task.cancelled():
             task.exception()  # mark it as retrieved; the remaining waiters still get it
 
-    async def _timed(self, request: dict[str, Any]) -> float:
+    async def _pull_and_time(self, request: dict[str, Any]) -> float:
         async with self._slots:
             clock = asyncio.get_running_loop().time
             began_s = clock()
-            answer = await self._ask(request)
+            answer = await self._send_to_worker(request)
             if "error" in answer:
-                raise _error(answer)
+                raise _error_from_answer(answer)
             return clock() - began_s
 
-    async def _ask(self, request: dict[str, Any]) -> dict[str, Any]:
+    async def _send_to_worker(self, request: dict[str, Any]) -> dict[str, Any]:
         if self._idle is not None:
             self._idle.cancel()
         if self._worker is None or self._worker.has_ended:
@@ -100,9 +100,9 @@ class PullClient:
         finally:
             self._pulling -= 1
             if not self._pulling:
-                self._idle = asyncio.get_running_loop().call_later(IDLE_S, self._let_go)
+                self._idle = asyncio.get_running_loop().call_later(IDLE_S, self._release_worker)
 
-    def _let_go(self) -> None:
+    def _release_worker(self) -> None:
         worker, self._worker = self._worker, None
         if worker is not None:
             worker.let_go()
@@ -122,7 +122,7 @@ class _Worker:
         self._waiting: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._count = 0
         self.has_ended = False
-        self._listener = asyncio.create_task(self._listen())
+        self._listener = asyncio.create_task(self._read_answers())
 
     async def ask(self, request: dict[str, Any]) -> dict[str, Any]:
         loop = asyncio.get_running_loop()
@@ -150,26 +150,26 @@ class _Worker:
         self._process.kill()
         await self._listener
 
-    async def _listen(self) -> None:
+    async def _read_answers(self) -> None:
         loop, rest = asyncio.get_running_loop(), b""
         with contextlib.suppress(OSError):
             while data := await loop.sock_recv(self._socket, MAX_LINE_BYTES):
                 *lines, rest = (rest + data).split(b"\n")
                 for line in lines:
-                    self._settle(json.loads(line))
+                    self._resolve_waiter(json.loads(line))
         self.has_ended = True
         self._socket.close()
         await asyncio.to_thread(self._process.wait)
         for number in list(self._waiting):
-            self._settle({**ENDED, "n": number})
+            self._resolve_waiter({**ENDED, "n": number})
 
-    def _settle(self, answer: dict[str, Any]) -> None:
+    def _resolve_waiter(self, answer: dict[str, Any]) -> None:
         future = self._waiting.get(answer["n"])
         if future is not None and not future.done():
             future.set_result(answer)
 
 
-def _error(answer: dict[str, Any]) -> ImagesError:
+def _error_from_answer(answer: dict[str, Any]) -> ImagesError:
     kind = getattr(errors, answer["kind"], PullFailed)
     made: ImagesError = kind(answer["error"])
     return made

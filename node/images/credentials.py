@@ -64,9 +64,9 @@ def lookup(documents: Iterable[Document], repository: str) -> list[Credentials]:
     (`registry/path`), the most specific first."""
     found: list[tuple[int, Credentials]] = []
     for document in documents:
-        for key, entry in _table(document, "auths").items():
+        for key, entry in _dict_at(document, "auths").items():
             name = _plain(key)
-            if _fits(name, repository) and (made := _decode(entry)) is not None:
+            if _matches_repository(name, repository) and (made := _decode(entry)) is not None:
                 found.append((len(name), replace(made, source=str(document.get(_SOURCE, "")))))
     found.sort(key=lambda each: -each[0])
     return list(dict.fromkeys(each for _, each in found))
@@ -77,9 +77,9 @@ def of_user(domain: str, helpers: bool, environment: Mapping[str, str] = os.envi
     own. With `helpers`, also ask the helper for all registries (`credsStore`), which may contact others.
     """
     found: list[Document] = []
-    for file in _files(environment):
+    for file in _auth_files(environment):
         document = docker_context.document(file)
-        name = _table(document, "credHelpers").get(domain) or (helpers and document.get("credsStore"))
+        name = _dict_at(document, "credHelpers").get(domain) or (helpers and document.get("credsStore"))
         if name:
             found.append(_ask(f"docker-credential-{name}", domain))
         found.append(document)
@@ -91,12 +91,12 @@ def troubles(documents: Iterable[Document]) -> list[str]:
     return [str(each[_TROUBLE]) for each in documents if _TROUBLE in each]
 
 
-def _table(document: Document, key: str) -> Document:
+def _dict_at(document: Document, key: str) -> Document:
     found = document.get(key)
     return found if isinstance(found, dict) else {}
 
 
-def _files(environment: Mapping[str, str]) -> Iterator[Path]:
+def _auth_files(environment: Mapping[str, str]) -> Iterator[Path]:
     home = Path(environment.get("HOME") or "/")
     yield docker_context.directory(environment) / "config.json"
     if "REGISTRY_AUTH_FILE" in environment:
@@ -153,7 +153,7 @@ def _plain(key: str) -> str:
     return (DOCKER if host in ("index.docker.io", "registry-1.docker.io") else host) + slash + path
 
 
-def _fits(name: str, repository: str) -> bool:
+def _matches_repository(name: str, repository: str) -> bool:
     host, _, path = name.partition("/")
     domain, _, image = repository.partition("/")
     parts, wanted = host.split("."), domain.split(".")

@@ -46,20 +46,21 @@ def read(environment: Mapping[str, str], info: Any = None) -> Settings:
         return Settings()
     daemon = next(filter(None, map(docker_context.document, _daemon_files(environment))), None)
     client = docker_context.document(docker_context.directory(environment) / "config.json")
-    reported = _at(info, "RegistryConfig")
-    indexes = _at(reported, "IndexConfigs")
-    insecure = [name for name in _texts(indexes) if _at(indexes, name, "Secure") is False]
+    reported = _nested_value(info, "RegistryConfig")
+    indexes = _nested_value(reported, "IndexConfigs")
+    insecure = [name for name in _strings_in(indexes) if _nested_value(indexes, name, "Secure") is False]
     proxies = (
-        _proxies(_at(daemon, "proxies"), "http-proxy", "https-proxy", "no-proxy")
-        or _proxies(info, "HttpProxy", "HttpsProxy", "NoProxy")
-        or _proxies(_at(client, "proxies", "default"), "httpProxy", "httpsProxy", "noProxy")
+        _proxy_variables(_nested_value(daemon, "proxies"), "http-proxy", "https-proxy", "no-proxy")
+        or _proxy_variables(info, "HttpProxy", "HttpsProxy", "NoProxy")
+        or _proxy_variables(_nested_value(client, "proxies", "default"), "httpProxy", "httpsProxy", "noProxy")
     )
     return Settings(
-        _texts(_at(daemon, "registry-mirrors")) or _texts(_at(reported, "Mirrors")),
+        _strings_in(_nested_value(daemon, "registry-mirrors"))
+        or _strings_in(_nested_value(reported, "Mirrors")),
         (
-            *_texts(_at(daemon, "insecure-registries")),
+            *_strings_in(_nested_value(daemon, "insecure-registries")),
             *insecure,
-            *_texts(_at(reported, "InsecureRegistryCIDRs")),
+            *_strings_in(_nested_value(reported, "InsecureRegistryCIDRs")),
         ),
         proxies,
     )
@@ -75,8 +76,8 @@ def _daemon_files(environment: Mapping[str, str]) -> Iterator[Path]:
     yield from (rootless, *_OF_THE_MACHINE, desktop)
 
 
-def _proxies(table: Any, *keys: str) -> tuple[tuple[str, str], ...]:
-    given = {name: _at(table, key) for name, key in zip(_VARIABLES, keys, strict=True)}
+def _proxy_variables(table: Any, *keys: str) -> tuple[tuple[str, str], ...]:
+    given = {name: _nested_value(table, key) for name, key in zip(_VARIABLES, keys, strict=True)}
     found = {
         name: value
         for name, value in given.items()
@@ -85,11 +86,11 @@ def _proxies(table: Any, *keys: str) -> tuple[tuple[str, str], ...]:
     return tuple(found.items()) if found.keys() - {"NO_PROXY"} else ()
 
 
-def _at(value: Any, *keys: str) -> Any:
+def _nested_value(value: Any, *keys: str) -> Any:
     for key in keys:
         value = value.get(key) if isinstance(value, dict) else None
     return value
 
 
-def _texts(value: Any) -> tuple[str, ...]:
+def _strings_in(value: Any) -> tuple[str, ...]:
     return tuple(each for each in value if isinstance(each, str)) if isinstance(value, list | dict) else ()

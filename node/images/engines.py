@@ -125,13 +125,13 @@ class Finder:
         if not self._engines:
             return "", None
         async with self._asking:
-            return await in_thread(partial(self._ask, reference))
+            return await in_thread(partial(self._find_in_engines, reference))
 
     async def _find_soon(self, reference: str) -> tuple[str, Engine | None]:
         """Do as `find`, unless a question has been open for long. Then nobody waits until that one has ended."""
         timeout_s, why = stretched(_SHORT_TIMEOUT_S), "an engine does not answer"
         try:
-            while (left_s := timeout_s - self._silence_s()) > timeout_s / 100:
+            while (left_s := timeout_s - self._longest_wait_s()) > timeout_s / 100:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(left_s):
                         return await self.find(reference)
@@ -142,11 +142,11 @@ class Finder:
         )
         raise Unanswered(why)
 
-    def _silence_s(self) -> float:
+    def _longest_wait_s(self) -> float:
         now_s = time.monotonic()
         return now_s - min(self._open_since_s, default=now_s)
 
-    def _ask(self, reference: str) -> tuple[str, Engine | None]:
+    def _find_in_engines(self, reference: str) -> tuple[str, Engine | None]:
         self._open_since_s.append(began_s := time.monotonic())
         having = ((found, each) for each in self._engines if (found := self._usable_id(each, reference)))
         try:
@@ -275,19 +275,19 @@ class _OfMachine(Sequence[Engine]):
         self._known: dict[Path, Engine] = {}
 
     def __iter__(self) -> Iterator[Engine]:
-        return (self._known.setdefault(each, at(each)) for each in _sockets(self._environment))
+        return (self._known.setdefault(each, at(each)) for each in _candidate_sockets(self._environment))
 
     def __getitem__(self, index: Any) -> Any:
         return list(iter(self))[index]
 
     def __len__(self) -> int:
-        return len(_sockets(self._environment))
+        return len(_candidate_sockets(self._environment))
 
     def __bool__(self) -> bool:
         return True
 
 
-def _sockets(environment: Mapping[str, Any]) -> list[Path]:
+def _candidate_sockets(environment: Mapping[str, Any]) -> list[Path]:
     home, runtime = Path(environment.get("HOME") or "/"), environment.get("XDG_RUNTIME_DIR")
     if not runtime and os.geteuid():  # `su`, cron and system services set none
         runtime = f"/run/user/{os.geteuid()}"

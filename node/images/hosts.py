@@ -73,25 +73,27 @@ def endpoints(
     """Return a registry's mirrors and the registry itself, in the order in which they are tried. `info` is what
     Docker has told of itself. Raises PullFailed for a configuration file that cannot be read.
     """
-    docker, found = docker_settings.read(environment, info), _configured(domain, path, environment)
-    if [each.url for each in found] == [_server(domain, path).url]:
+    docker, found = docker_settings.read(environment, info), _configured_endpoints(domain, path, environment)
+    if [each.url for each in found] == [_default_endpoint(domain, path).url]:
         mirrors = (_mirror(each, path, environment) for each in docker.mirrors if domain == DOCKER)
-        found = [*_checked(mirrors, "Docker's registry-mirrors"), *found]
+        found = [*_validated_endpoints(mirrors, "Docker's registry-mirrors"), *found]
         found = [_as_docker_trusts(each, docker, is_mirror=each is not found[-1]) for each in found]
     return [replace(each, proxies=docker.proxies) for each in found]
 
 
-def _configured(domain: str, path: str, environment: Mapping[str, str]) -> list[Endpoint]:
+def _configured_endpoints(domain: str, path: str, environment: Mapping[str, str]) -> list[Endpoint]:
     for directory in certificate_directories(environment):
         for name in (*_names(domain), DEFAULT):
             if _is_for_us(directory / name):
-                return _checked(_of_containerd(directory / name, domain, path), str(directory / name / FILE))
-    found = _checked(_of_podman(domain, path, environment), "registries.conf")
-    mirrors = [_server(_PUBLISHED[domain], path)] if domain in _PUBLISHED else []
-    return found or _checked([*mirrors, _server(domain, path)], domain)
+                return _validated_endpoints(
+                    _containerd_endpoints(directory / name, domain, path), str(directory / name / FILE)
+                )
+    found = _validated_endpoints(_podman_endpoints(domain, path, environment), "registries.conf")
+    mirrors = [_default_endpoint(_PUBLISHED[domain], path)] if domain in _PUBLISHED else []
+    return found or _validated_endpoints([*mirrors, _default_endpoint(domain, path)], domain)
 
 
-def _checked(found: Iterable[Endpoint], source: str) -> list[Endpoint]:
+def _validated_endpoints(found: Iterable[Endpoint], source: str) -> list[Endpoint]:
     try:
         listed = list(found)
         for each in listed:
@@ -114,11 +116,11 @@ def _is_for_us(path: Path) -> bool:
 
 
 def certificate_directories(environment: Mapping[str, str]) -> list[Path]:
-    own = _configuration(environment) / "balsa/certs.d"
+    own = _config_home(environment) / "balsa/certs.d"
     return [own, Path("/etc/containerd/certs.d"), Path("/etc/docker/certs.d")]
 
 
-def _configuration(environment: Mapping[str, str]) -> Path:
+def _config_home(environment: Mapping[str, str]) -> Path:
     return Path(environment.get("XDG_CONFIG_HOME") or Path(environment.get("HOME") or "/") / ".config")
 
 
@@ -130,7 +132,7 @@ def _names(domain: str) -> tuple[str, ...]:
     return (domain, f"{host}_{port}_") if colon else (domain,)
 
 
-def _server(domain: str, path: str) -> Endpoint:
+def _default_endpoint(domain: str, path: str) -> Endpoint:
     host = DOCKERS_SERVER if domain == DOCKER else domain
     if is_loopback(f"//{host}"):
         return Endpoint(f"http://{host}/v2", path, verifies=False, may_have_tls=True)
@@ -140,13 +142,13 @@ def _server(domain: str, path: str) -> Endpoint:
 # ---- containerd
 
 
-def _of_containerd(directory: Path, domain: str, path: str) -> Iterator[Endpoint]:
+def _containerd_endpoints(directory: Path, domain: str, path: str) -> Iterator[Endpoint]:
     document = _read(directory / FILE)
     for url, settings in (document.get("host") or {}).items():
-        yield _host(directory, url, settings, path, domain)
-    last = _host(directory, str(document.get("server") or ""), document, path, domain)
+        yield _endpoint_from_settings(directory, url, settings, path, domain)
+    last = _endpoint_from_settings(directory, str(document.get("server") or ""), document, path, domain)
     if not document.get("server"):
-        usual = _server(domain, path)
+        usual = _default_endpoint(domain, path)
         last = replace(last, url=usual.url, namespace="", may_have_tls=usual.may_have_tls)
     if not document and (found := sorted(map(str, directory.glob("*.crt")))):
         pairs = [(str(each), str(each.with_suffix(".key"))) for each in sorted(directory.glob("*.cert"))]
@@ -154,7 +156,9 @@ def _of_containerd(directory: Path, domain: str, path: str) -> Iterator[Endpoint
     yield last
 
 
-def _host(directory: Path, url: str, settings: dict[str, Any], path: str, domain: str) -> Endpoint:
+def _endpoint_from_settings(
+    directory: Path, url: str, settings: dict[str, Any], path: str, domain: str
+) -> Endpoint:
     if url and "://" not in url:
         url = f"{'http' if is_loopback(f'//{url}') else 'https'}://{url}"
     whole = url.rstrip("/") if settings.get("override_path") else f"{url.rstrip('/').removesuffix('/v2')}/v2"
@@ -165,14 +169,14 @@ def _host(directory: Path, url: str, settings: dict[str, Any], path: str, domain
         resolves="resolve" in can,
         pulls="pull" in can,
         verifies=not settings.get("skip_verify"),
-        authorities=tuple(_files(directory, settings.get("ca"))),
+        authorities=tuple(_file_paths(directory, settings.get("ca"))),
         certificates=tuple(_pairs(directory, settings.get("client"))),
-        headers=tuple(_headers(settings.get("header") or {})),
+        headers=tuple(_header_pairs(settings.get("header") or {})),
         namespace="" if urlsplit(url).netloc in (domain, DOCKERS_SERVER) else domain,
     )
 
 
-def _files(directory: Path, value: Any) -> Iterator[str]:
+def _file_paths(directory: Path, value: Any) -> Iterator[str]:
     for each in [value] if isinstance(value, str) else value or ():
         yield str(directory / each)
 
@@ -185,7 +189,7 @@ def _pairs(directory: Path, value: Any) -> Iterator[tuple[str, str]]:
         yield str(directory / files[0]), str(directory / files[1]) if len(files) > 1 else ""
 
 
-def _headers(table: dict[str, Any]) -> Iterator[tuple[str, str]]:
+def _header_pairs(table: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for name, values in table.items():
         yield from ((name, str(each)) for each in ([values] if isinstance(values, str) else values))
 
@@ -195,26 +199,26 @@ def _headers(table: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 def _mirror(url: str, path: str, environment: Mapping[str, str]) -> Endpoint:
     """Build the endpoint of one of Docker's mirrors, with the certificates that are kept under its own name."""
-    made = _host(Path(), url, {}, path, "")
-    own = _configured(made.host, path, environment)[-1]
+    made = _endpoint_from_settings(Path(), url, {}, path, "")
+    own = _configured_endpoints(made.host, path, environment)[-1]
     return replace(made, authorities=own.authorities, certificates=own.certificates)
 
 
 def _as_docker_trusts(endpoint: Endpoint, docker: Settings, is_mirror: bool) -> Endpoint:
     if endpoint.is_local or not docker.is_insecure(endpoint.host):
         return endpoint
-    return replace(endpoint, verifies=False) if is_mirror else _insecure(endpoint)
+    return replace(endpoint, verifies=False) if is_mirror else _as_insecure(endpoint)
 
 
-def _insecure(endpoint: Endpoint) -> Endpoint:
+def _as_insecure(endpoint: Endpoint) -> Endpoint:
     return replace(endpoint, url=endpoint.url.replace("https:", "http:"), verifies=False, may_have_tls=True)
 
 
 # ---- podman
 
 
-def _of_podman(domain: str, path: str, environment: Mapping[str, str]) -> Iterator[Endpoint]:
-    found = [each for each in _registries(environment) if _matches(each, f"{domain}/{path}")]
+def _podman_endpoints(domain: str, path: str, environment: Mapping[str, str]) -> Iterator[Endpoint]:
+    found = [each for each in _registries(environment) if _prefix_matches(each, f"{domain}/{path}")]
     if not found:
         return
     settings = max(found, key=lambda each: len(_prefix(each)))
@@ -227,7 +231,7 @@ def _of_podman(domain: str, path: str, environment: Mapping[str, str]) -> Iterat
 
 def _registries(environment: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Yield the registry entries of registries.conf. The user's configuration replaces the machine's."""
-    for directory in (_configuration(environment) / "containers", Path("/etc/containers")):
+    for directory in (_config_home(environment) / "containers", Path("/etc/containers")):
         if not _is_for_us(directory):
             continue
         files = [directory / "registries.conf", *sorted(directory.glob("registries.conf.d/*.conf"))]
@@ -241,7 +245,7 @@ def _prefix(settings: dict[str, Any]) -> str:
     return str(settings.get("prefix") or settings.get("location") or "")
 
 
-def _matches(settings: dict[str, Any], name: str) -> bool:
+def _prefix_matches(settings: dict[str, Any], name: str) -> bool:
     prefix = _prefix(settings)
     if prefix.startswith("*."):
         return name.partition("/")[0].partition(":")[0].endswith(prefix[1:])
@@ -256,9 +260,9 @@ def _placed(settings: dict[str, Any], prefix: str, domain: str, path: str) -> En
     if location and not prefix.startswith("*."):
         name = location + name[len(prefix) :]
     host, _, rest = name.partition("/")
-    made = _server(host, rest)
+    made = _default_endpoint(host, rest)
     if settings.get("insecure"):
-        made = _insecure(made)
+        made = _as_insecure(made)
     tags = settings.get("pull-from-mirror", "all") != "digest-only"
     return replace(made, resolves=tags)
 

@@ -35,7 +35,7 @@ class HeldImage:
     size_bytes: int
 
 
-def _silent(_seconds: float = 0.0) -> None: ...
+def _ignore_progress(_seconds: float = 0.0) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,9 +43,9 @@ class PullRequest:
     """The credentials and progress callbacks of one pull."""
 
     secrets: Sequence[Mapping[str, Any]] = ()  # documents like Docker's config.json
-    asking: Callable[[], None] = _silent  # called when a source is asked: it may take a while
+    asking: Callable[[], None] = _ignore_progress  # called when a source is asked: it may take a while
     # Called with the pull's seconds, without the wait for other pulls.
-    pulled: Callable[[float], None] = _silent
+    pulled: Callable[[float], None] = _ignore_progress
 
 
 NOBODY = PullRequest()

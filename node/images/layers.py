@@ -57,10 +57,10 @@ class Layers:
         for index, place in enumerate(places):
             names.append(place.name)
             if directories := parents.found_below(places, implied, index):
-                names.append(self._add(directories))
+                names.append(self._add_parent_layer(directories))
         return names or [EMPTY]
 
-    def _add(self, directories: Sequence[parents.Directory]) -> str:
+    def _add_parent_layer(self, directories: Sequence[parents.Directory]) -> str:
         name = parents.name_of(directories)
         if not (self.directory / name).is_dir():
             place = self.place_for(f"of:{name}")
@@ -76,6 +76,7 @@ class Layers:
         return made
 
     def keep(self, place: Path, diff_id: str, info: Info) -> None:
+        """Move an unpacked layer into the store, with a record of its details."""
         name = hex_of(diff_id)
         write_atomic(self.directory / f"{name}.json", json.dumps(asdict(info)).encode())
         self._rename(place, name)

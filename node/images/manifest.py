@@ -73,8 +73,8 @@ def parse(data: bytes, media_type: str = "", wanted: str = "") -> Manifest | Des
     if "manifests" in document:
         return _choose(document["manifests"], wanted or architecture())
     try:
-        layers = tuple(_descriptor(each) for each in document["layers"])
-        made = Manifest(_descriptor(document["config"]), layers)
+        layers = tuple(_parse_descriptor(each) for each in document["layers"])
+        made = Manifest(_parse_descriptor(document["config"]), layers)
     except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise Damaged(f"the manifest is not one of an image ({kind or 'unknown media type'})") from error
     if len(layers) > MAX_LAYERS:
@@ -128,7 +128,7 @@ def is_digest(text: Any) -> bool:
     return algorithm == "sha256" and len(value) == 64 and not set(value) - set("0123456789abcdef")
 
 
-def _descriptor(document: dict[str, Any]) -> Descriptor:
+def _parse_descriptor(document: dict[str, Any]) -> Descriptor:
     if not is_digest(document["digest"]):
         raise ValueError(document["digest"])
     return Descriptor(document["digest"], int(document["size"]), str(document.get("mediaType") or ""))
@@ -139,7 +139,9 @@ def _choose(manifests: Any, wanted: str) -> Descriptor:
     one.
     """
     try:
-        rated = [(_fit(each.get("platform"), wanted), _descriptor(each)) for each in manifests]
+        rated = [
+            (_platform_score(each.get("platform"), wanted), _parse_descriptor(each)) for each in manifests
+        ]
     except (AttributeError, KeyError, TypeError, ValueError, OverflowError) as error:
         raise Damaged("the index of the image is not valid") from error
     fitting = [each for each in rated if each[0]]
@@ -148,7 +150,7 @@ def _choose(manifests: Any, wanted: str) -> Descriptor:
     return max(fitting, key=lambda each: each[0])[1]
 
 
-def _fit(platform_: Any, wanted: str) -> int:
+def _platform_score(platform_: Any, wanted: str) -> int:
     if not platform_:
         return 1
     if platform_.get("os") != "linux" or platform_.get("architecture") != wanted:

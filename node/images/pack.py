@@ -33,7 +33,7 @@ def pack(directory: Path, target: BinaryIO, *, is_layer: bool, report: Callable[
         out = _Hashed(packed.write, report)
         with tarfile.TarFile(fileobj=out, mode="w", copybufsize=CHUNK_BYTES) as archive:  # type: ignore[arg-type]
             for path in _walk(directory):
-                _add(archive, path, path.relative_to(directory), mark)
+                _add_to_tar(archive, path, path.relative_to(directory), mark)
     return f"sha256:{out.hash.hexdigest()}"
 
 
@@ -46,11 +46,11 @@ def _walk(top: Path) -> Iterator[Path]:
             waiting += sorted(path.iterdir(), reverse=True)
 
 
-def _add(archive: tarfile.TarFile, path: Path, name: Path, mark: str) -> None:
+def _add_to_tar(archive: tarfile.TarFile, path: Path, name: Path, mark: str) -> None:
     entry: tarfile.TarInfo | None = archive.gettarinfo(path, str(name))
     if entry is None:
         return
-    attributes = _attributes(path)
+    attributes = _read_xattrs(path)
     if mark and (
         entry.ischr() or f"{mark}whiteout" in attributes or (entry.islnk() and path.is_char_device())
     ):
@@ -66,7 +66,7 @@ def _add(archive: tarfile.TarFile, path: Path, name: Path, mark: str) -> None:
         archive.addfile(tarfile.TarInfo(str(name / OPAQUE)))
 
 
-def _attributes(path: Path) -> dict[str, str]:
+def _read_xattrs(path: Path) -> dict[str, str]:
     try:
         names = [each for each in os.listxattr(path, follow_symlinks=False) if each != _HOSTS_LABEL]
         values = [os.getxattr(path, each, follow_symlinks=False) for each in names]

@@ -35,7 +35,7 @@ def keep(store: Store, part: Part, diff_id: str) -> None:
             source.seek(part.offset)
             packed = is_packed(source)
             size_bytes = part.file.stat().st_size if part.size_bytes < 0 else part.size_bytes
-            _copy(Piece(source, part.offset, size_bytes), draft, packed)
+            _copy_compressed(Piece(source, part.offset, size_bytes), draft, packed)
         draft.replace(place)
     finally:
         draft.unlink(missing_ok=True)
@@ -51,7 +51,7 @@ def verify(part: Part, diff_id: str) -> None:
         raise Damaged(f'failed to extract layer {diff_id}: wrong diff id calculated on extraction "{found}"')
 
 
-def _copy(source: Piece, target: Path, packed: bool) -> None:
+def _copy_compressed(source: Piece, target: Path, packed: bool) -> None:
     with disk.naming(target), target.open("wb") as file:
         if packed:
             shutil.copyfileobj(source, file, CHUNK_BYTES)

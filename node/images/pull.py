@@ -25,7 +25,7 @@ MAX_DOWNLOADS = 3  # the most concurrent layer downloads of one image, as in con
 Report = Callable[[str, str, int, int], None]
 
 
-def _silent(_layer: str, _what: str, _bytes: int, _of: int) -> None: ...
+def _ignore_progress(_layer: str, _what: str, _bytes: int, _of: int) -> None: ...
 
 
 class _Logins:
@@ -69,7 +69,7 @@ class Puller:
         await self._web.close()
 
     async def pull(
-        self, reference: str, secrets: Sequence[Document] = (), report: Report = _silent
+        self, reference: str, secrets: Sequence[Document] = (), report: Report = _ignore_progress
     ) -> UnpackedImage:
         """Pull and unpack the image with the full name `reference`. `secrets` are the pod's own credentials. Raises
         PullFailed or StoreError.
@@ -138,7 +138,7 @@ class Puller:
             raise type(error)(f'failed to resolve reference "{reference}": {error}') from error
 
     async def _fetch(self, registry: Registry, digest: str, report: Report) -> str:
-        chosen = await self._manifest(registry, digest)
+        chosen = await self._fetch_manifest(registry, digest)
         config = manifest.config_of(await registry.config(chosen.config))
         diff_ids = manifest.diff_ids(config, len(chosen.layers))
         downloads = asyncio.Semaphore(MAX_DOWNLOADS)
@@ -149,7 +149,7 @@ class Puller:
         self._store.save(chosen.config.digest, config, diff_ids, size_bytes)
         return chosen.config.digest
 
-    async def _manifest(self, registry: Registry, digest: str) -> Manifest:
+    async def _fetch_manifest(self, registry: Registry, digest: str) -> Manifest:
         for _ in range(manifest.MAX_INDEX_DEPTH):
             found = manifest.parse(*await registry.manifest(digest))
             if isinstance(found, Manifest):

@@ -29,20 +29,22 @@ def normalise(image: str) -> str:
     if domain == DOCKER and "/" not in name:
         name = "library/" + name
     if _IDENTIFIER.fullmatch(image):
-        raise _invalid(
+        raise _invalid_name_error(
             image, f"invalid repository name ({image}), cannot specify 64-byte hexadecimal strings"
         )
     if name != name.lower():
-        raise _invalid(image, f"invalid reference format: repository name ({name}) must be lowercase")
+        raise _invalid_name_error(
+            image, f"invalid reference format: repository name ({name}) must be lowercase"
+        )
     parts = [_NAME.fullmatch(name), _DOMAIN.fullmatch(domain), not colon or _TAG.fullmatch(tag)]
     if not all((*parts, "@" not in image or _DIGEST.fullmatch(digest))):
-        raise _invalid(image, "invalid reference format")
+        raise _invalid_name_error(image, "invalid reference format")
     if digest:
         return f"{domain}/{name}@{digest}"
     return f"{domain}/{name}:{tag or 'latest'}"
 
 
-def _invalid(image: str, why: str) -> InvalidName:
+def _invalid_name_error(image: str, why: str) -> InvalidName:
     return InvalidName(
         f'Failed to apply default image tag "{image}": couldn\'t parse image name "{image}": {why}'
     )

@@ -73,17 +73,17 @@ class Registry:
         """Fetch a manifest by its digest, and return it with its media type. Raises PullFailed if no endpoint has
         it.
         """
-        return await self._document(f"manifests/{digest}", digest, MAX_MANIFEST_BYTES)
+        return await self._fetch_verified(f"manifests/{digest}", digest, MAX_MANIFEST_BYTES)
 
     async def config(self, wanted: Descriptor) -> bytes:
-        return (await self._document(f"blobs/{wanted.digest}", wanted.digest, MAX_CONFIG_BYTES))[0]
+        return (await self._fetch_verified(f"blobs/{wanted.digest}", wanted.digest, MAX_CONFIG_BYTES))[0]
 
-    async def _document(self, path: str, digest: str, limit_bytes: int) -> tuple[bytes, str]:
+    async def _fetch_verified(self, path: str, digest: str, limit_bytes: int) -> tuple[bytes, str]:
         failures: list[PullFailed] = []
-        for place in self._pulling():
+        for place in self._pull_hosts():
             try:
                 data, media_type = await place.document(path, limit_bytes)
-                _check(hashlib.sha256(data).hexdigest(), digest, path.partition("/")[0].rstrip("s"))
+                _verify_digest(hashlib.sha256(data).hexdigest(), digest, path.partition("/")[0].rstrip("s"))
                 return data, media_type
             except PullFailed as error:
                 failures.append(error)
@@ -94,7 +94,7 @@ class Registry:
         removed.
         """
         failures: list[PullFailed] = []
-        for place in self._pulling():
+        for place in self._pull_hosts():
             try:
                 await _Download(place, wanted, file, progress).run()
                 return
@@ -102,7 +102,7 @@ class Registry:
                 failures.append(error)
         raise _furthest(failures) or PullFailed("no pull hosts: not found")
 
-    def _pulling(self) -> list[_Place]:
+    def _pull_hosts(self) -> list[_Place]:
         return [each for each in self._places if each.endpoint.pulls]
 
 
@@ -121,7 +121,7 @@ class _Place:
             if answer.status in (HTTPStatus.FORBIDDEN, HTTPStatus.TOO_MANY_REQUESTS):
                 await self._ask_why(answer.status, f"manifests/{tag}")
             if answer.status != HTTPStatus.METHOD_NOT_ALLOWED:
-                await self._check(answer, "HEAD", reference)
+                await self._raise_for_status(answer, "HEAD", reference)
             digest, media_type = answer.headers.get(DIGEST, ""), answer.content_type
         if not is_digest(digest):  # some registries send the digest only with the manifest, or not at all
             data, media_type = await self.document(f"manifests/{tag}", MAX_MANIFEST_BYTES)
@@ -138,7 +138,7 @@ class _Place:
 
     async def document(self, path: str, limit_bytes: int) -> tuple[bytes, str]:
         async with await self.ask("GET", path, {"Accept": ACCEPT}) as answer:
-            await self._check(answer, "GET", f"content at {answer.url}")
+            await self._raise_for_status(answer, "GET", f"content at {answer.url}")
             try:
                 return await answers.read(answer, limit_bytes), answer.content_type
             except (aiohttp.ClientError, TimeoutError, OSError) as error:
@@ -168,7 +168,7 @@ class _Place:
             answer = await self._send_to(endpoint, method, path, headers)
             if answer.status == HTTPStatus.BAD_REQUEST:
                 async with answer:
-                    await self._check(answer, method, path)
+                    await self._raise_for_status(answer, method, path)
         except PullFailed:
             with suppress(PullFailed):
                 return await self._change_to_tls(method, path, headers)
@@ -188,7 +188,7 @@ class _Place:
         url += f"?ns={endpoint.namespace}" if endpoint.namespace else ""
         return await self._web.send(endpoint, method, url, headers, secrets=self._authenticator.headers_for)
 
-    async def _check(self, answer: aiohttp.ClientResponse, method: str, what: str) -> None:
+    async def _raise_for_status(self, answer: aiohttp.ClientResponse, method: str, what: str) -> None:
         if answer.status == HTTPStatus.NOT_FOUND:
             raise NotFound(f"{what}: not found")
         if answer.status != HTTPStatus.OK:
@@ -224,7 +224,7 @@ class _Download:
             await self._run()
 
     async def _run(self) -> None:
-        self._take_up()
+        self._resume_partial()
         idle = 0
         while self._size_bytes < self._wanted.size_bytes:
             before = self._size_bytes
@@ -240,9 +240,9 @@ class _Download:
                     raise PullFailed(
                         f"failed to copy: httpReadSeeker: failed open: {broken_off(error)}"
                     ) from error
-        self._finish()
+        self._verify_or_discard()
 
-    def _take_up(self) -> None:
+    def _resume_partial(self) -> None:
         if not self._wanted.size_bytes:
             self._file.touch()  # an empty layer is never fetched
         if not self._file.exists():
@@ -258,7 +258,7 @@ class _Download:
         if self._size_bytes:
             headers["Range"] = f"bytes={self._size_bytes}-"
         async with await self._place.ask("GET", f"blobs/{self._wanted.digest}", headers) as answer:
-            await self._check(answer)
+            await self._check_blob_status(answer)
             self._was_compressed = answers.is_compressed(answer)
             if answer.status == HTTPStatus.OK and self._size_bytes:
                 self._begin_anew()
@@ -271,7 +271,7 @@ class _Download:
                     if self._size_bytes > self._wanted.size_bytes:
                         break
 
-    async def _check(self, answer: aiohttp.ClientResponse) -> None:
+    async def _check_blob_status(self, answer: aiohttp.ClientResponse) -> None:
         if answer.status == HTTPStatus.NOT_FOUND:
             what = f"{self._wanted.digest} ({self._wanted.media_type})"
             raise NotFound(
@@ -286,20 +286,20 @@ class _Download:
         self._file.unlink(missing_ok=True)
         self._hash, self._size_bytes = hashlib.sha256(), 0
 
-    def _finish(self) -> None:
+    def _verify_or_discard(self) -> None:
         try:
             if self._size_bytes != self._wanted.size_bytes:
                 raise Damaged(
                     f'failed commit on ref "layer-{self._wanted.digest}": "layer-{self._wanted.digest}" failed '
                     f"size validation: {self._size_bytes} != {self._wanted.size_bytes}: failed precondition"
                 )
-            _check(self._hash.hexdigest(), self._wanted.digest, "layer")
+            _verify_digest(self._hash.hexdigest(), self._wanted.digest, "layer")
         except Damaged:
             self._file.unlink(missing_ok=True)
             raise
 
 
-def _check(found: str, wanted: str, kind: str) -> None:
+def _verify_digest(found: str, wanted: str, kind: str) -> None:
     if f"sha256:{found}" != wanted:
         raise Damaged(
             f'failed commit on ref "{kind}-{wanted}": unexpected commit digest sha256:{found}, '

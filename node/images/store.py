@@ -95,16 +95,16 @@ class Store:
     def find(self, name: str) -> UnpackedImage | None:
         """Return the image with this full name, or None if it or one of its layers is missing."""
         found = self.name_of(name)
-        return None if found is None else self._image(found.id, name, found.digest)
+        return None if found is None else self._load_unpacked(found.id, name, found.digest)
 
     def names(self) -> list[Name]:
-        files = [each for folder in (self._names, *self._own_names) for each in _children(folder)]
+        files = [each for folder in (self._names, *self._own_names) for each in _list_or_empty(folder)]
         files = [each for each in files if each.suffix == ".json"]  # others are half written
         found = sorted(filter(None, map(_read_name, files)), key=lambda each: (each.name, each.at_s))
         return list({each.name: each for each in found}.values())
 
     def ids(self) -> list[str]:
-        return [f"sha256:{each.stem}" for each in _children(self._images) if each.suffix == ".json"]
+        return [f"sha256:{each.stem}" for each in _list_or_empty(self._images) if each.suffix == ".json"]
 
     def document(self, image_id: str) -> dict[str, Any] | None:
         return _read(self._images / f"{hex_of(image_id)}.json")
@@ -146,7 +146,7 @@ class Store:
 
     def is_whole(self, image_id: str) -> bool:
         """Report whether an image is here with all its layers."""
-        return self._image(image_id, "", "") is not None
+        return self._load_unpacked(image_id, "", "") is not None
 
     def held(self) -> list[HeldImage]:
         """List all images, the largest first."""
@@ -160,7 +160,7 @@ class Store:
         ]
         return sorted(found, key=lambda each: (-each.size_bytes, each.id))
 
-    def _image(self, image_id: str, name: str, digest: str) -> UnpackedImage | None:
+    def _load_unpacked(self, image_id: str, name: str, digest: str) -> UnpackedImage | None:
         document = self.document(image_id)
         if document is None:
             return None
@@ -243,7 +243,7 @@ class Store:
             if image_id in used:
                 raise InUse("containers still need it, or did half a minute ago")
             self.remove(image_id)
-            return self._sweep()
+            return self._collect_garbage()
 
     def remove(self, image_id: str) -> None:
         """Remove an image with all of its names. `sweep` later removes the layers that no other image has."""
@@ -277,12 +277,12 @@ class Store:
         """Remove the layers and blobs that belong to no image, unless an image is being added now, and return
         the bytes freed."""
         with self._alone() as is_alone:
-            return self._sweep() if is_alone else 0
+            return self._collect_garbage() if is_alone else 0
 
-    def _sweep(self) -> int:
+    def _collect_garbage(self) -> int:
         try:
             files = [each for each in self._images.iterdir() if each.suffix == ".json"]
-            read = [_decoded(each.read_bytes()) for each in files]
+            read = [_parse_object(each.read_bytes()) for each in files]
         except OSError:  # any layer may belong to the image that cannot be read
             return 0
         documents = list(filter(None, read))
@@ -292,17 +292,17 @@ class Store:
             *(each.stem for each in files),
             *(PUSHED + blob for each in documents for blob in each.get("blobs", ())),
         }
-        for each in _children(self._packed):
+        for each in _list_or_empty(self._packed):
             if each.name not in wanted:
                 freed += each.stat().st_size
                 each.unlink(missing_ok=True)
-        for each in (*_children(self.root / "locks"), *self._old_blobs()):
+        for each in (*_list_or_empty(self.root / "locks"), *self._old_blobs()):
             each.unlink(missing_ok=True)
         return freed
 
     def _old_blobs(self) -> Iterator[Path]:
         """Yield the partial downloads that are older than a day. Until then an interrupted pull can resume them."""
-        for each in _children(self.blobs):
+        for each in _list_or_empty(self.blobs):
             if each.stat().st_mtime < time.time() - 24 * 3600:
                 yield each
 
@@ -326,7 +326,7 @@ def _file_name(name: str) -> str:
     return hashlib.sha256(name.encode()).hexdigest() + ".json"
 
 
-def _children(folder: Path) -> list[Path]:
+def _list_or_empty(folder: Path) -> list[Path]:
     try:
         return sorted(folder.iterdir())
     except OSError:
@@ -336,12 +336,12 @@ def _children(folder: Path) -> list[Path]:
 def _read(file: Path) -> dict[str, Any] | None:
     """Read a JSON file, or return None if it is missing or damaged. The next pull writes it again."""
     try:
-        return _decoded(file.read_bytes())
+        return _parse_object(file.read_bytes())
     except OSError:
         return None
 
 
-def _decoded(data: bytes) -> dict[str, Any] | None:
+def _parse_object(data: bytes) -> dict[str, Any] | None:
     try:
         document = json.loads(data)
     except ValueError:

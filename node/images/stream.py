@@ -90,7 +90,7 @@ class LayerStream:
     def piece(self, size: int) -> memoryview:
         """Return the next bytes, at most `size`, without copying them. The result is empty at the end."""
         if not self._chunk:
-            self._chunk = memoryview(self._more())
+            self._chunk = memoryview(self._read_and_hash())
         piece = self._chunk[:size]
         self._chunk = self._chunk[size:]
         self._position += len(piece)
@@ -104,7 +104,7 @@ class LayerStream:
             pass
         return f"sha256:{self._hash.hexdigest()}"
 
-    def _more(self) -> bytes:
+    def _read_and_hash(self) -> bytes:
         data = self._next()
         self._received += len(data)
         if self._received > self._limit_bytes:
@@ -119,7 +119,7 @@ def _decoder(file: Source) -> Callable[[], bytes]:
     if head.startswith(GZIP):
         return _Gzip(file, head).next
     if _is_zstd(head):
-        return _zstd(file, head)
+        return _zstd_reader(file, head)
     return _Plain(file, head).next
 
 
@@ -167,7 +167,7 @@ class _Gzip:
         return made
 
 
-def _zstd(file: Source, head: bytes) -> Callable[[], bytes]:
+def _zstd_reader(file: Source, head: bytes) -> Callable[[], bytes]:
     import zstandard  # imported late, as few layers need it
 
     class Whole:

@@ -44,7 +44,7 @@ def entries(stream: Stream) -> Iterator[tarfile.TarInfo]:
             return
         except _INVALID as error:
             raise Damaged(f"archive/tar: invalid tar header: {error}") from error
-        _check(entry)
+        _validate_header(entry)
         if archive.offset < stream.tell():
             raise Damaged("archive/tar: invalid tar header: a size is negative")
         yield entry
@@ -54,17 +54,17 @@ def stored_bytes(entry: tarfile.TarInfo) -> int:
     """Return how many bytes of data a tar entry has in the archive, not counting the holes of a sparse file."""
     if not entry.isreg():
         return 0
-    return sum(size for _, size in _pieces(entry)) if entry.issparse() else entry.size
+    return sum(size for _, size in _sparse_extents(entry)) if entry.issparse() else entry.size
 
 
-def _pieces(entry: tarfile.TarInfo) -> list[tuple[int, int]]:
+def _sparse_extents(entry: tarfile.TarInfo) -> list[tuple[int, int]]:
     return getattr(entry, "sparse", None) or []
 
 
-def _check(entry: tarfile.TarInfo) -> None:
+def _validate_header(entry: tarfile.TarInfo) -> None:
     if max(len(entry.name), len(entry.linkname)) > MAX_NAME_CHARACTERS:
         raise Damaged(f"archive/tar: a name has more than {MAX_NAME_CHARACTERS} characters")
-    if entry.size < 0 or any(min(each) < 0 for each in _pieces(entry)):
+    if entry.size < 0 or any(min(each) < 0 for each in _sparse_extents(entry)):
         raise Damaged("archive/tar: invalid tar header: a size is negative")
 
 

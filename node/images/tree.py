@@ -58,9 +58,9 @@ class Tree:
         name = parts.pop()
         parent = self._directory("/".join(parts))
         if self._is_layer and name.startswith(WHITEOUT):
-            self._white_out(parent, name)
+            self._apply_whiteout(parent, name)
         else:
-            self._make(entry, f"{parent}/{name}", data)
+            self._extract_entry(entry, f"{parent}/{name}", data)
 
     @property
     def implied(self) -> list[str]:
@@ -74,11 +74,11 @@ class Tree:
             if entry is None:
                 os.chmod(place, 0o755)  # noqa: S103 as in any image
             else:
-                self._finish(place, entry)
+                self._apply_metadata(place, entry)
 
     # ---- kinds of entries
 
-    def _make(self, entry: tarfile.TarInfo, place: str, data: LayerStream) -> None:
+    def _extract_entry(self, entry: tarfile.TarInfo, place: str, data: LayerStream) -> None:
         if entry.isdir():
             self._make_directory(entry, place)
             return
@@ -89,13 +89,13 @@ class Tree:
             return
         self._clear(place)
         if entry.islnk():
-            self._link(entry, place)
+            self._make_hard_link(entry, place)
         elif entry.issym():
             os.symlink(entry.linkname, place)
             self._finish_link(entry, place)
         elif entry.isfifo():
             os.mkfifo(place)
-            self._finish(place, entry)
+            self._apply_metadata(place, entry)
         else:
             raise Damaged(f"unhandled tar header type {ord(entry.type)}")
 
@@ -139,11 +139,11 @@ class Tree:
                     _copy(file, data, size)
                     self.size_bytes += size
                 os.ftruncate(file, entry.size)
-            self._finish(file, entry)
+            self._apply_metadata(file, entry)
         finally:
             os.close(file)
 
-    def _link(self, entry: tarfile.TarInfo, place: str) -> None:
+    def _make_hard_link(self, entry: tarfile.TarInfo, place: str) -> None:
         parts = _parts(entry.linkname)
         if not parts:
             raise Damaged(f"invalid hard link {entry.name!r}")
@@ -154,7 +154,7 @@ class Tree:
         except FileNotFoundError as error:
             raise Damaged(f"the hard link {entry.name!r} points to no file of its layer") from error
 
-    def _white_out(self, parent: str, name: str) -> None:
+    def _apply_whiteout(self, parent: str, name: str) -> None:
         if name == OPAQUE:
             self._mark_opaque(parent)
             return
@@ -176,15 +176,15 @@ class Tree:
         container.
         """
         with open(place, "xb"):
-            self._mark(place, "whiteout", b"y")
+            self._set_overlay_xattr(place, "whiteout", b"y")
         if parent not in self._opaque:
-            self._mark(parent, "opaque", b"x")
+            self._set_overlay_xattr(parent, "opaque", b"x")
 
     def _mark_opaque(self, place: str) -> None:
         self._opaque.add(place)
-        self._mark(place, "opaque", b"y")
+        self._set_overlay_xattr(place, "opaque", b"y")
 
-    def _mark(self, place: str, name: str, value: bytes) -> None:
+    def _set_overlay_xattr(self, place: str, name: str, value: bytes) -> None:
         try:
             os.setxattr(place, self._powers.mark + name, value)
         except OSError as error:
@@ -249,7 +249,7 @@ class Tree:
 
     # ---- file attributes
 
-    def _finish(self, file: int | str, entry: tarfile.TarInfo) -> None:
+    def _apply_metadata(self, file: int | str, entry: tarfile.TarInfo) -> None:
         lost_bits = _chown(file, entry) if self._powers.owns_all else 0
         os.chmod(file, entry.mode & 0o7777 & ~lost_bits)
         if entry.pax_headers:

@@ -111,18 +111,18 @@ class Web:
             if answer.status not in _REDIRECTS or "Location" not in answer.headers:
                 return answer
             answer.release()
-            url = _redirected(url, answer.headers["Location"])
+            url = _redirect_target(url, answer.headers["Location"])
             if not is_same_server(first, url):
                 sent.pop("Authorization", None)
                 data = None
-        raise PullFailed(f"{_failed(method, first)}: stopped after {MAX_REDIRECTS} redirects")
+        raise PullFailed(f"{_request_failed_text(method, first)}: stopped after {MAX_REDIRECTS} redirects")
 
     async def _ask(
         self, endpoint: Endpoint, method: str, url: str, headers: Mapping[str, str], data: Any
     ) -> aiohttp.ClientResponse:
         """Send one request. Docker's proxy is used where the environment names none. It may be stale, or meant
         for containers, so the server is asked directly if that fails."""
-        through = partial(self._ask_through, endpoint, method, url, headers, data)
+        through = partial(self._request_via_proxy, endpoint, method, url, headers, data)
         if self.is_offline or (dockers := _dockers_proxy(endpoint, url)) is None:
             return await through(None if self.is_offline else proxy_of(url))
         try:
@@ -137,7 +137,7 @@ class Web:
                 f"{error} (through the proxy of Docker's settings; HTTPS_PROXY overrides it)"
             ) from None
 
-    async def _ask_through(
+    async def _request_via_proxy(
         self,
         endpoint: Endpoint,
         method: str,
@@ -146,7 +146,7 @@ class Web:
         data: Any,
         proxy: str | None,
     ) -> aiohttp.ClientResponse:
-        parts, what = urlsplit(url), _failed(method, url)
+        parts, what = urlsplit(url), _request_failed_text(method, url)
         if parts.scheme not in ("http", "https"):
             raise PullFailed(f'{what}: unsupported protocol scheme "{parts.scheme}"')
         if self.is_offline and not is_loopback(url):
@@ -193,19 +193,19 @@ async def _accepts(url: str) -> bool:
         with suppress(OSError):
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 transport, _ = await asyncio.get_running_loop().create_connection(
-                    asyncio.Protocol, *_place(url)
+                    asyncio.Protocol, *_host_and_port(url)
                 )
             transport.close()
             return True
     return False
 
 
-def _place(url: str) -> tuple[str, int]:
+def _host_and_port(url: str) -> tuple[str, int]:
     parts = urlsplit(url)
     return parts.hostname or "", parts.port or _DEFAULT_PORTS.get(parts.scheme, 80)
 
 
-def _redirected(url: str, location: str) -> str:
+def _redirect_target(url: str, location: str) -> str:
     try:
         return urljoin(url, location)
     except ValueError as error:
@@ -290,7 +290,7 @@ def _unusable(proxy: str) -> str:
 
 
 def _is_excepted(url: str, rule: str) -> bool:
-    host, port = _place(url)
+    host, port = _host_and_port(url)
     if rule == "*":
         return True
     try:
@@ -314,12 +314,12 @@ def _failure(what: str, url: str, proxy: str | None, error: BaseException) -> Pu
     if isinstance(error, aiohttp.ClientHttpProxyError):
         return PullFailed(f"{what}: {error.message}")
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
-        return PullFailed(f"{what}: tls: failed to verify certificate: x509: {_verdict(error)}")
+        return PullFailed(f"{what}: tls: failed to verify certificate: x509: {_certificate_problem(error)}")
     if isinstance(error, aiohttp.ClientConnectorSSLError):
-        return PullFailed(f"{what}: {_of_handshake(error.os_error)}")
+        return PullFailed(f"{what}: {_handshake_error_text(error.os_error)}")
     if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, ConnectionResetError):
         return PullFailed(f"{what}: EOF")  # in the handshake, so somebody has answered
-    host, port = _place(proxy or url)
+    host, port = _host_and_port(proxy or url)
     dial = "proxyconnect tcp: dial tcp" if proxy else "dial tcp"
     at = f"{dial} {host}:{port}"
     if isinstance(error, aiohttp.ClientConnectorDNSError):
@@ -336,7 +336,7 @@ def _failure(what: str, url: str, proxy: str | None, error: BaseException) -> Pu
     return PullFailed(f"{what}: {error}")
 
 
-def _of_handshake(error: OSError) -> str:
+def _handshake_error_text(error: OSError) -> str:
     reason = getattr(error, "reason", None) or ""
     if reason in _NO_TLS:
         return "http: server gave HTTP response to HTTPS client"
@@ -354,11 +354,11 @@ def broken_off(error: BaseException) -> str:
     return str(error)
 
 
-def _verdict(error: aiohttp.ClientConnectorCertificateError) -> str:
+def _certificate_problem(error: aiohttp.ClientConnectorCertificateError) -> str:
     reason = getattr(error.certificate_error, "verify_message", "") or str(error.certificate_error)
     is_unknown = "issuer" in reason or "self-signed" in reason or "self signed" in reason
     return "certificate signed by unknown authority" if is_unknown else reason
 
 
-def _failed(method: str, url: str) -> str:
+def _request_failed_text(method: str, url: str) -> str:
     return f'failed to do request: {method.capitalize()} "{url}"'

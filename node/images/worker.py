@@ -47,7 +47,7 @@ async def _serve(agent: socket.socket, store: Store, is_offline: bool) -> None:
     puller = Puller(store, is_offline)
     try:
         while line := await reader.readline():
-            task = asyncio.create_task(_answer(json.loads(line), puller, store, writer))
+            task = asyncio.create_task(_answer_request(json.loads(line), puller, store, writer))
             work.add(task)
             task.add_done_callback(work.discard)
     finally:
@@ -57,7 +57,7 @@ async def _serve(agent: socket.socket, store: Store, is_offline: bool) -> None:
         await puller.close()
 
 
-async def _answer(
+async def _answer_request(
     request: dict[str, Any], puller: Puller, store: Store, writer: asyncio.StreamWriter
 ) -> None:
     answer = {"n": request["n"], **await outcome(request, puller, store)}

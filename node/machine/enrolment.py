@@ -49,9 +49,9 @@ class Enrolment:
             certificate = await self._certify(request)
         except (Denied, BadRequest, ValueError) as error:
             log.warning("request denied", request=meta.name_of(request), reason=error)
-            await self._decide(request, "Denied", str(error))
+            await self._approve_or_deny(request, "Denied", str(error))
             return
-        approved = await self._decide(request, "Approved", "The machine is a member of the cluster.")
+        approved = await self._approve_or_deny(request, "Approved", "The machine is a member of the cluster.")
         status = {**approved["status"], "certificate": base64.b64encode(certificate).decode()}
         await self.client.update(CERTIFICATE_SIGNING_REQUESTS, {**approved, "status": status}, "status")
 
@@ -132,7 +132,7 @@ class Enrolment:
         }
         return joined_node(name, pods, annotations)
 
-    async def _decide(self, request: Object, decision: str, message: str) -> Object:
+    async def _approve_or_deny(self, request: Object, decision: str, message: str) -> Object:
         if meta.condition(request, "Approved"):
             return request
         condition = {"type": decision, "status": "True", "reason": "BalsaMachine", "message": message}

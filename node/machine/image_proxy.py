@@ -47,14 +47,14 @@ class ImageProxy:
 
     async def start(self, path: Path) -> web.AppRunner:
         application = web.Application()
-        application.router.add_get(ROUTE, self._answer)
+        application.router.add_get(ROUTE, self._relay_image_request)
         application.on_cleanup.append(lambda _: self._session.close())
         runner = web.AppRunner(application, access_log=None, shutdown_timeout=SHUTDOWN_S)
         await runner.setup()
         await web.UnixSite(runner, path).start()
         return runner
 
-    async def _answer(self, request: web.Request) -> web.StreamResponse:
+    async def _relay_image_request(self, request: web.Request) -> web.StreamResponse:
         try:
             answer = await self._get(await self._source(request), request.raw_path)
         except _FAILURES as error:
@@ -81,14 +81,14 @@ class ImageProxy:
         if len(gateways) == 1:
             return gateways[0]
         path = f"{request.raw_path.rpartition('/')[0]}/json"
-        statuses = await asyncio.gather(*(self._status(each, path) for each in gateways))
+        statuses = await asyncio.gather(*(self._probe_gateway(each, path) for each in gateways))
         if not any(statuses):
             raise TimeoutError("none of its machines does")
         # An error says more than a 404, since that machine's engine may have the image.
         ranks = [(status != HTTPStatus.OK, not status, status == HTTPStatus.NOT_FOUND) for status in statuses]
         return gateways[ranks.index(min(ranks))]
 
-    async def _status(self, gateway: str, path: str) -> int:
+    async def _probe_gateway(self, gateway: str, path: str) -> int:
         try:
             async with (
                 asyncio.timeout(stretched(_LOOKUP_TIMEOUT_S)),

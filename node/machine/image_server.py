@@ -53,7 +53,7 @@ class ImageServer:
             if request.match_info["what"] == "json":
                 return web.json_response({"Id": image_id})
             return await (
-                self._of_engine(request, engine, reference)
+                self._serve_from_engine(request, engine, reference)
                 if engine
                 else send_archive(request, members or {})
             )
@@ -68,13 +68,15 @@ class ImageServer:
                 return
         raise web.HTTPUnauthorized
 
-    async def _of_engine(self, request: web.Request, engine: Engine, reference: str) -> web.StreamResponse:
+    async def _serve_from_engine(
+        self, request: web.Request, engine: Engine, reference: str
+    ) -> web.StreamResponse:
         self._store.create()
         file, response = self._store.spool(), web.StreamResponse()
         try:
             await asyncio.to_thread(engine.export, reference, file)
             await response.prepare(request)
-            await _copy(file, response)
+            await _stream_file(file, response)
         finally:
             file.unlink(missing_ok=True)
         return response
@@ -106,13 +108,13 @@ async def send_archive(request: web.Request, members: Members) -> web.StreamResp
     await response.prepare(request)
     for entry, content in zip(entries, members.values(), strict=True):
         await response.write(entry.tobuf())
-        await (response.write(content) if isinstance(content, bytes) else _copy(content, response))
+        await (response.write(content) if isinstance(content, bytes) else _stream_file(content, response))
         await response.write(bytes(-entry.size % tarfile.BLOCKSIZE))
     await response.write(bytes(2 * tarfile.BLOCKSIZE))
     return response
 
 
-async def _copy(path: Path, response: web.StreamResponse) -> None:
+async def _stream_file(path: Path, response: web.StreamResponse) -> None:
     with path.open("rb") as file:
         while piece := await asyncio.to_thread(file.read, CHUNK_BYTES):
             await response.write(piece)

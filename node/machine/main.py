@@ -112,7 +112,7 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle, servers: Servers
             loops = await (
                 _joined(args, config, client, informers, stack)
                 if args.membership
-                else _server(args, servers, client, informers, stack)
+                else _control_plane_loops(args, servers, client, informers, stack)
             )
         except (CertsError, NetworkError, OSError, ValueError) as error:
             raise FatalError(f"cannot serve VXLAN at {args.address}:{args.port}: {error}") from error
@@ -124,14 +124,14 @@ async def serve(args: argparse.Namespace, lifecycle: Lifecycle, servers: Servers
         await lifecycle.until_stopped(*tasks)
 
 
-async def _server(
+async def _control_plane_loops(
     args: argparse.Namespace,
     servers: Servers,
     client: Client,
     informers: InformerFactory,
     stack: AsyncExitStack,
 ) -> list[Work]:
-    overlay = _overlay(args, stack) if args.vxlan else None
+    overlay = _open_overlay(args, stack) if args.vxlan else None
     authority = CertificateAuthority.load(args.cluster_signing_cert_file, args.cluster_signing_key_file)
     joined = informers.informer(NODES, label_selector=machines.JOINED)
     requests = informers.informer(
@@ -209,7 +209,7 @@ async def _joined(
     stack: AsyncExitStack,
 ) -> list[Work]:
     own = Membership.read(args.membership)
-    overlay, cluster_cidr = _overlay(args, stack, own.node_ip), own.settings.cluster_cidr
+    overlay, cluster_cidr = _open_overlay(args, stack, own.node_ip), own.settings.cluster_cidr
     overlay.connect(nodes.peers((), cluster_cidr, [args.address], own.servers))
     joined = informers.informer(NODES, label_selector=machines.JOINED)
     of_node = HolderClient(args.network_directory).open(f"node/{own.name}").path
@@ -232,7 +232,7 @@ async def _joined(
     return [_Follower(joined, connect), partial(_keep_certified, client, own.name, *files)]
 
 
-def _overlay(args: argparse.Namespace, stack: AsyncExitStack, node_ip: str = "") -> Overlay:
+def _open_overlay(args: argparse.Namespace, stack: AsyncExitStack, node_ip: str = "") -> Overlay:
     overlay = Overlay(args.network_directory, args.address, args.port, args.mtu, node_ip)
     overlay.open()
     stack.callback(overlay.close)
@@ -266,7 +266,7 @@ class _Follower:
         await self._informer.wait_synced()
         while True:
             self._changed.clear()
-            if await _succeeds(self._work):
+            if await _try_once(self._work):
                 await self._changed.wait()
             else:
                 await asyncio.sleep(RETRY_S)
@@ -306,7 +306,7 @@ async def _keep_probing(
         answers = pings.answers()
         small, large = ({names[ip] for ip in names if (ip, size) in answers} for size in sizes)
         for node, condition in state.changes(joined.list(), small, large, meta.now_rfc3339()):
-            await _succeeds(partial(report, node, condition))  # after a failure, the next round tries again
+            await _try_once(partial(report, node, condition))  # after a failure, the next round tries again
 
 
 async def _keep_certified(client: Client, name: str, certificate: Path, key: Path) -> None:
@@ -324,11 +324,11 @@ async def _keep_certified(client: Client, name: str, certificate: Path, key: Pat
         log.info("renewed the node's certificate")
 
     while True:
-        is_valid = await _succeeds(renew)
+        is_valid = await _try_once(renew)
         await asyncio.sleep(POLL_INTERVAL_S if is_valid else 5 * RETRY_S)
 
 
-async def _succeeds(work: Work) -> bool:
+async def _try_once(work: Work) -> bool:
     try:
         await work()
     except PASSING as error:

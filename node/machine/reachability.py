@@ -39,14 +39,14 @@ class Reachability:
         return [
             (node, {**self._condition(node, reason), **stamps})
             for node in ready
-            if (reason := self._reason(node, small)) != _reported(node)
+            if (reason := self._condition_reason(node, small)) != _reported_reason(node)
         ]
 
-    def _reason(self, node: Object, small: Set[str]) -> str:
+    def _condition_reason(self, node: Object, small: Set[str]) -> str:
         if not (misses := self._misses.get(meta.name_of(node), 0)):
             return _PASSES
         if misses < MOST_MISSES:
-            return _reported(node)
+            return _reported_reason(node)
         return _TOO_LARGE if meta.name_of(node) in small else _BLOCKED
 
     def _condition(self, node: Object, reason: str) -> Object:
@@ -61,6 +61,6 @@ class Reachability:
         return {"type": _CONDITION, "status": status, "reason": reason, "message": message}
 
 
-def _reported(node: Object) -> str:
+def _reported_reason(node: Object) -> str:
     reason = (meta.condition(node, _CONDITION) or {}).get("reason")
     return reason if reason in (_BLOCKED, _TOO_LARGE) else _PASSES

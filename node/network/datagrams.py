@@ -50,7 +50,7 @@ class Flow(asyncio.DatagramProtocol):
         self._answer = answer
         self._waiting: list[bytes] = []
         self._transport: asyncio.DatagramTransport | None = None
-        self._opening = asyncio.get_running_loop().create_task(self._open(open_))
+        self._opening = asyncio.get_running_loop().create_task(self._connect_and_flush(open_))
 
     def send(self, data: bytes) -> None:
         self.seen_s = asyncio.get_running_loop().time()
@@ -72,7 +72,7 @@ class Flow(asyncio.DatagramProtocol):
         """Close the flow, because the server refuses its datagrams."""
         self.close()
 
-    async def _open(self, open_: Open) -> None:
+    async def _connect_and_flush(self, open_: Open) -> None:
         try:
             made = await open_()
         except (OSError, TimeoutError):
@@ -101,7 +101,7 @@ class Flows(Generic[K, F]):
 
     def start(self) -> None:
         loop = asyncio.get_running_loop()
-        self._sweeper = loop.call_later(until_tick(SWEEP_INTERVAL_S, loop.time()), self._sweep)
+        self._sweeper = loop.call_later(until_tick(SWEEP_INTERVAL_S, loop.time()), self._close_stale_flows)
 
     def close(self) -> None:
         if self._sweeper is not None:
@@ -132,7 +132,7 @@ class Flows(Generic[K, F]):
             if not self._is_valid(flow):
                 self._flows.pop(key).close()
 
-    def _sweep(self) -> None:
+    def _close_stale_flows(self) -> None:
         self.start()
         oldest_s = asyncio.get_running_loop().time() - self._timeout_s
         for key, flow in list(self._flows.items()):

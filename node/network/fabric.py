@@ -67,6 +67,7 @@ class Capabilities:
 
     @property
     def netns(self) -> bool:
+        """Return whether network namespaces can be used."""
         return self.mode is not Mode.NONE
 
 

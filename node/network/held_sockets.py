@@ -62,10 +62,10 @@ class HeldSockets:
         async with asyncio.timeout(stretched(_TIMEOUT_S)):
             for _ in range(_ATTEMPTS):
                 with contextlib.suppress(ConnectionResetError, BrokenPipeError):
-                    return await self._exchange(request)
+                    return await self._request_sockets(request)
         raise ConnectionResetError(errno.ECONNRESET, "the supervisor does not answer")
 
-    async def _exchange(self, request: bytes) -> list[socket.socket]:
+    async def _request_sockets(self, request: bytes) -> list[socket.socket]:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
             connection.connect(self._control)
             connection.sendall(request)

@@ -41,7 +41,7 @@ class Holder:
     def answer(self, request: dict[str, Any]) -> dict[str, Any]:
         op, name = request["op"], request.get("name", "")
         if op == "open":
-            return self._open(name, request.get("label"))
+            return self._ensure_namespace(name, request.get("label"))
         if op == "close":
             fd, _ = self.namespaces.pop(name, (-1, None))
             if fd >= 0:
@@ -51,7 +51,7 @@ class Holder:
             return self._list(request.get("after", ""))
         return {"error": f"unknown operation {op!r}"}
 
-    def _open(self, name: str, label: Any) -> dict[str, Any]:
+    def _ensure_namespace(self, name: str, label: Any) -> dict[str, Any]:
         created = name not in self.namespaces
         if created:
             if len(self.namespaces) >= MAX_NAMESPACES:
@@ -84,7 +84,7 @@ def serve(directory: str, ready: int, die_with_parent: bool) -> None:
     listener = _listen(directory)
     os.write(ready, b"+")
     os.close(ready)
-    _loop(listener, Holder())
+    _serve_forever(listener, Holder())
 
 
 def _listen(directory: str) -> socket.socket:
@@ -98,7 +98,7 @@ def _listen(directory: str) -> socket.socket:
     return listener
 
 
-def _loop(listener: socket.socket, holder: Holder) -> None:
+def _serve_forever(listener: socket.socket, holder: Holder) -> None:
     selector = selectors.DefaultSelector()
     selector.register(listener, selectors.EVENT_READ)
     while True:

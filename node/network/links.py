@@ -69,7 +69,7 @@ def _hardware_address(address: ipaddress.IPv4Interface) -> bytes:
     return b"\x0a\x58" + address.ip.packed
 
 
-def _bridge(ip: Rtnetlink, name: str, address: ipaddress.IPv4Interface) -> None:
+def _create_bridge(ip: Rtnetlink, name: str, address: ipaddress.IPv4Interface) -> None:
     ip.add_bridge(name, _hardware_address(address))
     ip.set_up(name)
     ip.add_address(name, address)
@@ -80,7 +80,7 @@ def set_up_fabric(address: ipaddress.IPv4Interface) -> None:
     namespace between the nodes (the fabric)."""
     with Rtnetlink() as ip:
         ip.set_up("lo")
-        _bridge(ip, FABRIC_BRIDGE, address)
+        _create_bridge(ip, FABRIC_BRIDGE, address)
     _reset_inherited(FABRIC_BRIDGE)
     sysctl("net/ipv4/ip_forward", "1")
     sysctl("net/ipv4/conf/all/send_redirects", "0")
@@ -122,7 +122,7 @@ def set_up_node(
     with Rtnetlink() as ip:
         _lead_out(ip, address, gateway)
         pods = ipaddress.IPv4Network(pod_cidr)
-        _bridge(ip, POD_BRIDGE, ipaddress.IPv4Interface(f"{pods[1]}/{pods.prefixlen}"))
+        _create_bridge(ip, POD_BRIDGE, ipaddress.IPv4Interface(f"{pods[1]}/{pods.prefixlen}"))
         if balancers is not None:
             balancer_routes.set_up_node(ip, POD_BRIDGE, balancers)
             balancer_routes.route_to_ingress(ip, UPLINK, gateway, str(address.ip), balancers)

@@ -19,7 +19,7 @@ def plug_node(family: SecondFamily) -> None:
     """Give the bridge between the nodes its IPv6 address, and route a node's IPv6 pod range to that node.
     Call this in that bridge's network namespace."""
     with Rtnetlink() as ip:
-        _give(ip, FABRIC_BRIDGE, FABRIC_ADDRESS, _of_link(FABRIC_ADDRESS))
+        _add_ipv6_addresses(ip, FABRIC_BRIDGE, FABRIC_ADDRESS, _of_link(FABRIC_ADDRESS))
         ip.route_via(str(family.pods), str(family.node.ip))
     sysctl("net/ipv6/conf/all/forwarding", "1")
 
@@ -27,17 +27,17 @@ def plug_node(family: SecondFamily) -> None:
 def set_up_node(family: SecondFamily) -> None:
     """Set up the node's IPv6 addresses, routes and forwarding. Call this in the node's namespace."""
     with Rtnetlink() as ip:
-        _give(ip, UPLINK, family.node, _of_link(family.node))
-        _give(ip, POD_BRIDGE, family.gateway, _of_link(family.gateway))
-        _lead(ip, family.reached, str(FABRIC_ADDRESS.ip))
+        _add_ipv6_addresses(ip, UPLINK, family.node, _of_link(family.node))
+        _add_ipv6_addresses(ip, POD_BRIDGE, family.gateway, _of_link(family.gateway))
+        _add_routes_via(ip, family.reached, str(FABRIC_ADDRESS.ip))
     sysctl("net/ipv6/conf/all/forwarding", "1")
 
 
 def set_up_pod(address: IPv6Interface, family: SecondFamily) -> None:
     """Set up the pod's IPv6 address and routes. Call this in the pod's namespace."""
     with Rtnetlink() as ip:
-        _give(ip, UPLINK, address)
-        _lead(ip, (*family.reached, FABRIC_ADDRESS.network), str(family.gateway.ip))
+        _add_ipv6_addresses(ip, UPLINK, address)
+        _add_routes_via(ip, (*family.reached, FABRIC_ADDRESS.network), str(family.gateway.ip))
 
 
 def lead_to_loopback(mark: int, table: int) -> None:
@@ -56,7 +56,7 @@ def make_local(network: str, node_ip: str) -> None:
         ip.route_to_self(network, source=node_ip)
 
 
-def _give(ip: Rtnetlink, name: str, *addresses: IPv6Interface) -> None:
+def _add_ipv6_addresses(ip: Rtnetlink, name: str, *addresses: IPv6Interface) -> None:
     for setting in ("accept_dad", "accept_ra", "disable_ipv6"):
         sysctl(f"net/ipv6/conf/{name}/{setting}", "0")
     for each in addresses:
@@ -69,6 +69,6 @@ def _of_link(address: IPv6Interface) -> IPv6Interface:
     return IPv6Interface(f"{LINK_LOCAL[int(address.ip) & int(LINK_LOCAL.hostmask)]}/{LINK_LOCAL.prefixlen}")
 
 
-def _lead(ip: Rtnetlink, networks: tuple[IPv6Network, ...], gateway: str) -> None:
+def _add_routes_via(ip: Rtnetlink, networks: tuple[IPv6Network, ...], gateway: str) -> None:
     for network in networks:
         ip.route_via(str(network), gateway)

@@ -36,7 +36,7 @@ def of_pods(directory: Path, addresses: Container[str]) -> dict[str, list[Listen
 
     def child() -> None:
         with contextlib.suppress(Exception), os.fdopen(writer, "w") as pipe:  # no answer means no pods
-            pipe.write(json.dumps(dict(_visit(directory, addresses))))
+            pipe.write(json.dumps(dict(_listeners_by_pod(directory, addresses))))
 
     pid = forks.start(child)
     os.close(writer)
@@ -46,7 +46,7 @@ def of_pods(directory: Path, addresses: Container[str]) -> dict[str, list[Listen
     return {address: [Listening(*each) for each in sockets] for address, sockets in found.items()}
 
 
-def _visit(directory: Path, addresses: Container[str]) -> Iterator[tuple[str, list[Listening]]]:
+def _listeners_by_pod(directory: Path, addresses: Container[str]) -> Iterator[tuple[str, list[Listening]]]:
     fabric.enter_namespace(directory)
     for pod in HolderClient(directory).list("pod/").values():
         if (address := pod.label.partition(",")[0]) in addresses:

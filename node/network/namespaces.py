@@ -148,20 +148,20 @@ class HolderClient:
         which creates it if needed. `label` is stored with a new namespace.
         """
         with self._connect() as connection:
-            answer = _ask(connection, {"op": "open", "name": name, "label": label})
+            answer = _call_holder(connection, {"op": "open", "name": name, "label": label})
             path = f"/proc/{linux.peer_pid(connection)}/fd/{answer['fd']}"
         return Namespace(path, answer["label"], answer["created"])
 
     def close(self, name: str) -> None:
         with self._connect() as connection:
-            _ask(connection, {"op": "close", "name": name})
+            _call_holder(connection, {"op": "close", "name": name})
 
     def list(self, prefix: str = "") -> dict[str, Namespace]:
         found: dict[str, Namespace] = {}
         with self._connect() as connection:
             pid, after, more = linux.peer_pid(connection), "", True
             while more:
-                answer = _ask(connection, {"op": "list", "after": after})
+                answer = _call_holder(connection, {"op": "list", "after": after})
                 for name, each in answer["namespaces"].items():
                     found[name] = Namespace(f"/proc/{pid}/fd/{each['fd']}", each["label"])
                     after = name
@@ -182,7 +182,7 @@ class HolderClient:
             connection.close()
 
 
-def _ask(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
+def _call_holder(connection: socket.socket, request: dict[str, Any]) -> dict[str, Any]:
     connection.send(json.dumps(request).encode())
     data = connection.recv(MAX_MESSAGE_BYTES)
     if not data:

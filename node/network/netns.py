@@ -95,7 +95,7 @@ class NetnsNetwork:
         )
         if self.second is not None:
             await self._visitor.run_in(node.path, partial(links6.set_up_node, self.second))
-        await self._lead_out()
+        await self._set_up_egress()
         self._find_pods()
         await self._limit_mtu(node.path, str(gateway.ip))
         for pod in self._pods.values():
@@ -105,7 +105,7 @@ class NetnsNetwork:
         if self._mtu_bytes:
             await self._visitor.run_in(namespace, partial(links.limit_mtu, gateway, self._mtu_bytes))
 
-    async def _lead_out(self) -> None:
+    async def _set_up_egress(self) -> None:
         inside = partial(self._visitor.run_in, self._node_path)
         if self._outside is None:
             return
@@ -113,9 +113,9 @@ class NetnsNetwork:
             if self._outside.policy.egress is Egress.OFF:
                 await forwarder.shut(inside, self._outside.policy, version)
             elif version == 4 or self._outside.has_ipv6():
-                await self._open(inside, self._outside, version)
+                await self._open_egress(inside, self._outside, version)
 
-    async def _open(self, inside: forwarder.Inside, outside: Outside, version: int) -> None:
+    async def _open_egress(self, inside: forwarder.Inside, outside: Outside, version: int) -> None:
         try:
             self._egresses.append(await Forwarder.open(inside, outside, version))
         except NoEgress as error:

@@ -103,11 +103,11 @@ class TcpRelay:
         if self._has_ended or len(self.connections) > MAX_CONNECTIONS:
             client.abort()
             return
-        task = asyncio.get_running_loop().create_task(self._splice(client))
+        task = asyncio.get_running_loop().create_task(self._connect_and_splice(client))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _splice(self, client: _Side) -> None:
+    async def _connect_and_splice(self, client: _Side) -> None:
         made = await self._reach(client.peer, client.local)
         if made is None or client.closed:
             if made is not None:
@@ -144,12 +144,12 @@ class _Side(asyncio.Protocol):
         """Start relaying data in both directions between this connection and `other`."""
         self._other, other._other = other, self
         for side in (self, other):
-            side._begin()
+            side._start_relaying()
         if self.closed or other.closed:
             self._other_is_gone()
             other._other_is_gone()
 
-    def _begin(self) -> None:
+    def _start_relaying(self) -> None:
         if self._transport is None or self.closed:
             return
         self._transport.resume_reading()

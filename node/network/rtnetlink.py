@@ -85,11 +85,13 @@ class Rtnetlink:
         self, name: str, bridge: str, peer: str, mtu_bytes: int, peer_namespace_fd: int | None = None
     ) -> None:
         """Create a veth pair. The end `name` is up, and a port of `bridge` if one is named; its peer is down."""
-        mtu = _number(IFLA_MTU, mtu_bytes)
-        place = b"" if peer_namespace_fd is None else _number(IFLA_NET_NS_FD, peer_namespace_fd)
+        mtu = _u32_attribute(IFLA_MTU, mtu_bytes)
+        place = b"" if peer_namespace_fd is None else _u32_attribute(IFLA_NET_NS_FD, peer_namespace_fd)
         other = nested(IFLA_INFO_DATA, attribute(VETH_INFO_PEER, _link(peer) + mtu + place))
         port = (
-            _link(name, IFF_UP, IFF_UP) + mtu + (_number(IFLA_MASTER, self._index(bridge)) if bridge else b"")
+            _link(name, IFF_UP, IFF_UP)
+            + mtu
+            + (_u32_attribute(IFLA_MASTER, self._index(bridge)) if bridge else b"")
         )
         self._add(RTM_NEWLINK, port + nested(IFLA_LINKINFO, text(IFLA_INFO_KIND, "veth"), other))
 
@@ -105,24 +107,26 @@ class Rtnetlink:
         """Create a VXLAN device in the network namespace `namespace_fd`. Its UDP socket opens in the current
         namespace when the device is brought up."""
         options = (
-            *(_number(IFLA_VXLAN_ID, vni), _address(IFLA_VXLAN_LOCAL, local[0])),
+            *(_u32_attribute(IFLA_VXLAN_ID, vni), _address_attribute(IFLA_VXLAN_LOCAL, local[0])),
             *(attribute(IFLA_VXLAN_PORT, struct.pack("!H", local[1])), attribute(IFLA_VXLAN_UDP_CSUM, b"\1")),
-            *(attribute(IFLA_VXLAN_LEARNING, b"\1"), _number(IFLA_VXLAN_AGEING, LEARNED_S)),
-            _number(IFLA_VXLAN_LIMIT, MOST_LEARNED),
+            *(attribute(IFLA_VXLAN_LEARNING, b"\1"), _u32_attribute(IFLA_VXLAN_AGEING, LEARNED_S)),
+            _u32_attribute(IFLA_VXLAN_LIMIT, MOST_LEARNED),
         )
-        link = _link(name) + attribute(IFLA_ADDRESS, hardware_address) + _number(IFLA_MTU, mtu_bytes)
+        link = _link(name) + attribute(IFLA_ADDRESS, hardware_address) + _u32_attribute(IFLA_MTU, mtu_bytes)
         kind = nested(IFLA_LINKINFO, text(IFLA_INFO_KIND, "vxlan"), nested(IFLA_INFO_DATA, *options))
-        self._add(RTM_NEWLINK, link + _number(IFLA_NET_NS_FD, namespace_fd) + kind)
+        self._add(RTM_NEWLINK, link + _u32_attribute(IFLA_NET_NS_FD, namespace_fd) + kind)
 
     def set_up(self, name: str, bridge: str = "", arp: bool = True) -> None:
         """Bring the interface up, as a port of this bridge or of none."""
         link = _link(name, IFF_UP if arp else IFF_UP | IFF_NOARP, changed=IFF_UP | IFF_NOARP)
-        self._ask(RTM_NEWLINK, wire.ACK, link + _number(IFLA_MASTER, self._index(bridge) if bridge else 0))
+        self._ask(
+            RTM_NEWLINK, wire.ACK, link + _u32_attribute(IFLA_MASTER, self._index(bridge) if bridge else 0)
+        )
 
     def limit_bursts(self, name: str, size_bytes: int) -> None:
         """Set the largest TCP segment that the kernel may hand to the interface in one piece
         (`gso_max_size`)."""
-        self._ask(RTM_NEWLINK, wire.ACK, _link(name) + _number(IFLA_GSO_MAX_SIZE, size_bytes))
+        self._ask(RTM_NEWLINK, wire.ACK, _link(name) + _u32_attribute(IFLA_GSO_MAX_SIZE, size_bytes))
 
     def delete_link(self, name: str) -> None:
         self._ask(RTM_DELLINK, wire.ACK, _link(name), fine=(errno.ENODEV,))
@@ -140,35 +144,39 @@ class Rtnetlink:
     ) -> None:
         """Add a permanent ARP entry, or with `is_endpoint` a VXLAN forwarding entry that sends frames for the
         MAC address to `address`."""
-        entry = self._neighbour(name, address, hardware_address, is_endpoint)
+        entry = self._encode_neighbour(name, address, hardware_address, is_endpoint)
         self._ask(RTM_NEWNEIGH, wire.ACK | wire.CREATE | NLM_F_REPLACE, entry)
 
     def delete_neighbour(
         self, name: str, address: str, hardware_address: bytes, is_endpoint: bool = False
     ) -> None:
-        entry = self._neighbour(name, address, hardware_address, is_endpoint)
+        entry = self._encode_neighbour(name, address, hardware_address, is_endpoint)
         self._ask(RTM_DELNEIGH, wire.ACK, entry, fine=(errno.ENOENT,))
 
-    def _neighbour(self, name: str, address: str, hardware_address: bytes, is_endpoint: bool) -> bytes:
+    def _encode_neighbour(self, name: str, address: str, hardware_address: bytes, is_endpoint: bool) -> bytes:
         family, flags = (AF_BRIDGE, NTF_SELF) if is_endpoint else (socket.AF_INET, 0)
         header = _NEIGHBOUR.pack(family, self._index(name), NUD_PERMANENT, flags)
-        return header + _address(NDA_DST, address) + attribute(NDA_LLADDR, hardware_address)
+        return header + _address_attribute(NDA_DST, address) + attribute(NDA_LLADDR, hardware_address)
 
     # ---- routes
 
     def route_via(
         self, destination: str, gateway: str, source: str = "", table: int = TABLE_MAIN, mtu_bytes: int = 0
     ) -> None:
-        way = _address(RTA_GATEWAY, gateway) + (_address(RTA_PREFSRC, source) if source else b"")
-        way += attribute(RTA_METRICS, _number(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
+        way = _address_attribute(RTA_GATEWAY, gateway) + (
+            _address_attribute(RTA_PREFSRC, source) if source else b""
+        )
+        way += attribute(RTA_METRICS, _u32_attribute(RTAX_MTU, mtu_bytes)) if mtu_bytes else b""
         self._replace_route(destination, table, SCOPE_UNIVERSE, RTN_UNICAST, way)
 
     def route_on_link(self, destination: str, name: str) -> None:
-        way = _number(RTA_OIF, self._index(name))
+        way = _u32_attribute(RTA_OIF, self._index(name))
         self._replace_route(destination, TABLE_MAIN, SCOPE_LINK, RTN_UNICAST, way)
 
     def route_to_self(self, destination: str, table: int = TABLE_LOCAL, source: str = "") -> None:
-        way = _number(RTA_OIF, self._index("lo")) + (_address(RTA_PREFSRC, source) if source else b"")
+        way = _u32_attribute(RTA_OIF, self._index("lo")) + (
+            _address_attribute(RTA_PREFSRC, source) if source else b""
+        )
         self._replace_route(destination, table, SCOPE_HOST, RTN_LOCAL, way)
 
     def delete_route(self, destination: str, table: int = TABLE_MAIN) -> None:
@@ -181,11 +189,11 @@ class Rtnetlink:
         incoming one.
         """
         matches = text(FRA_IIFNAME, interface) if interface else b""
-        matches += _number(FRA_FWMARK, mark) if mark else b""
-        self._add(RTM_NEWRULE, _rule(priority, table, to) + matches)
+        matches += _u32_attribute(FRA_FWMARK, mark) if mark else b""
+        self._add(RTM_NEWRULE, _encode_rule(priority, table, to) + matches)
 
     def delete_rule(self, priority: int, table: int) -> None:
-        self._ask(RTM_DELRULE, wire.ACK, _rule(priority, table, "0.0.0.0/0"), fine=(errno.ENOENT,))
+        self._ask(RTM_DELRULE, wire.ACK, _encode_rule(priority, table, "0.0.0.0/0"), fine=(errno.ENOENT,))
 
     # ---- messages
 
@@ -221,19 +229,19 @@ def _route(destination: str, table: int, author: int = 0, scope: int = SCOPE_NOW
     """Encode a route message. The defaults match any route to the destination."""
     network = ip_network(destination, strict=False)
     header = _ROUTE.pack(FAMILIES[network.version], network.prefixlen, author, scope, kind)
-    return header + attribute(RTA_DST, network.network_address.packed) + _number(RTA_TABLE, table)
+    return header + attribute(RTA_DST, network.network_address.packed) + _u32_attribute(RTA_TABLE, table)
 
 
-def _rule(priority: int, table: int | None, destination: str) -> bytes:
+def _encode_rule(priority: int, table: int | None, destination: str) -> bytes:
     network, action = ip_network(destination), FR_ACT_BLACKHOLE if table is None else FR_ACT_TO_TBL
     header = _ROUTE.pack(FAMILIES[network.version], network.prefixlen, 0, 0, action)
-    numbers = _number(FRA_PRIORITY, priority) + _number(FRA_TABLE, table or 0)
+    numbers = _u32_attribute(FRA_PRIORITY, priority) + _u32_attribute(FRA_TABLE, table or 0)
     return header + attribute(FRA_DST, network.network_address.packed) + numbers
 
 
-def _number(kind: int, value: int) -> bytes:
+def _u32_attribute(kind: int, value: int) -> bytes:
     return attribute(kind, struct.pack("=I", value))
 
 
-def _address(kind: int, address: str) -> bytes:
+def _address_attribute(kind: int, address: str) -> bytes:
     return attribute(kind, ip_address(address).packed)

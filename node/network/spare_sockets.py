@@ -34,10 +34,10 @@ class SpareSockets:
         wanted = ("::" if ":" in address else "0.0.0.0", kind)
         spare = self._spare.setdefault(wanted, [])
         while not spare:
-            await asyncio.shield(self._make(wanted))
+            await asyncio.shield(self._ensure_refill_task(wanted))
         taken = spare.pop()
         if len(spare) < FEW:
-            self._make(wanted)
+            self._ensure_refill_task(wanted)
         return taken
 
     def close(self) -> None:
@@ -54,14 +54,14 @@ class SpareSockets:
             while spare:
                 spare.pop().close()
 
-    def _make(self, wanted: Kind) -> asyncio.Task[None]:
+    def _ensure_refill_task(self, wanted: Kind) -> asyncio.Task[None]:
         task = self._making.get(wanted)
         if task is None or task.done():
-            task = self._making[wanted] = asyncio.get_running_loop().create_task(self._fill(wanted))
+            task = self._making[wanted] = asyncio.get_running_loop().create_task(self._refill(wanted))
             task.add_done_callback(lambda made: made.cancelled() or made.exception())  # waiters get the error
         return task
 
-    async def _fill(self, wanted: Kind) -> None:
+    async def _refill(self, wanted: Kind) -> None:
         self._spare[wanted] += await self._inside(partial(_make_some, *wanted))
 
 

@@ -42,28 +42,28 @@ class Balancer:
         """
         if not self.rule.admits(client):
             return None
-        backend = self._choose(client, failed)
+        backend = self._choose_backend(client, failed)
         return backend if backend is not None and self.admits(client, backend) else None
 
-    def _choose(self, client: str, failed: frozenset[Backend]) -> Backend | None:
-        kept = self._kept(client) if self._clients else None
+    def _choose_backend(self, client: str, failed: frozenset[Backend]) -> Backend | None:
+        kept = self._affinity_backend(client) if self._clients else None
         if kept is not None and kept not in failed:
-            return self._keep(client, kept)
+            return self._remember_affinity(client, kept)
         choices = (
             [each for each in self.rule.backends if each not in failed] if failed else self.rule.backends
         )
         if not choices:
             return None
         self._turn += 1
-        return self._keep(client, choices[self._turn % len(choices)])
+        return self._remember_affinity(client, choices[self._turn % len(choices)])
 
-    def _kept(self, client: str) -> Backend | None:
+    def _affinity_backend(self, client: str) -> Backend | None:
         backend, seen_s = self._clients.get(client, (None, 0.0))
         if backend is None or backend not in self.rule.backends:
             return None
         return backend if self._now_s() - seen_s < self.rule.affinity_timeout_s else None
 
-    def _keep(self, client: str, backend: Backend) -> Backend:
+    def _remember_affinity(self, client: str, backend: Backend) -> Backend:
         if self.rule.affinity_timeout_s:
             self._clients[client] = (backend, self._now_s())
             self._clients.move_to_end(client)

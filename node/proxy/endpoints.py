@@ -88,10 +88,10 @@ def usable(endpoints: Sequence[Endpoint], local: bool, where: Where) -> list[End
     ready = [endpoint for endpoint in endpoints if endpoint.ready]
     if not ready:
         return [endpoint for endpoint in endpoints if endpoint.serving and endpoint.terminating]
-    return ready if local else _by_hints(ready, where)
+    return ready if local else _filter_by_hints(ready, where)
 
 
-def _by_hints(ready: list[Endpoint], where: Where) -> list[Endpoint]:
+def _filter_by_hints(ready: list[Endpoint], where: Where) -> list[Endpoint]:
     if all(endpoint.nodes for endpoint in ready):
         here = [endpoint for endpoint in ready if where.node_name in endpoint.nodes]
         if here:

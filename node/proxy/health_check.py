@@ -20,7 +20,7 @@ class HealthCheck:
 
     def __init__(self, balancer: Balancer, _: Connect) -> None:
         self.balancer = balancer
-        self._http = web.Server(self._answer, access_log=None)
+        self._http = web.Server(self._serve_health, access_log=None)
         self._server: asyncio.Server | None = None
 
     async def start(self, listening: socket.socket) -> None:
@@ -38,7 +38,7 @@ class HealthCheck:
     def abort(self) -> None:
         """Do nothing, because `close` has ended everything."""
 
-    async def _answer(self, _: web.BaseRequest) -> web.Response:
+    async def _serve_health(self, _: web.BaseRequest) -> web.Response:
         rule = self.balancer.rule
         namespace, name = rule.service.split("/")
         count = len(rule.backends)

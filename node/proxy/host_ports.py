@@ -56,6 +56,7 @@ class HostOwner:
 
     @property
     def owns(self) -> bool:
+        """Return whether this node holds the lock on the machine's ports."""
         return self._fd >= 0
 
     async def run(self, on_owned: Callable[[], None]) -> None:

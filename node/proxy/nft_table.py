@@ -151,7 +151,7 @@ class NftTable:
         for end, listener in enumerate(listeners, 1):
             count += sum(len(each[listener].backends) for each in (gone, come) if listener in each)
             if count > AT_ONCE or end == len(listeners):
-                yield self._change(listeners[start:end], gone, come)
+                yield self._update_batch(listeners[start:end], gone, come)
                 start, count = end, 0
 
     def sockets(self, gone: Iterable[Listener], come: Iterable[Listener]) -> Batch:
@@ -164,18 +164,18 @@ class NftTable:
 
     # ---- entries
 
-    def _change(self, listeners: Iterable[Listener], gone: Table, come: Table) -> Batch:
+    def _update_batch(self, listeners: Iterable[Listener], gone: Table, come: Table) -> Batch:
         batch = Batch(self._family)
         before: Entries = {}
         after: Entries = {}
         pods = self._pods.copy()
         for listener in listeners:
             if listener in gone:
-                before.update(self._entries(listener, gone[listener]))
+                before.update(self._map_entries(listener, gone[listener]))
                 pods.subtract(self._own_pods(gone[listener]))
             if listener in come:
                 self._prepare(batch, listener, come[listener])
-                after.update(self._entries(listener, come[listener]))
+                after.update(self._map_entries(listener, come[listener]))
                 pods.update(self._own_pods(come[listener]))
         self._change_hairpins(batch, +pods)
         for name in ("node-ports", "doors", "ports", "ids", "members", "backends"):
@@ -189,7 +189,7 @@ class NftTable:
             batch.add_entries(self.name, name, new)
         return batch
 
-    def _entries(self, listener: Listener, rule: Rule) -> Iterator[tuple[tuple[str, bytes], bytes | str]]:
+    def _map_entries(self, listener: Listener, rule: Rule) -> Iterator[tuple[tuple[str, bytes], bytes | str]]:
         key = listener_key(listener)
         kind = len(rule.backends), rule.affinity_timeout_s
         yield ("doors", key), self._guards[_chain(*kind), rule.clients] if rule.clients else _chain(*kind)

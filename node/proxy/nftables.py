@@ -73,7 +73,7 @@ class Nftables:
         `clean_up`.
         """
         for each in self._kernel.values():
-            await self._in_node(each.start)
+            await self._run_in_node_namespace(each.start)
         await self._network.lead_pods_through_node()
 
     async def apply(self, table: Table, changed: Iterable[Listener] | None = None) -> dict[Listener, str]:
@@ -85,7 +85,7 @@ class Nftables:
         changes = self._divide(table, listeners)
         failed = await self._userspace.apply(self._rest, listeners)
         for family, kernel in self._kernel.items():
-            failed |= await self._change(kernel, changes[family], self._sockets(family))
+            failed |= await self._apply_change(kernel, changes[family], self._sockets(family))
         return failed
 
     def end_forbidden(self) -> None:
@@ -143,15 +143,17 @@ class Nftables:
 
     # ---- in force
 
-    async def _change(self, kernel: _Kernel, change: Change, sockets: set[Listener]) -> dict[Listener, str]:
+    async def _apply_change(
+        self, kernel: _Kernel, change: Change, sockets: set[Listener]
+    ) -> dict[Listener, str]:
         try:
-            await self._in_node(partial(kernel.apply, change, sockets))
+            await self._run_in_node_namespace(partial(kernel.apply, change, sockets))
         except (FilterError, OSError) as error:
             log.error("cannot write the nftables rules of services", error=str(error))
             return dict.fromkeys(kernel.table, str(error))
         return {}
 
-    async def _in_node(self, work: Callable[[], T]) -> T:
+    async def _run_in_node_namespace(self, work: Callable[[], T]) -> T:
         assert self._network.host_netns_path is not None
         return await self._visitor.run_in(self._network.host_netns_path, work)
 

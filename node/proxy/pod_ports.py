@@ -27,7 +27,7 @@ def for_pod(pod: dict[str, Any], *node_ips: str) -> dict[Listener, Rule]:
         for port in container.get("ports") or ():
             protocol = port.get("protocol", "TCP")
             if port.get("hostPort") and protocol in FORWARDED:
-                for each in _addresses(port.get("hostIP") or "", node_ips):
+                for each in _listen_addresses(port.get("hostIP") or "", node_ips):
                     if family_of(each) in addresses:
                         backend = Backend(addresses[family_of(each)], port["containerPort"])
                         rule = Rule(f"pod {name}:{port['hostPort']}", (backend,))
@@ -35,7 +35,7 @@ def for_pod(pod: dict[str, Any], *node_ips: str) -> dict[Listener, Rule]:
     return found
 
 
-def _addresses(host_ip: str, node_ips: tuple[str, ...]) -> list[str]:
+def _listen_addresses(host_ip: str, node_ips: tuple[str, ...]) -> list[str]:
     if not host_ip:
         return [*node_ips, LOOPBACK]
     try:

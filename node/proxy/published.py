@@ -46,9 +46,9 @@ class PublishedPorts:
         """Forward the published ports of this machine to the node, until cancelled."""
         async with asyncio.TaskGroup() as group:
             for each in mappings:
-                group.create_task(self._publish(each, mappings, group))
+                group.create_task(self._publish_port(each, mappings, group))
 
-    async def _publish(
+    async def _publish_port(
         self, mapping: PortMapping, others: Sequence[PortMapping], group: asyncio.TaskGroup
     ) -> None:
         try:
@@ -66,7 +66,7 @@ class PublishedPorts:
         await self._serve(mapping, await self._listener(mapping, warns=False))
 
     async def _serve(self, mapping: PortMapping, listener: socket.socket) -> None:
-        relay = self._relay(mapping)
+        relay = self._make_relay(mapping)
         try:
             await relay.start(listener)
             await asyncio.Future()
@@ -74,9 +74,9 @@ class PublishedPorts:
             await relay.close()
             relay.abort()
 
-    def _relay(self, mapping: PortMapping) -> TcpRelay | UdpListener:
+    def _make_relay(self, mapping: PortMapping) -> TcpRelay | UdpListener:
         if mapping.protocol == "TCP":
-            return TcpRelay(partial(self._reach, mapping.node_port))
+            return TcpRelay(partial(self._connect_to_node_port, mapping.node_port))
         rule = Rule(f"port {mapping.port}", (Backend(self._network.node_ip, mapping.node_port),))
         return UdpListener(Balancer(rule, time.monotonic), lambda to, kind: self._network.connect(*to, kind))
 
@@ -99,7 +99,9 @@ class PublishedPorts:
                 warns = False
             await asyncio.sleep(_RETRY_S)
 
-    async def _reach(self, node_port: int, _client: Address, _local: Address) -> socket.socket | None:
+    async def _connect_to_node_port(
+        self, node_port: int, _client: Address, _local: Address
+    ) -> socket.socket | None:
         with suppress(OSError):
             return await self._network.connect(self._network.node_ip, node_port, socket.SOCK_STREAM)
         if node_port not in self._ingress:

@@ -38,10 +38,14 @@ class Refusals:
         assert self._network.host_netns_path is not None
         pods = [address for pod in (await self._network.allocated()).values() for address in pod.ips]
         for family, number in FAMILIES.items():
-            wanted = set(self._forbidden(table, [each for each in pods if family_of(each) == family], family))
+            wanted = set(
+                self._forbidden_pair_keys(table, [each for each in pods if family_of(each) == family], family)
+            )
             if wanted != self._in_force[family]:
                 try:
-                    await self._visitor.run_in(self._network.host_netns_path, _batch(wanted, number).commit)
+                    await self._visitor.run_in(
+                        self._network.host_netns_path, _reset_table_batch(wanted, number).commit
+                    )
                 except FilterError as error:
                     log.warning(
                         "connections that a NetworkPolicy denies are reset, not refused", error=str(error)
@@ -49,7 +53,7 @@ class Refusals:
                 else:
                     self._in_force[family] = wanted
 
-    def _forbidden(self, table: Table, clients: list[str], family: str) -> Iterator[bytes]:
+    def _forbidden_pair_keys(self, table: Table, clients: list[str], family: str) -> Iterator[bytes]:
         if not clients:
             return
         served = (
@@ -60,7 +64,7 @@ class Refusals:
                 yield packed(client) + listener_key(listener)
 
 
-def _batch(pairs: Iterable[bytes], family: int) -> Batch:
+def _reset_table_batch(pairs: Iterable[bytes], family: int) -> Batch:
     batch, size = Batch(family), ADDRESS_BYTES[family]
     client, server, protocol = (nft.WORDS + place * size // 4 for place in range(3))
     batch.renew_table(TABLE)

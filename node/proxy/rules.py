@@ -77,7 +77,7 @@ def for_service(service: Object, slices: Iterable[Object], where: Where) -> dict
     for port in service["spec"].get("ports") or ():
         if port.get("protocol", "TCP") in FORWARDED:
             for family in map(family_of, _cluster_addresses(service["spec"])):
-                found.update(_for_port(service, port, slices, where, family))
+                found.update(_rules_for_port(service, port, slices, where, family))
     found.update(_health_check(service, slices, where))
     return found
 
@@ -100,7 +100,7 @@ def is_proxied(service: Object) -> bool:
     return PROXY_NAME_LABEL not in (service["metadata"].get("labels") or {})
 
 
-def _for_port(
+def _rules_for_port(
     service: Object, port: Object, slices: Sequence[Object], where: Where, family: str
 ) -> dict[Listener, Rule]:
     spec, metadata = service["spec"], service["metadata"]

@@ -157,7 +157,7 @@ class ServiceProxy:
         loop = asyncio.get_running_loop()
         self._tasks += [loop.create_task(self._run()), loop.create_task(self._run_urgent())]
         if self._owner is not None:
-            self._tasks.append(loop.create_task(self._owner.run(self._mark_all)))
+            self._tasks.append(loop.create_task(self._owner.run(self._mark_all_dirty)))
         self._wake.set()  # the first sync is needed even without a Service
 
     async def stop(self) -> None:
@@ -209,14 +209,14 @@ class ServiceProxy:
     # events
 
     def _service_changed(self, service: dict[str, Any]) -> None:
-        self._mark((service["metadata"]["namespace"], service["metadata"]["name"]))
+        self._mark_dirty((service["metadata"]["namespace"], service["metadata"]["name"]))
 
     def _node_changed(self, *_: object) -> None:
         if self._zone() != self._known_zone:
             self._known_zone = self._zone()
-            self._mark_all()
+            self._mark_all_dirty()
 
-    def _mark_all(self) -> None:
+    def _mark_all_dirty(self) -> None:
         for service in self._services.list():
             self._service_changed(service)
 
@@ -228,7 +228,7 @@ class ServiceProxy:
     def _slice_changed(self, *versions: dict[str, Any], urgently: bool) -> None:
         for value in {value for each in versions for value in service_of_slice(each)}:
             namespace, _, name = value.partition("/")
-            self._mark((namespace, name))
+            self._mark_dirty((namespace, name))
             is_small = self._slices.count_by_index(BY_SERVICE, value) <= _MAX_URGENT_SLICES
             if urgently and is_small and self._has_synced:
                 self._urgent.add((namespace, name))
@@ -247,7 +247,7 @@ class ServiceProxy:
         self._slice_changed(old, urgently=is_urgent(old, {}))
 
     def _pod_changed(self, pod: dict[str, Any]) -> None:
-        self._set_host_ports(pod, pod_ports.for_pod(pod, *self._where().node_ips))
+        self._set_host_ports(pod, pod_ports.for_pod(pod, *self._node_location().node_ips))
 
     def _pod_deleted(self, pod: dict[str, Any]) -> None:
         self._set_host_ports(pod, {})
@@ -256,7 +256,7 @@ class ServiceProxy:
         if self._wanted.put((_OF_POD, pod["metadata"]["namespace"], pod["metadata"]["name"]), found):
             self._wake.set()
 
-    def _mark(self, key: Key) -> None:
+    def _mark_dirty(self, key: Key) -> None:
         self._dirty.add(key)
         self._progress.queued_at_s = self._progress.queued_at_s or time.time()
         self._wake.set()
@@ -290,7 +290,7 @@ class ServiceProxy:
             try:
                 async with self._syncing:
                     if self._urgent:
-                        await self._apply(self._urgent)
+                        await self._sync_services(self._urgent)
             except Exception:
                 log.exception("sync failed")
 
@@ -298,7 +298,7 @@ class ServiceProxy:
         async with self._syncing:
             began_s, triggers, self._triggers = time.time(), self._triggers, {}
             self._has_synced = True
-            await self._apply(self._dirty)
+            await self._sync_services(self._dirty)
         now_s = self._progress.synced_at_s = time.time()
         self._progress.queued_at_s = began_s if self._dirty else None
         metrics.SYNC_S.observe((), now_s - began_s)
@@ -306,11 +306,11 @@ class ServiceProxy:
         for at_s in triggers.values():
             metrics.PROGRAMMING_S.observe((), max(now_s - at_s, 0.0))
 
-    async def _apply(self, dirty: set[Key]) -> None:
+    async def _sync_services(self, dirty: set[Key]) -> None:
         self._dirty, self._urgent = self._dirty - dirty, set()
-        where = self._where()
+        where = self._node_location()
         for key in dirty:
-            self._recompute(key, where)
+            self._recompute_rules(key, where)
         self._external.settle()
         await self._addresses.hold(self._external.table.keys())
         self._unapplied |= dict.fromkeys(self._wanted.settle())
@@ -347,17 +347,17 @@ class ServiceProxy:
         if self._owner is not None:
             self._owner.note(taken)
 
-    def _where(self) -> Where:
+    def _node_location(self) -> Where:
         second = self._network.second
         node_ip6, pods6 = (str(second.node.ip), (str(second.pods),)) if second else ("", ())
         pods = (self._network.pod_cidr, *pods6) if self._network.host_netns_path is not None else ()
         return Where(self._node_name, self._network.node_ip, self._zone(), node_ip6, pods)
 
-    def _recompute(self, key: Key, where: Where) -> None:
+    def _recompute_rules(self, key: Key, where: Where) -> None:
         service = self._services.get(*key)
         slices = self._slices.by_index(BY_SERVICE, "/".join(key))
         found = rules.for_service(service, slices, where) if service else {}
-        self._wanted.put((_OF_SERVICE, *key), self._served_here(found))
+        self._wanted.put((_OF_SERVICE, *key), self._filter_served_here(found))
         addresses = rules.addresses_of(service) if service else set()
         self._external.put(key, dict.fromkeys(self._addresses.external(addresses)))
         if self._owner is None or self._owner.owns:  # one node speaks for all
@@ -372,7 +372,7 @@ class ServiceProxy:
             for _, message in sorted(found - before):
                 self._events.event(service, WARNING, REASON, message)
 
-    def _served_here(self, wanted: Table) -> Table:
+    def _filter_served_here(self, wanted: Table) -> Table:
         served: dict[Listener, Rule] = {}
         for listener, rule in wanted.items():
             if not listener.on_host or self._serves_on_host(listener):

@@ -63,8 +63,8 @@ class StatusServer:
     async def start(self, network: Network) -> None:
         second = [str(network.second.node.ip)] if network.second else []
         for address in (network.node_ip, *second, LOCALHOST):
-            await self._listen(network, address, HEALTH_PORT, self._health)
-        await self._listen(network, LOCALHOST, METRICS_PORT, self._status)
+            await self._listen(network, address, HEALTH_PORT, self._serve_health)
+        await self._listen(network, LOCALHOST, METRICS_PORT, self._serve_status)
 
     async def close(self) -> None:
         while self._servers:
@@ -87,7 +87,7 @@ class StatusServer:
         http = web.Server(answer, access_log=None)
         self._servers.append((await asyncio.get_running_loop().create_server(http, sock=sock), http))
 
-    async def _health(self, request: web.BaseRequest) -> web.Response:
+    async def _serve_health(self, request: web.BaseRequest) -> web.Response:
         if request.path not in ("/healthz", "/livez"):
             return _not_found()
         now_s = time.time()
@@ -103,7 +103,7 @@ class StatusServer:
         metrics.PROBES[request.path].add((str(status),))
         return web.json_response({**body, "healthy": is_well}, status=status)
 
-    async def _status(self, request: web.BaseRequest) -> web.Response:
+    async def _serve_status(self, request: web.BaseRequest) -> web.Response:
         match request.path:
             case "/healthz":
                 self._slis.observe("healthz", "ping", True)

@@ -24,7 +24,7 @@ def switched_on(directory: Path) -> Iterator[None]:
     """Make the cluster's userspace proxies try only one endpoint for each connection while the block runs, by
     locking `directory`, where their fault files are. Raises OSError."""
     directory.mkdir(mode=0o700, exist_ok=True)
-    with _opened(directory) as descriptor:
+    with _open_directory(directory) as descriptor:
         fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _FLOCK.pack(fcntl.F_RDLCK, 0, 0, 0, 0))
         yield
 
@@ -33,14 +33,14 @@ def is_on() -> bool:
     """Return whether `balsa chaos` has asked the userspace proxy to try only one endpoint for each
     connection, as kube-proxy does."""
     if faults.directory is not None:
-        with suppress(OSError), _opened(faults.directory) as descriptor:
+        with suppress(OSError), _open_directory(faults.directory) as descriptor:
             held = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _FLOCK.pack(fcntl.F_WRLCK, 0, 0, 0, 0))
             return bool(_FLOCK.unpack(held)[0] != fcntl.F_UNLCK)
     return False
 
 
 @contextmanager
-def _opened(directory: Path) -> Iterator[int]:
+def _open_directory(directory: Path) -> Iterator[int]:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         yield descriptor

@@ -81,7 +81,9 @@ class Userspace:
         except OSError as error:
             log.warning("connections will not outlive this agent", error=str(error))
             return
-        balancer = Balancer(Rule("", ()), asyncio.get_running_loop().time, partial(self._admits, "TCP"))
+        balancer = Balancer(
+            Rule("", ()), asyncio.get_running_loop().time, partial(self._policy_allows, "TCP")
+        )
         left = TcpListener(balancer, self._connect)
         self._closing.add(left)
         for pair in handover.take(self._handover[1]):
@@ -94,7 +96,7 @@ class Userspace:
         for listener in [each for each in listeners if each in table]:
             running = self._running.get(listener)
             if running is None:
-                await self._open(listener, table[listener])
+                await self._open_listener(listener, table[listener])
             elif running.balancer.rule is not table[listener]:
                 self._unshare_affinity(listener, running.balancer)
                 running.balancer.update(table[listener])
@@ -108,7 +110,7 @@ class Userspace:
         self._unshare_affinity(listener, running.balancer)
         await self._close(running)
         if listener.on_host and self._held is not None:
-            await self._held.release(listener.address, listener.port, _kind(listener))
+            await self._held.release(listener.address, listener.port, _socket_kind(listener))
 
     def _share_affinity(self, listener: Listener, balancer: Balancer) -> None:
         if balancer.rule.affinity_timeout_s:
@@ -150,10 +152,10 @@ class Userspace:
         if _has_connections(running):
             self._closing.add(running)
 
-    async def _open(self, listener: Listener, rule: Rule) -> None:
+    async def _open_listener(self, listener: Listener, rule: Rule) -> None:
         if self._addresses.is_of_others(listener.address):
             return  # an external address that is another node's: that node listens
-        admits = partial(self._admits, listener.protocol)
+        admits = partial(self._policy_allows, listener.protocol)
         balancer = Balancer(rule, asyncio.get_running_loop().time, admits)
         running = KINDS[listener.protocol](balancer, self._connect)
         if listener.on_host and self._held is not None and isinstance(running, TcpListener | UdpListener):
@@ -175,14 +177,14 @@ class Userspace:
         self._share_affinity(listener, balancer)
 
     async def _socket(self, listener: Listener) -> socket.socket:
-        kind = _kind(listener)
+        kind = _socket_kind(listener)
         if listener.on_host and self._held is not None:
             return await self._held.listen(listener.address, listener.port, kind)
         if listener.on_host:
             return bound_socket(listener.address, listener.port, kind)
         return await self._network.listen(listener.address, listener.port, kind)
 
-    def _admits(self, protocol: str, client: str, backend: Backend) -> bool:
+    def _policy_allows(self, protocol: str, client: str, backend: Backend) -> bool:
         return self._policies is None or self._policies.admits(
             client, backend.address, protocol, backend.port
         )
@@ -191,7 +193,7 @@ class Userspace:
         return await self._network.connect(backend.address, backend.port, kind, timeout_s=CONNECT_TIMEOUT_S)
 
 
-def _kind(listener: Listener) -> socket.SocketKind:
+def _socket_kind(listener: Listener) -> socket.SocketKind:
     return FORWARDED.get(listener.protocol, socket.SOCK_STREAM)  # a health check is no protocol
 
 

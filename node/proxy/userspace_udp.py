@@ -56,11 +56,11 @@ class UdpListener(asyncio.DatagramProtocol):
         if backend is None:
             return None
         connect = partial(self._connect, backend, socket.SOCK_DGRAM)
-        flow = _ToBackend(client[0], backend, connect, partial(self._answer, client))
+        flow = _ToBackend(client[0], backend, connect, partial(self._send_to_client, client))
         self._flows.add(client, flow)
         return flow
 
-    def _answer(self, client: Address, data: bytes) -> None:
+    def _send_to_client(self, client: Address, data: bytes) -> None:
         if self._transport is not None:
             self._transport.sendto(data, client)
 

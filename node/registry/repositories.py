@@ -71,7 +71,7 @@ class Repositories:
     # ---- blobs
 
     def blob(self, digest: str) -> Path | None:
-        if (waiting := self._waiting(digest)).exists():
+        if (waiting := self._pending_blob_path(digest)).exists():
             waiting.touch()  # keep the blob, since the client may now skip its upload
             return waiting
         return kept if (kept := self._store.pushed_blob(digest)).exists() else None
@@ -90,7 +90,7 @@ class Repositories:
         return file
 
     def finish_upload(self, upload: str, digest: str) -> None:
-        file, waiting = self.upload(upload), self._waiting(digest)
+        file, waiting = self.upload(upload), self._pending_blob_path(digest)
         with file.open("rb") as content:
             found = f"sha256:{hashlib.file_digest(content, 'sha256').hexdigest()}"
             os.fsync(content.fileno())
@@ -99,7 +99,7 @@ class Repositories:
             raise Refused(400, "DIGEST_INVALID", f"the content has the digest {found}")
         file.replace(waiting)
 
-    def _waiting(self, digest: str) -> Path:
+    def _pending_blob_path(self, digest: str) -> Path:
         if not manifest.is_digest(digest):
             raise Refused(400, "DIGEST_INVALID", "expected a digest of SHA-256")
         return self._store.blobs / f"{WAITING}{hex_of(digest)}"
@@ -123,7 +123,9 @@ class Repositories:
         """Report whether a manifest is in this repository, or was pushed ahead of an index that has not come
         yet. A client that finds one which only another repository has would not push it, and so not give it
         its new name."""
-        if self._waiting(digest).exists() or self._store.name_of(name := self.image_name(repository, digest)):
+        if self._pending_blob_path(digest).exists() or self._store.name_of(
+            name := self.image_name(repository, digest)
+        ):
             return True
         prefix = name.removesuffix(digest)
         ids = {each.id for each in self._store.names() if each.name.startswith(prefix)}
@@ -138,14 +140,14 @@ class Repositories:
         if len(self._unpacking) >= MAX_UNPACKING:
             raise Refused(429, "TOOMANYREQUESTS", f"{MAX_UNPACKING} images wait to be unpacked")
         async with locked(self._store.lock_file, fcntl.LOCK_SH):
-            write_atomic(self._waiting(digest), content)
+            write_atomic(self._pending_blob_path(digest), content)
             try:
                 await self._keep(name, digest, has_tag=reference != digest)
             except PullFailed as error:
-                self._waiting(digest).unlink(missing_ok=True)
+                self._pending_blob_path(digest).unlink(missing_ok=True)
                 raise Refused(400, "MANIFEST_INVALID", str(error)) from error
             except Refused:
-                self._waiting(digest).unlink(missing_ok=True)
+                self._pending_blob_path(digest).unlink(missing_ok=True)
                 raise
         return digest
 
@@ -171,7 +173,7 @@ class Repositories:
         self._store.keep_blobs(image_id, files)
         self._store.name(name, image_id, digest)
         for each in files:
-            self._waiting(each).unlink(missing_ok=True)
+            self._pending_blob_path(each).unlink(missing_ok=True)
 
     def _linked(self, digest: str, file: Path) -> Path:
         """Hard-link a pushed blob to its permanent path in the image store, and return that path. It can be read

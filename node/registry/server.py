@@ -57,9 +57,9 @@ class _Api:
         repository = "/v2/{repository:[a-z0-9._/-]+}"
         upload = f"{repository}/blobs/uploads/{{upload}}"
         return [
-            web.get("/v2/", self._version),
-            web.get("/v2/_catalog", self._catalog),
-            web.get(f"{repository}/tags/list", self._tags),
+            web.get("/v2/", self._serve_version),
+            web.get("/v2/_catalog", self._serve_catalog),
+            web.get(f"{repository}/tags/list", self._serve_tags),
             web.get(f"{repository}/manifests/{{reference}}", self._get_manifest),
             web.put(f"{repository}/manifests/{{reference}}", self._put_manifest),
             web.post(f"{repository}/blobs/uploads/", self._begin_upload),
@@ -70,17 +70,17 @@ class _Api:
             web.get(f"{repository}/blobs/{{digest}}", self._get_blob),
         ]
 
-    async def _version(self, _: web.Request) -> web.Response:
+    async def _serve_version(self, _: web.Request) -> web.Response:
         return web.json_response({}, headers={"Docker-Distribution-API-Version": "registry/2.0"})
 
-    async def _catalog(self, request: web.Request) -> web.Response:
-        return _page(request, "repositories", list(self._repositories.tags()))
+    async def _serve_catalog(self, request: web.Request) -> web.Response:
+        return _paginated_response(request, "repositories", list(self._repositories.tags()))
 
-    async def _tags(self, request: web.Request) -> web.Response:
+    async def _serve_tags(self, request: web.Request) -> web.Response:
         repository = request.match_info["repository"]
         if (tags := self._repositories.tags().get(repository)) is None:
             raise Refused(404, "NAME_UNKNOWN", f"there is no repository {repository}")
-        return _page(request, "tags", tags, name=repository)
+        return _paginated_response(request, "tags", tags, name=repository)
 
     async def _get_manifest(self, request: web.Request) -> web.Response:
         digest, content = self._repositories.manifest(**request.match_info)
@@ -91,7 +91,7 @@ class _Api:
 
     async def _put_manifest(self, request: web.Request) -> web.Response:
         digest = await self._repositories.put_manifest(**request.match_info, content=await request.read())
-        return _created(request, "manifests", digest)
+        return _created_response(request, "manifests", digest)
 
     async def _get_blob(self, request: web.Request) -> web.StreamResponse:
         digest = request.match_info["digest"]
@@ -102,37 +102,37 @@ class _Api:
     async def _begin_upload(self, request: web.Request) -> web.Response:
         self._repositories.image_name(request.match_info["repository"])
         if (mounted := request.query.get("mount")) and self._repositories.blob(mounted):
-            return _created(request, "blobs", mounted)
+            return _created_response(request, "blobs", mounted)
         upload = self._repositories.begin_upload()
         if "digest" in request.query:
             return await self._finish_upload(request, upload)
-        return self._progress(request, upload, 202)
+        return self._upload_status_response(request, upload, 202)
 
     async def _upload_status(self, request: web.Request) -> web.Response:
-        return self._progress(request, request.match_info["upload"], 204)
+        return self._upload_status_response(request, request.match_info["upload"], 204)
 
     async def _continue_upload(self, request: web.Request) -> web.Response:
-        await _append(request, self._repositories.upload(upload := request.match_info["upload"]))
-        return self._progress(request, upload, 202)
+        await _append_chunk(request, self._repositories.upload(upload := request.match_info["upload"]))
+        return self._upload_status_response(request, upload, 202)
 
     async def _finish_upload(self, request: web.Request, upload: str = "") -> web.Response:
         upload, digest = upload or request.match_info["upload"], request.query.get("digest", "")
-        await _append(request, self._repositories.upload(upload))
+        await _append_chunk(request, self._repositories.upload(upload))
         await asyncio.to_thread(self._repositories.finish_upload, upload, digest)
-        return _created(request, "blobs", digest)
+        return _created_response(request, "blobs", digest)
 
     async def _cancel_upload(self, request: web.Request) -> web.Response:
         self._repositories.upload(request.match_info["upload"]).unlink()
         return web.Response(status=204)
 
-    def _progress(self, request: web.Request, upload: str, status: int) -> web.Response:
+    def _upload_status_response(self, request: web.Request, upload: str, status: int) -> web.Response:
         last = max(self._repositories.upload(upload).stat().st_size - 1, 0)
         location = f"/v2/{request.match_info['repository']}/blobs/uploads/{upload}"
         headers = {"Location": location, "Range": f"0-{last}", "Docker-Upload-UUID": upload}
         return web.Response(status=status, headers=headers)
 
 
-async def _append(request: web.Request, file: Path) -> None:
+async def _append_chunk(request: web.Request, file: Path) -> None:
     with file.open("ab") as out:
         first = request.headers.get("Content-Range", "").removeprefix("bytes ").partition("-")[0]
         if first not in ("", str(out.tell())):
@@ -145,12 +145,12 @@ async def _append(request: web.Request, file: Path) -> None:
             out.write(chunk)
 
 
-def _created(request: web.Request, kind: str, digest: str) -> web.Response:
+def _created_response(request: web.Request, kind: str, digest: str) -> web.Response:
     location = f"/v2/{request.match_info['repository']}/{kind}/{digest}"
     return web.Response(status=201, headers={"Location": location, DIGEST: digest})
 
 
-def _page(request: web.Request, key: str, names: list[str], **more: str) -> web.Response:
+def _paginated_response(request: web.Request, key: str, names: list[str], **more: str) -> web.Response:
     after = [each for each in sorted(names) if each > request.query.get("last", "")]
     size = request.query.get("n", "")
     shown = after[: int(size)] if size.isdecimal() and len(size) < 10 else after

@@ -70,35 +70,35 @@ class WithBuiltIn:
         return of_usual(cpu_quota_us) if of_usual else Limiter(0)
 
     async def start(self) -> None:
-        self._tasks.append(asyncio.create_task(self._pass_on(self._usual.events())))
+        self._tasks.append(asyncio.create_task(self._forward_events(self._usual.events())))
         await self._usual.start()
         if self._has_pods:
-            await self._wake()
+            await self._ensure_built_in()
 
     async def close(self) -> None:
-        for each in self._running():
+        for each in self._started_runtimes():
             await each.close()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._events.close()
 
-    async def _wake(self) -> Runtime:
+    async def _ensure_built_in(self) -> Runtime:
         async with self._starting:
             if self._built_in is None:
                 made = self._make()
-                self._tasks.append(asyncio.create_task(self._pass_on(made.events())))
+                self._tasks.append(asyncio.create_task(self._forward_events(made.events())))
                 await made.start()
                 self._its |= {each.id for each in await made.list_pod_sandboxes()}
                 self._its |= {each.id for each in await made.list_containers()}
                 self._built_in = made
             return self._built_in
 
-    async def _pass_on(self, events: AsyncIterator[RuntimeEvent]) -> None:
+    async def _forward_events(self, events: AsyncIterator[RuntimeEvent]) -> None:
         async for event in events:
             self._events.publish(event)
 
-    def _running(self) -> list[Runtime]:
+    def _started_runtimes(self) -> list[Runtime]:
         return [self._usual, *([self._built_in] if self._built_in else [])]
 
     def _of(self, number: str) -> Runtime:
@@ -106,6 +106,7 @@ class WithBuiltIn:
         return self._built_in if self._built_in and number in self._its else self._usual
 
     async def let_go(self, path: Path) -> None:
+        """Have the usual runtime release a path, if it can."""
         if release := getattr(self._usual, "let_go", None):
             await release(path)
 
@@ -114,7 +115,7 @@ class WithBuiltIn:
     async def run_pod_sandbox(self, config: SandboxConfig) -> str:
         if config.handler != HANDLER:
             return await self._usual.run_pod_sandbox(config)
-        made = await (await self._wake()).run_pod_sandbox(config)
+        made = await (await self._ensure_built_in()).run_pod_sandbox(config)
         self._its.add(made)
         return made
 
@@ -128,7 +129,7 @@ class WithBuiltIn:
         self._its -= {sandbox_id, *gone}
 
     async def list_pod_sandboxes(self) -> list[SandboxStatus]:
-        return [each for runtime in self._running() for each in await runtime.list_pod_sandboxes()]
+        return [each for runtime in self._started_runtimes() for each in await runtime.list_pod_sandboxes()]
 
     async def pod_sandbox_status(self, sandbox_id: str) -> SandboxStatus:
         return await self._of(sandbox_id).pod_sandbox_status(sandbox_id)
@@ -161,7 +162,7 @@ class WithBuiltIn:
         self._its.discard(container_id)
 
     async def list_containers(self, sandbox_id: str | None = None) -> list[ContainerStatus]:
-        asked = self._running() if sandbox_id is None else [self._of(sandbox_id)]
+        asked = self._started_runtimes() if sandbox_id is None else [self._of(sandbox_id)]
         return [each for runtime in asked for each in await runtime.list_containers(sandbox_id)]
 
     async def container_status(self, container_id: str) -> ContainerStatus:
@@ -181,21 +182,21 @@ class WithBuiltIn:
 
     # ---- images and events
 
-    async def _by(self, handler: str) -> Runtime:
-        return await self._wake() if handler == HANDLER else self._usual
+    async def _runtime_for(self, handler: str) -> Runtime:
+        return await self._ensure_built_in() if handler == HANDLER else self._usual
 
     async def image_status(self, image: str, has_command: bool, handler: str = "") -> ImageStatus | None:
-        return await (await self._by(handler)).image_status(image, has_command)
+        return await (await self._runtime_for(handler)).image_status(image, has_command)
 
     async def pull_image(
         self, image: str, has_command: bool, request: PullRequest = NOBODY, handler: str = ""
     ) -> str:
-        return await (await self._by(handler)).pull_image(image, has_command, request)
+        return await (await self._runtime_for(handler)).pull_image(image, has_command, request)
 
     async def list_images(self) -> list[HeldImage]:
         """List the images of the node's main runtime. The built-in runtime's are those of `balsa image ls`,
         which all clusters share; they are left out, but it is asked too, because it still manages them."""
-        found = [await runtime.list_images() for runtime in self._running()]
+        found = [await runtime.list_images() for runtime in self._started_runtimes()]
         return found[0]
 
     async def remove_image(self, image_id: str) -> int:

@@ -40,12 +40,12 @@ def end_processes(node_root: Path, but: str = "") -> bool:
     from node.runtime.process.runtime import kill_all  # most commands end no pod
 
     root = node_root / BUILT_IN
-    stay = [each for each in (root / "sandboxes").glob("*") if but and _handler(each) == but]
+    stay = [each for each in (root / "sandboxes").glob("*") if but and _runtime_handler_of(each) == but]
     kill_all(root, stay)
     return bool(stay)
 
 
-def _handler(sandbox: Path) -> str:
+def _runtime_handler_of(sandbox: Path) -> str:
     try:
         return str(json.loads((sandbox / "sandbox.json").read_bytes())["config"].get("handler"))
     except (OSError, ValueError, KeyError):

@@ -28,7 +28,7 @@ def directories(limiter: Limiter) -> dict[str, Path]:
 
 def has_limits(limiter: Limiter) -> bool:
     """Tell whether the node's cgroup exists, and limits CPU or memory."""
-    for path, _ in _settings(limiter, PodResources()):
+    for path, _ in _limit_settings(limiter, PodResources()):
         with suppress(OSError, ValueError):
             if 0 < int(path.read_text().split()[0]) < _UNLIMITED_BYTES:
                 return True
@@ -42,14 +42,14 @@ def limit(limiter: Limiter, amounts: PodResources, containers: Iterable[Containe
     )
     below = list(_quotas(limiter, containers)) if limiter.version == 1 else []
     _write_all(below)  # a lower quota reaches the children first, and a higher one last
-    failures = _write_all(_settings(limiter, amounts))
+    failures = _write_all(_limit_settings(limiter, amounts))
     _write_all(reversed(below))
     for path, error in failures:
         if path.name != "memory.swap.max":  # not every kernel has it
             raise error
 
 
-def _settings(limiter: Limiter, amounts: PodResources) -> Iterator[tuple[Path, object]]:
+def _limit_settings(limiter: Limiter, amounts: PodResources) -> Iterator[tuple[Path, object]]:
     memory, quota = amounts.memory_limit_bytes, amounts.cpu_quota_us
     if limiter.version == 1:
         yield limiter.cpu / _QUOTA, quota or -1

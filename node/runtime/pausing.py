@@ -22,7 +22,7 @@ _MAX_PASSES = 10  # a process may fork before the signal reaches it
 
 def running(node_root: Path) -> set[str]:
     """Return the pods that have a running container in a node's built-in runtime."""
-    return {_pod_of(each) for each in sandboxes(node_root) if _containers(each)}
+    return {_pod_of(each) for each in sandboxes(node_root) if _running_pids(each)}
 
 
 def pause_only(node_root: Path, pods: Collection[str]) -> None:
@@ -59,7 +59,7 @@ def _processes(sandbox: Path) -> set[int]:
     from node.runtime.process.shim_client import ShimClient
 
     shim = ShimClient(sandbox).pid()
-    roots = _containers(sandbox).intersection(descendants(shim) if shim else ())
+    roots = _running_pids(sandbox).intersection(descendants(shim) if shim else ())
     return roots.union(*map(descendants, roots))
 
 
@@ -68,7 +68,7 @@ def sandboxes(node_root: Path) -> list[Path]:
     return list((node_root / BUILT_IN / "sandboxes").glob("*"))
 
 
-def _containers(sandbox: Path) -> set[int]:
+def _running_pids(sandbox: Path) -> set[int]:
     statuses = map(_read, sandbox.glob("containers/*/status.json"))
     return {each["pid"] for each in statuses if each.get("state") == "running"}
 

@@ -80,7 +80,7 @@ class EvictionManager:
         """Measure the eviction signals, update the node's pressure conditions, and return the verdict and the
         signals.
         """
-        observations = self._observe()
+        observations = self._observe_signals()
         verdict = self._pressure.observe(observations, self._parts.clock.monotonic())
         if verdict.conditions != self.conditions:
             log.warning(
@@ -90,7 +90,7 @@ class EvictionManager:
             self._conditions_changed()
         return verdict, observations
 
-    def _observe(self) -> Observations:
+    def _observe_signals(self) -> Observations:
         found = dict(usage.signals(self._measure()))
         if (left := self._memory_left()) is not None and left < found[MEMORY].available:
             found[MEMORY] = replace(found[MEMORY], available=left)
@@ -121,7 +121,7 @@ class EvictionManager:
         self._warn_node("EvictionThresholdMet", f"Attempting to reclaim {RESOURCE_OF[threshold.signal]}")
         if await self._is_relieved_without_pods(threshold):
             return []
-        for use in ranking.rank(await self._uses(active.values()), RESOURCE_OF[threshold.signal]):
+        for use in ranking.rank(await self._measure_pods(active.values()), RESOURCE_OF[threshold.signal]):
             if not ranking.is_critical(use.pod):
                 worker = active[uid(use.pod)]
                 self._evict(worker, ranking.message(use, threshold, observations), threshold)
@@ -135,13 +135,13 @@ class EvictionManager:
         if self._collect_images is None or CONDITION_OF[threshold.signal] != "DiskPressure":
             return False
         await self._collect_images()
-        now = self._observe()
+        now = self._observe_signals()
         return not any(is_met(each, now, with_reclaim=True) for each in self._settings.thresholds)
 
     async def _beyond_their_limits(self, active: dict[str, PodWorker]) -> list[PodWorker]:
         evicted = []
         limited = [each for each in active.values() if ranking.has_storage_limits(each.pod)]
-        for use in await self._uses(limited):
+        for use in await self._measure_pods(limited):
             if (found := ranking.exceeded_limit(use)) and not ranking.is_critical(use.pod):
                 signal, message = found
                 self._evict(active[uid(use.pod)], message, None)
@@ -149,7 +149,7 @@ class EvictionManager:
                 evicted.append(active[uid(use.pod)])
         return evicted
 
-    async def _uses(self, workers: Iterable[PodWorker]) -> list[PodUse]:
+    async def _measure_pods(self, workers: Iterable[PodWorker]) -> list[PodUse]:
         pods = [(each.pod, each.containers) for each in workers]
         if not pods:
             return []

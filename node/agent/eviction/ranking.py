@@ -116,18 +116,18 @@ def message(use: PodUse, threshold: Threshold, observations: Observations) -> st
     wanted, have = shown(threshold.amount.of(seen.capacity), resource), shown(seen.available, resource)
     text += f"Threshold quantity: {wanted}, available: {have}. "
     if resource == "memory" and (of_pod := of_pod_level(use.pod["spec"], "requests").get(resource)):
-        text += _excess(f"Pod {meta.name_of(use.pod)}", use.memory_bytes, of_pod, resource)
+        text += _over_request_message(f"Pod {meta.name_of(use.pod)}", use.memory_bytes, of_pod, resource)
     measure = _MEASURES.get(resource)
     for container in (*main_containers(use.pod), *init_containers(use.pod)) if measure else ():
         asked = qos.amounts((container.get("resources") or {}).get("requests")).get(resource, ZERO)
         its_use = use.containers.get(container["name"])
         size = measure(its_use) if measure and its_use else 0
         if size > asked.value():
-            text += _excess(f"Container {container['name']}", size, asked, resource)
+            text += _over_request_message(f"Container {container['name']}", size, asked, resource)
     return text
 
 
-def _excess(who: str, size: int, asked: Quantity, resource: str) -> str:
+def _over_request_message(who: str, size: int, asked: Quantity, resource: str) -> str:
     return (
         f"{who} was using {shown(size, resource)}, request is {asked}, has larger consumption of {resource}. "
     )

@@ -65,8 +65,10 @@ def parse_thresholds(
     hard: str = DEFAULT_HARD, soft: str = "", soft_grace: str = "", min_reclaim: str = ""
 ) -> tuple[Threshold, ...]:
     """Parse the eviction flags into thresholds. Raises ValueError with what is wrong."""
-    graces = {signal: parse_duration(value) for signal, value in _pairs(soft_grace, "=")}
-    reclaims = {signal: _amount(signal, value) for signal, value in _pairs(min_reclaim, "=")}
+    graces = {signal: parse_duration(value) for signal, value in _parse_signal_pairs(soft_grace, "=")}
+    reclaims = {
+        signal: _parse_amount(signal, value) for signal, value in _parse_signal_pairs(min_reclaim, "=")
+    }
     made = [
         Threshold(signal, amount, 0.0, reclaims.get(signal, Amount())) for signal, amount in _statements(hard)
     ]
@@ -86,11 +88,11 @@ def hard_amount(thresholds: Sequence[Threshold], signal: str, capacity: int) -> 
 
 def _statements(text: str) -> list[tuple[str, Amount]]:
     """Parse eviction thresholds of the form `signal<amount`. As in the kubelet, 0% and 100% switch one off."""
-    found = [(signal, _amount(signal, value)) for signal, value in _pairs(text, "<")]
+    found = [(signal, _parse_amount(signal, value)) for signal, value in _parse_signal_pairs(text, "<")]
     return [(signal, amount) for signal, amount in found if amount.fraction not in (0.0, 1.0)]
 
 
-def _pairs(text: str, operator: str) -> list[tuple[str, str]]:
+def _parse_signal_pairs(text: str, operator: str) -> list[tuple[str, str]]:
     found: list[tuple[str, str]] = []
     for piece in (each.strip() for each in text.split(",") if each.strip()):
         signal, separator, value = piece.partition(operator)
@@ -106,7 +108,7 @@ def _pairs(text: str, operator: str) -> list[tuple[str, str]]:
     return found
 
 
-def _amount(signal: str, value: str) -> Amount:
+def _parse_amount(signal: str, value: str) -> Amount:
     if value.endswith("%"):
         try:
             fraction = float(value[:-1]) / 100

@@ -34,15 +34,15 @@ from node.runtime.interface import ContainerState, ContainerStatus, DiskUsage, R
 def signals(machine: Machine) -> Observations:
     found = {
         MEMORY: Observation(machine.available_memory_bytes, machine.memory_bytes),
-        **_disk(machine.disk, NODE_DISK, NODE_INODES),
-        **_disk(machine.image_disk or machine.disk, IMAGE_DISK, IMAGE_INODES),
+        **_disk_observations(machine.disk, NODE_DISK, NODE_INODES),
+        **_disk_observations(machine.image_disk or machine.disk, IMAGE_DISK, IMAGE_INODES),
     }
     if machine.max_pids:
         found[PIDS] = Observation(machine.max_pids - machine.pids, machine.max_pids)
     return found
 
 
-def _disk(disk: Disk, size: str, inodes: str) -> dict[str, Observation]:
+def _disk_observations(disk: Disk, size: str, inodes: str) -> dict[str, Observation]:
     found = {size: Observation(disk.free_bytes, disk.size_bytes)}
     if disk.inodes:  # some filesystems allocate inodes on demand and report 0
         found[inodes] = Observation(disk.free_inodes, disk.inodes)
@@ -65,10 +65,10 @@ def measure(
 ) -> list[PodUse]:
     """Measure what each pod uses. `layers` has the usage of each container's writable layer, by container ID."""
     processes = stats.read_processes()
-    return [_pod(pod, containers, layers, processes, pods_root, log_root) for pod, containers in pods]
+    return [_measure_pod(pod, containers, layers, processes, pods_root, log_root) for pod, containers in pods]
 
 
-def _pod(
+def _measure_pod(
     pod: Object,
     containers: Sequence[ContainerStatus],
     layers: Mapping[str, DiskUsage],

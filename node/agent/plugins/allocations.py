@@ -47,6 +47,7 @@ class Allocations:
         draft.replace(self._file)
 
     def of(self, pod: str, container: str = "") -> list[Allocation]:
+        """Return the device allocations of a pod's container, or of all its containers for ""."""
         return [each for each in self._all if each.pod == pod and container in ("", each.container)]
 
     def taken(self, resource: str) -> set[str]:

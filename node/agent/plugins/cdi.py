@@ -34,17 +34,19 @@ def edits(names: Iterable[str], places: Places) -> Edits:
     missing = []
     for name in wanted:
         kind, _, device = name.partition("=")
-        spec, own = _find(specs, kind, device)
+        spec, own = _find_spec_and_device(specs, kind, device)
         if spec is None or own is None:
             missing.append(name)
             continue
-        found += [_edits(name, each.get("containerEdits") or {}, places) for each in (own, spec)]
+        found += [
+            _parse_container_edits(name, each.get("containerEdits") or {}, places) for each in (own, spec)
+        ]
     if missing:
         raise ConfigError(f"CDI device injection failed: unresolvable CDI devices {', '.join(missing)}")
     return together(found)
 
 
-def _find(specs: Iterable[Spec], kind: str, device: str) -> tuple[Spec | None, Spec | None]:
+def _find_spec_and_device(specs: Iterable[Spec], kind: str, device: str) -> tuple[Spec | None, Spec | None]:
     for spec in specs:
         for each in spec.get("devices") or ():
             if (spec.get("kind"), each.get("name")) == (kind, device):
@@ -69,7 +71,7 @@ def _specs(directories: Iterable[Path]) -> Iterable[Spec]:
                 yield spec
 
 
-def _edits(name: str, given: Spec, places: Places) -> Edits:
+def _parse_container_edits(name: str, given: Spec, places: Places) -> Edits:
     if given.get("hooks"):
         raise ConfigError(f"CDI device injection failed: {name} needs hooks, which this node does not run")
     return Edits(

@@ -26,9 +26,10 @@ class ClaimHealth:
         self._connection = connection
         self._changed = changed
         self._known: dict[tuple[str, str], tuple[Object, asyncio.TimerHandle]] = {}  # by pool and device
-        self._task = asyncio.create_task(self._follow())
+        self._task = asyncio.create_task(self._watch_health())
 
     def of(self, pool: str, device: str) -> Object | None:
+        """Return the reported health of a device, if there is any."""
         found = self._known.get((pool, device))
         return found[0] if found else None
 
@@ -37,19 +38,19 @@ class ClaimHealth:
         await asyncio.gather(self._task, return_exceptions=True)
         self._forget_all()
 
-    async def _follow(self) -> None:
+    async def _watch_health(self) -> None:
         while True:
             try:
                 async for report in self._connection.stream(_METHOD, ("HealthRequest", {}), "HealthResponse"):
                     for each in report.get("devices", ()):
-                        self._take(each)
+                        self._record_health(each)
             except CallFailed as error:
                 if error.code == "UNIMPLEMENTED":  # the service is optional
                     return
             self._forget_all()
             await asyncio.sleep(_RETRY_S)
 
-    def _take(self, report: Fields) -> None:
+    def _record_health(self, report: Fields) -> None:
         device = report.get("device", {})
         key = device.get("pool_name", ""), device.get("device_name", "")
         health: Object = {"health": _HEALTH.get(report.get("health", 0), "Unknown")}

@@ -59,7 +59,7 @@ class Claims:
 
     def load(self) -> None:
         try:
-            self._prepared = json.loads(self._file.read_bytes())
+            self._prepared = json.loads(self._checkpoint_path.read_bytes())
         except (OSError, ValueError):
             self._prepared = {}
 
@@ -68,7 +68,7 @@ class Claims:
             await self.deregister(name)
 
     @property
-    def _file(self) -> Path:
+    def _checkpoint_path(self) -> Path:
         return self._places.kubelet / FILE
 
     # ---- drivers
@@ -105,7 +105,7 @@ class Claims:
             return Edits()
         async with self._lock:
             for name in dict.fromkeys(each.claim for each in uses):
-                await self._prepare(pod, name)
+                await self._prepare_claim(pod, name)
         names = [
             name
             for use in dynamic_resources.of_container(uses, container)
@@ -133,7 +133,7 @@ class Claims:
         ids = device.get("cdi_device_ids") or [f"{driver}/{pool}/{name}"]
         return {"resourceID": ids[0], **(reported or {"health": "Unknown"})}
 
-    async def _prepare(self, pod: Object, name: str) -> None:
+    async def _prepare_claim(self, pod: Object, name: str) -> None:
         claim = await self._find(gvr.RESOURCE_CLAIMS, name, namespace(pod))
         if claim is None:
             raise ClaimError(f'failed to fetch ResourceClaim {name}: resourceclaims "{name}" not found')
@@ -152,7 +152,7 @@ class Claims:
         self._save()  # saved before the driver is called, so that it is also told to unprepare
         for driver in dict.fromkeys(each["driver"] for each in results):
             if driver not in known["drivers"]:
-                answer = await self._ask(driver, "NodePrepareResources", "PrepareResponse", key)
+                answer = await self._call_driver(driver, "NodePrepareResources", "PrepareResponse", key)
                 known["drivers"][driver] = answer.get("devices", [])
                 self._save()
 
@@ -183,14 +183,14 @@ class Claims:
                     continue
                 if known["pods"] == [pod_uid]:
                     for driver in list(known["drivers"]):
-                        await self._ask(driver, "NodeUnprepareResources", "UnprepareResponse", key)
+                        await self._call_driver(driver, "NodeUnprepareResources", "UnprepareResponse", key)
                         del known["drivers"][driver]
                     del self._prepared[key]
                 else:
                     known["pods"].remove(pod_uid)
                 self._save()
 
-    async def _ask(self, driver: str, method: str, answer: str, key: str) -> dict[str, Any]:
+    async def _call_driver(self, driver: str, method: str, answer: str, key: str) -> dict[str, Any]:
         from control_plane.client.rpc import CallFailed
 
         if driver not in self._drivers:
@@ -212,6 +212,6 @@ class Claims:
         return found
 
     def _save(self) -> None:
-        draft = self._file.with_name(f".{FILE}")
+        draft = self._checkpoint_path.with_name(f".{FILE}")
         draft.write_text(json.dumps(self._prepared))
-        draft.replace(self._file)
+        draft.replace(self._checkpoint_path)

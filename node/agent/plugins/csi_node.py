@@ -51,22 +51,24 @@ class CsiNode:
                     f'"{key}":"{labels[key]}"'
                 )
         ids = {**_node_ids(node), driver: info.node_id}
-        await self._patch_node({"labels": info.topology, "annotations": {NODE_IDS: _text(ids)}})
+        await self._patch_node({"labels": info.topology, "annotations": {NODE_IDS: _compact_json(ids)}})
         entry: Object = {"name": driver, "nodeID": info.node_id, "topologyKeys": sorted(info.topology)}
         if info.max_volumes:
             entry["allocatable"] = {"count": info.max_volumes}
-        await self._change(lambda drivers: {**drivers, driver: entry})
+        await self._update_drivers(lambda drivers: {**drivers, driver: entry})
 
     async def remove(self, driver: str) -> None:
-        await self._change(lambda drivers: {key: each for key, each in drivers.items() if key != driver})
+        await self._update_drivers(
+            lambda drivers: {key: each for key, each in drivers.items() if key != driver}
+        )
         ids = _node_ids(await self._client.get(gvr.NODES, self._name))
         ids.pop(driver, None)
-        await self._patch_node({"annotations": {NODE_IDS: _text(ids) if ids else None}})
+        await self._patch_node({"annotations": {NODE_IDS: _compact_json(ids) if ids else None}})
 
     async def _patch_node(self, metadata: Object) -> None:
         await self._client.patch(gvr.NODES, self._name, {"metadata": metadata})
 
-    async def _change(self, change: Callable[[dict[str, Object]], dict[str, Object]]) -> None:
+    async def _update_drivers(self, change: Callable[[dict[str, Object]], dict[str, Object]]) -> None:
         for attempt in range(MAX_TRIES):
             found = await self._client.find(gvr.CSI_NODES, self._name) or await self._create()
             before = {each["name"]: each for each in found["spec"].get("drivers") or ()}
@@ -102,5 +104,5 @@ def _node_ids(node: Object) -> dict[str, str]:
     return found
 
 
-def _text(ids: dict[str, str]) -> str:
+def _compact_json(ids: dict[str, str]) -> str:
     return json.dumps(ids, separators=(",", ":"), sort_keys=True)

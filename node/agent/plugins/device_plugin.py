@@ -34,7 +34,7 @@ class DevicePlugin:
         self._has_options = options is not None
         self._changed = changed
         self._connection = Connection(path, DEVICES)
-        self._task = asyncio.create_task(self._follow(), name=f"devices {resource}")
+        self._task = asyncio.create_task(self._list_and_watch(), name=f"devices {resource}")
 
     async def close(self) -> None:
         self._task.cancel()
@@ -47,14 +47,16 @@ class DevicePlugin:
         wanted = {
             "available_deviceIDs": available, "must_include_deviceIDs": needed, "allocation_size": count
         }  # fmt: skip
-        answer = await self._ask(
+        answer = await self._call_plugin(
             "GetPreferredAllocation", "PreferredAllocation", {"container_requests": [wanted]}
         )
         return [each for one in answer.get("container_responses", ()) for each in one.get("deviceIDs", ())]
 
     async def allocate(self, devices: Sequence[str]) -> Fields:
         """Ask the plugin to allocate devices for a container. Raises CallFailed."""
-        answer = await self._ask("Allocate", "Allocate", {"container_requests": [{"devices_ids": devices}]})
+        answer = await self._call_plugin(
+            "Allocate", "Allocate", {"container_requests": [{"devices_ids": devices}]}
+        )
         answers: list[Fields] = answer.get("container_responses", [])
         if len(answers) != 1:
             raise CallFailed("", f"no containers return in allocation response {answer}")
@@ -62,13 +64,13 @@ class DevicePlugin:
 
     async def pre_start(self, devices: Sequence[str]) -> None:
         """Tell the plugin that a container is about to start. Raises CallFailed."""
-        await self._ask("PreStartContainer", "PreStartContainer", {"devices_ids": devices})
+        await self._call_plugin("PreStartContainer", "PreStartContainer", {"devices_ids": devices})
 
-    async def _ask(self, method: str, message: str, request: Fields) -> Fields:
+    async def _call_plugin(self, method: str, message: str, request: Fields) -> Fields:
         asked = f"{message}Request", request
         return await self._connection.call(f"{SERVICE}/{method}", asked, f"{message}Response", TIMEOUT_S)
 
-    async def _follow(self) -> None:
+    async def _list_and_watch(self) -> None:
         try:
             if not self._has_options:
                 asked = "Empty", Fields()

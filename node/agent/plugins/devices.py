@@ -119,8 +119,8 @@ class Devices:
             taken = self._allocations.taken(resource) | {
                 device for each in made if each.resource == resource for device in each.devices
             }
-            devices = await self._choose(resource, count, sorted(free), taken)
-            answer = await self._answer(resource, devices)
+            devices = await self._choose_devices(resource, count, sorted(free), taken)
+            answer = await self._call_allocate(resource, devices)
             made.append(Allocation(uid(pod), container["name"], resource, devices, answer))
             if id(container) in inits:
                 free.update(devices)
@@ -128,7 +128,7 @@ class Devices:
                 free.difference_update(devices)
         return made
 
-    async def _choose(self, resource: str, count: int, lent: list[str], taken: set[str]) -> list[str]:
+    async def _choose_devices(self, resource: str, count: int, lent: list[str], taken: set[str]) -> list[str]:
         plugin = self._plugins.get(resource)
         if plugin is None:
             raise ConfigError(f"no healthy devices present; cannot allocate unhealthy devices {resource}")
@@ -145,7 +145,7 @@ class Devices:
             available = [*chosen, *(each for each in available if each not in chosen)]
         return [*needed, *available][:count]
 
-    async def _answer(self, resource: str, devices: list[str]) -> Fields:
+    async def _call_allocate(self, resource: str, devices: list[str]) -> Fields:
         answer: Fields = await _asked(self._plugins[resource].allocate(devices))
         return answer
 

@@ -41,8 +41,8 @@ class Plugins:
         self.places = places
         self._csi_node = CsiNode(client, node)
         self.storage = StorageDrivers(places, self._csi_node, came)
-        self.devices = Devices(places, changed, self._cdi, live)
-        self._claims = Claims(places, client.find, self._cdi, came, changed)
+        self.devices = Devices(places, changed, self._cdi_edits, live)
+        self._claims = Claims(places, client.find, self._cdi_edits, came, changed)
         self._registration = RegistrationServer(places.device_plugins, self._register_devices)
         handlers: dict[str, Handler] = {
             "CSIPlugin": self.storage,
@@ -101,7 +101,7 @@ class Plugins:
 
     # ---- internals
 
-    def _cdi(self, names: list[str]) -> Edits:
+    def _cdi_edits(self, names: list[str]) -> Edits:
         if not names:
             return Edits()
         from node.agent.plugins import cdi  # imported late, as few devices have CDI files

@@ -48,7 +48,7 @@ def fetch(pid: int, seen: str, own: Path) -> None:
         return
     if not _separated[0]:
         raise OSError("this node's container runtime has mounts of its own")
-    tree = _clone(pid, seen)
+    tree = _clone_mounts_from(pid, seen)
     try:
         if stat.S_ISDIR(os.fstat(tree).st_mode):
             own.mkdir(parents=True, exist_ok=True)
@@ -85,7 +85,7 @@ def _namespace(pid: int | str) -> str:
     return str(Path(f"/proc/{pid}/ns/mnt").readlink())
 
 
-def _clone(pid: int, seen: str) -> int:
+def _clone_mounts_from(pid: int, seen: str) -> int:
     def clone() -> int:
         with open(f"/proc/{pid}/ns/mnt") as namespace:  # noqa: PTH123
             linux.unshare(CLONE_FS)  # threads share their root directory, which this one changes

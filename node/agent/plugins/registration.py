@@ -45,7 +45,9 @@ class RegistrationServer:
                 each.unlink()
         listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         listener.bind(self._short(NAME))
-        self._listener = await asyncio.start_unix_server(self._lead, sock=listener, backlog=LISTEN_BACKLOG)
+        self._listener = await asyncio.start_unix_server(
+            self._relay_to_grpc_server, sock=listener, backlog=LISTEN_BACKLOG
+        )
 
     async def close(self) -> None:
         if self._listener is not None:
@@ -60,7 +62,7 @@ class RegistrationServer:
         """Return a short path to a socket in the directory, because socket paths are limited to 108 bytes."""
         return f"/proc/self/fd/{self._directory}/{name}"
 
-    async def _lead(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _relay_to_grpc_server(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             async with self._lock:
                 if self._server is None:

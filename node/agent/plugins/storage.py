@@ -43,18 +43,18 @@ class StorageDrivers:
         except BaseException:
             await driver.close()
             raise
-        await self._forget(name)
+        await self._close_driver(name)
         self._drivers[name] = driver
         await self._registered()
 
     async def deregister(self, name: str) -> None:
-        await self._forget(name)
+        await self._close_driver(name)
         await self._node.remove(name)
 
     async def close(self) -> None:
         for name in list(self._drivers):
-            await self._forget(name)
+            await self._close_driver(name)
 
-    async def _forget(self, name: str) -> None:
+    async def _close_driver(self, name: str) -> None:
         if previous := self._drivers.pop(name, None):
             await previous.close()

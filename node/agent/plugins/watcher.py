@@ -61,9 +61,10 @@ class Watcher:
             await self.look()
 
     async def look(self) -> None:
+        """Register the plugins whose sockets have appeared, and deregister those whose sockets are gone."""
         found = _sockets(self._directory)
         for path in set(self._seen) - set(found):
-            await self._gone(self._seen.pop(path))
+            await self._deregister_if_last(self._seen.pop(path))
         for path, identity in found.items():
             seen = self._seen.get(path)
             if seen is None or seen.identity != identity:
@@ -78,7 +79,7 @@ class Watcher:
         try:
             connection = Connection(path, REGISTRATION)
         except (ImportError, OSError) as error:
-            self._failed(path, seen, f"it needs gRPC: pip install 'balsa-cluster[cri]' ({error})")
+            self._schedule_retry(path, seen, f"it needs gRPC: pip install 'balsa-cluster[cri]' ({error})")
             return
         try:
             info = await connection.call(f"{SERVICE}/GetInfo", ("InfoRequest", {}), "PluginInfo", TIMEOUT_S)
@@ -89,10 +90,10 @@ class Watcher:
                 f"{SERVICE}/NotifyRegistrationStatus", request, "RegistrationStatusResponse", TIMEOUT_S
             )
             if problem:
-                self._failed(path, seen, problem)
+                self._schedule_retry(path, seen, problem)
         except CallFailed as error:
             if seen.handler is None:
-                self._failed(path, seen, str(error))
+                self._schedule_retry(path, seen, str(error))
         finally:
             await connection.close()
 
@@ -111,13 +112,13 @@ class Watcher:
         log.info("driver registered", type=kind, driver=name)
         return ""
 
-    def _failed(self, path: Path, seen: _Seen, why: str) -> None:
+    def _schedule_retry(self, path: Path, seen: _Seen, why: str) -> None:
         delay_s = min(FIRST_RETRY_S * 2**seen.failures, MAX_RETRY_S)
         seen.failures += 1
         seen.retry_at_s = self._clock.monotonic() + delay_s
         log.warning("driver not registered", socket=path.name, reason=why)
 
-    async def _gone(self, seen: _Seen) -> None:
+    async def _deregister_if_last(self, seen: _Seen) -> None:
         others = [
             each for each in self._seen.values() if (each.handler, each.name) == (seen.handler, seen.name)
         ]

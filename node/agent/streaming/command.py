@@ -155,7 +155,7 @@ async def terminal_sizes(source: Source) -> AsyncIterator[TerminalSize]:
             except ValueError:
                 break
             text = text[end:]
-            size = _size(document)
+            size = _parse_terminal_size(document)
             if size is None:
                 return
             yield size
@@ -169,7 +169,7 @@ async def _read_sizes(source: Source) -> bytes:
     return b""
 
 
-def _size(document: Any) -> TerminalSize | None:
+def _parse_terminal_size(document: Any) -> TerminalSize | None:
     if not isinstance(document, dict):
         return None
     fields = {name.lower(): value for name, value in document.items()}  # as Go reads JSON

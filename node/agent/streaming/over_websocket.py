@@ -42,7 +42,9 @@ async def serve(request: web.Request, options: Options, run: Run, what: str) -> 
 
     async def command() -> None:
         with contextlib.suppress(ConnectionError):  # it may have sent all and left already
-            await channels.write(_first(options), b"")  # tells the client that the connection stands
+            await channels.write(
+                _first_output_channel(options), b""
+            )  # tells the client that the connection stands
         outcome = await attended(run, streams, what, channels.ended)
         stdin.discard()
         if outcome is not None and (encoded := outcome.encode(channels.codec.version)):
@@ -52,7 +54,7 @@ async def serve(request: web.Request, options: Options, run: Run, what: str) -> 
     return channels.response
 
 
-def _first(options: Options) -> Channel:
+def _first_output_channel(options: Options) -> Channel:
     if options.stdout:
         return Channel.STDOUT
     return Channel.STDERR if options.stderr else Channel.ERROR
@@ -117,7 +119,7 @@ class Channels:
     async def _attend(self) -> None:
         """Receive until the client ends, and answer its close frame. Never returns."""
         try:
-            await self._receive()
+            await self._dispatch_input()
         except ProtocolError:
             await close(self.response, WSCloseCode.PROTOCOL_ERROR)
         for pipe in self._inputs.values():
@@ -127,7 +129,7 @@ class Channels:
         await close(self.response, WSCloseCode.OK)
         await asyncio.Future()
 
-    async def _receive(self) -> None:
+    async def _dispatch_input(self) -> None:
         while (data := await receive(self.response)) is not None:
             self._client_ready.set()
             if not data:

@@ -48,14 +48,14 @@ Dial = Callable[[int], Awaitable[socket.socket]]
 async def serve(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
     """Serve port forwarding in the protocol that the client offers. Raises NotAnUpgrade, BadOptions."""
     if handshake.upgrade_of(request.headers) != "websocket":
-        return await _over_spdy(request, pod, dial)
+        return await _serve_over_spdy(request, pod, dial)
     offers = handshake.offered(request.headers.getall(handshake.WEBSOCKET_PROTOCOL, []))
     if handshake.TUNNELED_PORT_FORWARD in offers:
-        return await _tunneled(request, pod, dial)
-    return await _over_channels(request, pod, dial)
+        return await _serve_over_websocket(request, pod, dial)
+    return await _serve_over_channels(request, pod, dial)
 
 
-async def _over_spdy(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
+async def _serve_over_spdy(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
     offers = handshake.offered(request.headers.getall(handshake.STREAM_PROTOCOL, []))
     protocol = handshake.chosen(offers, (handshake.PORT_FORWARD,))
     connection = TakenConnection(request)
@@ -64,7 +64,7 @@ async def _over_spdy(request: web.Request, pod: str, dial: Dial) -> web.StreamRe
     return Taken()
 
 
-async def _tunneled(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
+async def _serve_over_websocket(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
     response = await over_websocket.accept(request, handshake.TUNNELED_PORT_FORWARD)
     await _Forwarder(_WebSocketDuplex(response), pod, dial).run()
     await over_websocket.close(response, WSCloseCode.OK)
@@ -108,7 +108,7 @@ class _Forwarder:
     ended: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def run(self) -> None:
-        session = Session(self.duplex, is_server=True, on_stream=self._opened, gives_back=False)
+        session = Session(self.duplex, is_server=True, on_stream=self._on_stream_opened, gives_back=False)
         try:
             await session.run()
             self.ended.set()
@@ -120,7 +120,7 @@ class _Forwarder:
             for pair in self.pairs.values():
                 _stop_timer(pair)
 
-    def _opened(self, stream: Stream) -> None:
+    def _on_stream_opened(self, stream: Stream) -> None:
         kind = stream.headers.get("streamtype")
         # A client that names no request opens the error stream and then the data stream.
         request_id = stream.headers.get("requestid") or str(stream.id - 2 if kind == "data" else stream.id)
@@ -137,9 +137,9 @@ class _Forwarder:
             self._start(self._forward(pair.data, pair.error))
         elif pair.timer is None:
             loop = asyncio.get_running_loop()
-            pair.timer = loop.call_later(PAIR_TIMEOUT_S, self._too_late, request_id)
+            pair.timer = loop.call_later(PAIR_TIMEOUT_S, self._reset_unpaired, request_id)
 
-    def _too_late(self, request_id: str) -> None:
+    def _reset_unpaired(self, request_id: str) -> None:
         pair = self.pairs.pop(request_id)
         for stream in (pair.data, pair.error):
             if stream is not None:
@@ -149,9 +149,9 @@ class _Forwarder:
         task = asyncio.ensure_future(work)
         assert isinstance(task, asyncio.Task)
         self.tasks.add(task)
-        task.add_done_callback(self._done)
+        task.add_done_callback(self._on_task_done)
 
-    def _done(self, task: asyncio.Task[None]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
         self.tasks.discard(task)
         if not task.cancelled():
             task.exception()  # the connection is gone: everything here ends with it
@@ -159,7 +159,7 @@ class _Forwarder:
     async def _forward(self, data: Stream, error: Stream) -> None:
         await error.discard()  # clients send nothing on the error stream
         try:
-            port = _port(data.headers.get("port", ""))
+            port = _parse_port(data.headers.get("port", ""))
             problem = await forward(_StreamPair(data, error), port, self.pod, self.dial, self.ended)
         except BadOptions as refused:
             problem = str(refused)
@@ -197,7 +197,7 @@ def _stop_timer(pair: _Pair) -> None:
         pair.timer.cancel()
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not text.isascii() or not text.isdigit() or not 0 < int(text[:6]) <= MAX_PORT:
         raise BadOptions(f"invalid port {text[:20]!r}")
     return int(text)
@@ -223,8 +223,10 @@ async def forward(local: Local, port: int, pod: str, dial: Dial, ended: asyncio.
 # ---- over channels
 
 
-async def _over_channels(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
-    ports = [_port(text) for value in request.query.getall("port", []) for text in value.split(",") if text]
+async def _serve_over_channels(request: web.Request, pod: str, dial: Dial) -> web.StreamResponse:
+    ports = [
+        _parse_port(text) for value in request.query.getall("port", []) for text in value.split(",") if text
+    ]
     if not ports:
         raise BadOptions('query parameter "port" is required')
     if len(ports) > MAX_PORTS:

@@ -66,11 +66,11 @@ class Relay:
         except OSError:
             self._pod_broke.set()
         if not self._pod_broke.is_set():
-            await first_of(self._end(uploading), self._pod_broke.wait())
+            await first_of(self._close_and_drain(uploading), self._pod_broke.wait())
         if self._pod_broke.is_set():
             await self._local.reset()
 
-    async def _end(self, uploading: asyncio.Future[None]) -> None:
+    async def _close_and_drain(self, uploading: asyncio.Future[None]) -> None:
         await self._local.end()
         await uploading
 

@@ -47,27 +47,27 @@ class StreamingServer:
         self._open: set[asyncio.Task[web.StreamResponse]] = set()
 
     def add_to(self, app: web.Application) -> None:
-        for name, handler in (("exec", self._exec), ("attach", self._attach)):
+        for name, handler in (("exec", self._serve_exec), ("attach", self._serve_attach)):
             for path in (
                 f"/{name}/{{namespace}}/{{pod}}/{{container}}",
                 f"/{name}/{{namespace}}/{{pod}}/{{uid}}/{{container}}",
             ):
-                self._route(app, path, handler)
+                self._add_route(app, path, handler)
         for path in ("/portForward/{namespace}/{pod}", "/portForward/{namespace}/{pod}/{uid}"):
-            self._route(app, path, self._port_forward)
-        app.on_cleanup.append(self._end_all)
+            self._add_route(app, path, self._port_forward)
+        app.on_cleanup.append(self._cancel_all_streams)
 
-    async def _end_all(self, _: web.Application) -> None:
+    async def _cancel_all_streams(self, _: web.Application) -> None:
         for task in self._open:
             task.cancel()
         await asyncio.gather(*self._open, return_exceptions=True)
 
-    def _route(self, app: web.Application, path: str, handler: Handler) -> None:
+    def _add_route(self, app: web.Application, path: str, handler: Handler) -> None:
         async def answered(request: web.Request) -> web.StreamResponse:
             if len(self._open) >= MAX_CONNECTIONS:
                 return web.Response(status=429, text="too many streams\n", headers={"Retry-After": "1"})
             tls_layer.linger(request.transport)
-            task = asyncio.create_task(self._answered(request, handler))
+            task = asyncio.create_task(self._handle_mapping_errors(request, handler))
             self._open.add(task)
             task.add_done_callback(self._open.discard)
             return await asyncio.shield(task)  # a stream outlives its connection: see departure.py
@@ -75,7 +75,7 @@ class StreamingServer:
         app.router.add_get(path, answered, allow_head=False)
         app.router.add_post(path, answered)
 
-    async def _answered(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def _handle_mapping_errors(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         try:
             if request.body_exists:
                 raise BadOptions("an upgrade request has no body")
@@ -91,7 +91,7 @@ class StreamingServer:
 
     # ---- exec and attach
 
-    async def _exec(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_exec(self, request: web.Request) -> web.StreamResponse:
         options = Options.parse(request.query, request.query.getall("command", []))
         if not options.command:
             raise BadOptions("no command given")
@@ -102,9 +102,9 @@ class StreamingServer:
         async def run(streams: Streams) -> int:
             return await self._runtime.exec(container_id, options.command, streams)
 
-        return await _command(request, options, run, "error executing command in container")
+        return await _upgrade_and_run(request, options, run, "error executing command in container")
 
-    async def _attach(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_attach(self, request: web.Request) -> web.StreamResponse:
         options = Options.parse(request.query, ())
         container_id = await self._container(request)
         if not container_id:
@@ -116,12 +116,12 @@ class StreamingServer:
             await self._runtime.attach(container_id, streams)
             return 0
 
-        return await _command(request, options, run, "error attaching to container")
+        return await _upgrade_and_run(request, options, run, "error attaching to container")
 
     # ---- port-forward
 
     async def _port_forward(self, request: web.Request) -> web.StreamResponse:
-        pod = self._pod(request)
+        pod = self._find_pod(request)
         sandbox_id = await self._sandbox(request)
         if not sandbox_id:
             raise _Absent(500, f'failed to find sandbox for pod "{request.match_info["pod"]}"')
@@ -138,7 +138,7 @@ class StreamingServer:
 
     # ---- finding the target
 
-    def _pod(self, request: web.Request) -> dict[str, object]:
+    def _find_pod(self, request: web.Request) -> dict[str, object]:
         names = request.match_info
         worker = self._manager.worker(names["namespace"], names["pod"])
         if worker is None or names.get("uid", worker.uid) != worker.uid:
@@ -147,7 +147,7 @@ class StreamingServer:
 
     async def _sandbox(self, request: web.Request) -> str:
         """Return the ID of the pod's newest ready sandbox, or "" if there is none."""
-        pod_uid = uid(self._pod(request))
+        pod_uid = uid(self._find_pod(request))
         mine = [each for each in await self._runtime.list_pod_sandboxes() if each.config.uid == pod_uid]
         ready = [each for each in mine if each.state is SandboxState.READY]
         return max(ready, key=lambda each: each.created_at_ns).id if ready else ""
@@ -163,7 +163,7 @@ class StreamingServer:
         return running[0] if running else ""
 
 
-async def _command(request: web.Request, options: Options, run: Run, what: str) -> web.StreamResponse:
+async def _upgrade_and_run(request: web.Request, options: Options, run: Run, what: str) -> web.StreamResponse:
     upgrade = handshake.upgrade_of(request.headers)
     if upgrade == "websocket":
         return await over_websocket.serve(request, options, run, what)

@@ -29,7 +29,7 @@ def write(volume: Path, payload: Payload, group: int | None = None) -> bool:
     _give(volume, None, group)
     link = volume / _DATA
     current = volume / link.readlink() if link.is_symlink() else None
-    if current is not None and current.is_dir() and _same(current, payload, group):
+    if current is not None and current.is_dir() and _matches_payload(current, payload, group):
         _show(volume, payload)  # an agent may have been killed just before it made these links
         return False
     replace(volume, payload, group)
@@ -43,7 +43,7 @@ def replace(
     their directory before a reader can find them.
     """
     fresh = volume / f"..{time.strftime('%Y_%m_%d_%H_%M_%S', time.gmtime())}.{time.time_ns() % 10**9:09d}"
-    _fill(fresh, payload, group)
+    _write_payload(fresh, payload, group)
     filled(fresh)
     new_link = volume / _NEW_DATA
     new_link.unlink(missing_ok=True)
@@ -53,7 +53,7 @@ def replace(
     _remove_old(volume, fresh.name)
 
 
-def _same(current: Path, payload: Payload, group: int | None) -> bool:
+def _matches_payload(current: Path, payload: Payload, group: int | None) -> bool:
     here = {str(each.relative_to(current)) for each in current.rglob("*") if not each.is_dir()}
     if here != payload.keys():
         return False
@@ -68,7 +68,7 @@ def _mode(file: File, group: int | None) -> int:
     return file.mode if group is None else file.mode | 0o440
 
 
-def _fill(directory: Path, payload: Payload, group: int | None) -> None:
+def _write_payload(directory: Path, payload: Payload, group: int | None) -> None:
     directory.mkdir(mode=0o755)
     for path, file in payload.items():
         target = directory / path

@@ -72,7 +72,7 @@ class CsiVolume:
     changes = False
 
     async def set_up(self, request: Request) -> Volume:
-        return await publish(request, _inline(request))
+        return await publish(request, _inline_source(request))
 
     async def tear_down(self, directory: Path, services: Services) -> None:
         """Tear down a CSI volume, inline or of a claim."""
@@ -88,7 +88,9 @@ class CsiVolume:
             (directory / RECORD).unlink()
             _remove(directory)
             staged = staging_path(services.places.staging, driver.name, handle)
-            others = [each for each in records(services.places.pods) if _is_of(each, driver.name, handle)]
+            others = [
+                each for each in records(services.places.pods) if _is_record_of(each, driver.name, handle)
+            ]
             if staged.exists() and not others:
                 await services.let_go(staged)
                 await driver.unmount("NodeUnstageVolume", handle, "staging_target_path", staged)
@@ -111,13 +113,13 @@ def of_persistent(volume: Object, read_only: bool) -> Source:
         read_only=read_only or bool(csi.get("readOnly")),
         modes=spec.get("accessModes") or ["ReadWriteOnce"],
         options=spec.get("mountOptions") or [],
-        publish_secret=_secret(csi.get("nodePublishSecretRef"), ""),
-        stage_secret=_secret(csi.get("nodeStageSecretRef"), ""),
+        publish_secret=_secret_reference(csi.get("nodePublishSecretRef"), ""),
+        stage_secret=_secret_reference(csi.get("nodeStageSecretRef"), ""),
         is_block=spec.get("volumeMode") == "Block",
     )
 
 
-def _inline(request: Request) -> Source:
+def _inline_source(request: Request) -> Source:
     source, volume = request.source, request.volume["name"]
     digest = hashlib.sha256((uid(request.pod) + volume).encode()).hexdigest()
     return Source(
@@ -127,7 +129,7 @@ def _inline(request: Request) -> Source:
         attributes=dict(source.get("volumeAttributes") or {}),
         fs_type=source.get("fsType") or "",
         read_only=bool(source.get("readOnly")),
-        publish_secret=_secret(source.get("nodePublishSecretRef"), namespace(request.pod)),
+        publish_secret=_secret_reference(source.get("nodePublishSecretRef"), namespace(request.pod)),
         is_inline=True,
     )
 
@@ -153,9 +155,9 @@ async def publish(request: Request, source: Source) -> Volume:
         staged = None
         if not source.is_inline and driver.can(STAGES):
             staged = staging_path(services.places.staging, source.driver, source.handle)
-            await _stage(services, driver, source, call, staged)
+            await _stage_volume(services, driver, source, call, staged)
         attributes = {**source.attributes, **_about_pod(request.pod, described, source)}
-        secrets = await _secrets(services, source.publish_secret)
+        secrets = await _fetch_secret_data(services, source.publish_secret)
         with_tokens = secrets if described["spec"].get("serviceAccountTokenInSecrets") else attributes
         with_tokens.update(await _tokens(request, described))
         call |= {
@@ -171,11 +173,11 @@ async def publish(request: Request, source: Source) -> Volume:
     return Volume(place / MOUNT, source.read_only, is_block=source.is_block, renew_at_s=again_s)
 
 
-async def _stage(
+async def _stage_volume(
     services: Services, driver: CsiDriver, source: Source, call: dict[str, Any], staged: Path
 ) -> None:
     staged.mkdir(mode=0o750, parents=True, exist_ok=True)
-    secrets = await _secrets(services, source.stage_secret, "NodeStage")
+    secrets = await _fetch_secret_data(services, source.stage_secret, "NodeStage")
     wanted = {**call, "volume_context": source.attributes, "secrets": secrets}
     try:
         await driver.mount("NodeStageVolume", wanted, "staging_target_path", staged)
@@ -259,16 +261,16 @@ async def _tokens(request: Request, described: Object) -> dict[str, str]:
 
 async def expand_secrets(services: Services, volume: Object) -> dict[str, str]:
     """Fetch the data of the Secret that a PersistentVolume's `nodeExpandSecretRef` names. Raises VolumeError."""
-    return await _secrets(
-        services, _secret(volume["spec"]["csi"].get("nodeExpandSecretRef"), ""), "NodeExpand"
+    return await _fetch_secret_data(
+        services, _secret_reference(volume["spec"]["csi"].get("nodeExpandSecretRef"), ""), "NodeExpand"
     )
 
 
-def _secret(reference: Object | None, default: str) -> tuple[str, str] | None:
+def _secret_reference(reference: Object | None, default: str) -> tuple[str, str] | None:
     return (reference.get("namespace", default), reference["name"]) if reference else None
 
 
-async def _secrets(
+async def _fetch_secret_data(
     services: Services, wanted: tuple[str, str] | None, call: str = "NodePublish"
 ) -> dict[str, str]:
     if wanted is None:
@@ -303,7 +305,7 @@ def in_use(pods: Path) -> list[str]:
     return sorted({f"kubernetes.io/csi/{each['driverName']}^{each['volumeHandle']}" for each in lasting})
 
 
-def _is_of(record: Object, driver: str, handle: str) -> bool:
+def _is_record_of(record: Object, driver: str, handle: str) -> bool:
     return (record["driverName"], record["volumeHandle"]) == (driver, handle)
 
 

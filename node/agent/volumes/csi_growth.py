@@ -43,6 +43,7 @@ class Growth:
             await self.look()
 
     async def look(self) -> None:
+        """Expand the CSI volumes on this node whose claims wait for that."""
         places = self._services.places
         for path in csi.record_files(places.pods) if places else ():
             try:
@@ -85,10 +86,10 @@ class Growth:
             text = f'NodeExpandVolume.NodeExpandVolume failed for volume "{source.name}" : {error}'
             self._tell(pod_uid, False, text)
             return
-        await self._report(claim, wanted)
+        await self._patch_claim_capacity(claim, wanted)
         self._tell(pod_uid, True, f'MountVolume.NodeExpandVolume succeeded for volume "{source.name}"')
 
-    async def _report(self, claim: Object, size: str) -> None:
+    async def _patch_claim_capacity(self, claim: Object, size: str) -> None:
         status = claim["status"]
         left = [each for each in status.get("conditions") or () if each["type"] not in DONE_WITH]
         patch = {"capacity": {**status["capacity"], "storage": size}, "conditions": left}

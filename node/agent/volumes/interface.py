@@ -24,11 +24,11 @@ from node.agent.tokens import Token
 from node.agent.volumes.host_mounts import HostMount
 
 
-async def _nothing(_kind: GVR, _name: str, _namespace: str) -> Object | None:
+async def _find_nothing(_kind: GVR, _name: str, _namespace: str) -> Object | None:
     return None
 
 
-async def _none(_kind: GVR) -> list[Object]:
+async def _list_nothing(_kind: GVR) -> list[Object]:
     return []
 
 
@@ -50,8 +50,8 @@ class Services:
     node: Callable[[], NodeFacts]
     host_ips: Callable[[], tuple[str, ...]]
     local_volumes: Path | None = None  # where the built-in provisioner puts volumes on this node
-    find: Callable[[GVR, str, str], Awaitable[Object | None]] = _nothing  # kind, name, namespace
-    all_of: Callable[[GVR], Awaitable[list[Object]]] = _none
+    find: Callable[[GVR, str, str], Awaitable[Object | None]] = _find_nothing  # kind, name, namespace
+    all_of: Callable[[GVR], Awaitable[list[Object]]] = _list_nothing
     now_s: Callable[[], float] = float
     places: Places | None = None  # what the node has in place of a kubelet's directories
     storage: StorageDrivers | None = None

@@ -43,7 +43,7 @@ log = logs.get("node.volumes")
 def own_directory(volume: Object, root: Path | None) -> Path | None:
     """Return the directory of a PersistentVolume whose hostPath lies below `root`, creating it if the volume
     is new. Return None for any other volume. Raises VolumeError."""
-    if (directory := _place(volume, root)) is None or directory.is_dir():
+    if (directory := _directory_under(volume, root)) is None or directory.is_dir():
         return directory
     if lost_volumes.has_data(volume) or volume["spec"]["hostPath"].get("type") == "Directory":
         raise gone(directory)
@@ -62,7 +62,7 @@ def moved(volume: Object, root: Path | None) -> Path | None:
     """
     if root is None or not _is_provisioned(volume):
         return None
-    if "hostPath" not in volume["spec"] or _place(volume, root):
+    if "hostPath" not in volume["spec"] or _directory_under(volume, root):
         return None
     return root / segment(meta.name_of(volume))
 
@@ -87,7 +87,7 @@ def gone(directory: Path) -> VolumeError:
     return VolumeError(f"{lost_volumes.GONE}: {directory} does not exist any more")
 
 
-def _place(volume: Object, root: Path | None) -> Path | None:
+def _directory_under(volume: Object, root: Path | None) -> Path | None:
     path = Path((volume["spec"].get("hostPath") or {}).get("path", ""))
     return path if path.parent == root and path.name not in ("", "..") else None
 
@@ -138,24 +138,25 @@ class LocalVolumes:
         other volume. A new directory is created, and returned only after the API has recorded that it may
         hold data. Raises VolumeError."""
         root = root_for(volume, self._root, self._shared)
-        place, held = _place(volume, root), self._held()
+        place, held = _directory_under(volume, root), self._held()
         if place is None or lost_volumes.has_data(volume):
             return own_directory(volume, root)
         if held is None:
             raise VolumeError("the node cannot tell yet which volumes it has had")
-        if place.name in _names(held):
+        if place.name in _split_names(held):
             return own_directory(lost_volumes.with_data(volume), root)
         is_suspect = _is_provisioned(volume) and lost_volumes.outlives_node(volume, self._created_s())
         own_directory(lost_volumes.with_data(volume) if is_suspect else volume, root)
         try:
-            await self._publish(set(), {place.name})
+            await self._publish_volume_names(set(), {place.name})
         except (StatusError, ConnectionFailed) as error:
             raise VolumeError(f"cannot report that the node has {place.name}: {error}") from error
         return place
 
     async def look(self) -> None:
+        """Delete the directories of volumes that must go, and publish which volumes the node holds."""
         there, dropped = self._on_disk(), set()
-        for name in sorted(there | _names(self._held() or "")):
+        for name in sorted(there | _split_names(self._held() or "")):
             volume = await self._volume(name)
             if volume is None:
                 dropped.add(name)
@@ -165,20 +166,20 @@ class LocalVolumes:
                 dropped.add(name)
             elif not (name in there or _is_unmarked(volume)):
                 dropped.add(name)
-        await self._publish(dropped)
+        await self._publish_volume_names(dropped)
 
-    async def _publish(self, dropped: Set[str], added: Set[str] = frozenset()) -> None:
+    async def _publish_volume_names(self, dropped: Set[str], added: Set[str] = frozenset()) -> None:
         async with self._publishing:  # or an earlier list could replace a later one
             if (held := self._held()) is None:
                 return
-            if (names := ",".join(sorted((self._on_disk() | _names(held) | added) - dropped))) != held:
+            if (names := ",".join(sorted((self._on_disk() | _split_names(held) | added) - dropped))) != held:
                 await self._report(names)
 
     def _on_disk(self) -> set[str]:
         return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
 
 
-def _names(held: str) -> set[str]:
+def _split_names(held: str) -> set[str]:
     return set(filter(None, held.split(",")))
 
 

@@ -43,7 +43,7 @@ class VolumeManager:
     async def set_up(self, pod: Object) -> None:
         """Set up all volumes that the pod's containers use. Raises VolumeError, naming all that fail."""
         async with self._lock(uid(pod)):
-            used, failures = _used(pod), []
+            used, failures = _used_volume_names(pod), []
             ready = self._volumes.setdefault(uid(pod), {})
             for volume in (each for each in pod["spec"].get("volumes") or [] if each["name"] in used):
                 try:
@@ -219,16 +219,18 @@ def _plugin_field(volume: Object) -> str:
     return next((key for key in volume if key != "name"), "emptyDir")
 
 
-def _used(pod: Object) -> set[str]:
-    return env_file.volumes(pod) | _named(pod, "volumeMounts") | _named(pod, "volumeDevices")
+def _used_volume_names(pod: Object) -> set[str]:
+    return (
+        env_file.volumes(pod) | _volume_names_in(pod, "volumeMounts") | _volume_names_in(pod, "volumeDevices")
+    )
 
 
-def _named(pod: Object, field: str) -> set[str]:
+def _volume_names_in(pod: Object, field: str) -> set[str]:
     return {each["name"] for _, container in containers_by_role(pod) for each in container.get(field) or []}
 
 
 def _check_mode(pod: Object, name: str, volume: Volume) -> None:
     """Raise VolumeError if a filesystem volume is used as a block device, or the reverse."""
     mode, wrong = ("Block", "volumeMounts") if volume.is_block else ("Filesystem", "volumeDevices")
-    if name in _named(pod, wrong):
+    if name in _volume_names_in(pod, wrong):
         raise VolumeError(f"volume {name} has volumeMode {mode}, but is specified in {wrong}")

@@ -41,19 +41,19 @@ class NodePaths:
         which may not exist yet. Special paths are resolved first. Raises VolumeError, OSError.
         """
         for _ in range(MAX_LINKS):
-            if special := self._special(Path(os.path.normpath(path))):
+            if special := self._substitute_volume(Path(os.path.normpath(path))):
                 return special
             if os.path.exists(path):  # noqa: PTH110 - False too where we may not look
                 return Volume(Path(path))
             real = Path(os.path.realpath(path))
-            if special := self._special(real):
+            if special := self._substitute_volume(real):
                 return special
             if (linked := self._behind_link(real)) is None:
-                return Volume(self._own(real), of_node=True)
+                return Volume(self._path_in_node_root(real), of_node=True)
             path = linked
         raise VolumeError(f"{path}: too many levels of symbolic links")
 
-    def _special(self, path: Path) -> Volume | None:
+    def _substitute_volume(self, path: Path) -> Volume | None:
         if mount := covering(self.mounted, path):
             return Volume(mount.source / path.relative_to(mount.target), read_only=mount.read_only)
         if own := self.places.of_node(str(path)):
@@ -63,30 +63,30 @@ class NodePaths:
                 make_directory(own)
                 return Volume(own / path.relative_to(named), of_node=True)
         if path == LOGS:
-            return self._logs()
-        return self._of_sys(path) if path.is_relative_to(SYS) else None
+            return self._logs_volume()
+        return self._sysfs_volume(path) if path.is_relative_to(SYS) else None
 
-    def _own(self, path: Path) -> Path:
+    def _path_in_node_root(self, path: Path) -> Path:
         return self.places.host / path.relative_to("/")
 
     def _behind_link(self, path: Path) -> str | None:
         """Resolve the first symlink that a pod has left along this path in the node's private hostPath tree,
         and return the resulting path of the node, or None if there is no symlink."""
         for part in (*reversed(path.parents), path):
-            if self._own(part).is_symlink():
-                return str(part.parent / self._own(part).readlink() / path.relative_to(part))
+            if self._path_in_node_root(part).is_symlink():
+                return str(part.parent / self._path_in_node_root(part).readlink() / path.relative_to(part))
         return None
 
     def _log_folders(self) -> Iterator[tuple[Path, Path]]:
         yield LOGS / "pods", self.places.pod_logs
         yield LOGS / "containers", self.places.container_logs
 
-    def _logs(self) -> Volume:
+    def _logs_volume(self) -> Volume:
         inner = {each.name: Volume(each) for each in _logs_of_machine()}
         for named, own in self._log_folders():
             make_directory(own)
             inner[named.name] = Volume(own, of_node=True)
-        directory = self._own(LOGS)
+        directory = self._path_in_node_root(LOGS)
         make_directory(directory)
         for name, each in inner.items():  # no runtime can make mount points in a read-only mount
             if each.path.is_dir():
@@ -95,7 +95,7 @@ class NodePaths:
                 (directory / name).touch()
         return Volume(directory, of_node=True, inner=inner)
 
-    def _of_sys(self, path: Path) -> Volume | None:
+    def _sysfs_volume(self, path: Path) -> Volume | None:
         around = [each for each in INTERFACES if each.is_relative_to(path)]
         is_inside = any(path.is_relative_to(each) for each in INTERFACES)
         shows_interfaces = around or is_inside

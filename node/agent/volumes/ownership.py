@@ -23,14 +23,14 @@ OF_FILE, OF_DIRECTORY = 0o660, 0o770 | SETGID  # the mode bits that are added
 
 
 @cache
-def _users_here() -> int:
+def _mapped_id_count() -> int:
     return linux.mapped_ids()
 
 
 def exists(number: int | None) -> TypeGuard[int]:
     """Return whether the agent can chown files to this UID or GID. Where it cannot, as in most user
     namespaces, a pod's process with that ID really runs as the agent's own user."""
-    return number is not None and os.geteuid() == 0 and number < _users_here()
+    return number is not None and os.geteuid() == 0 and number < _mapped_id_count()
 
 
 def group_of(pod: Object) -> int | None:

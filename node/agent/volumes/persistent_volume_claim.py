@@ -72,10 +72,10 @@ async def _mount(request: Request, claim_name: str, read_only: bool, owner: str 
     if "csi" in volume["spec"]:
         return await csi.publish(request, csi.of_persistent(volume, read_only))
     if volume["spec"].get("volumeMode") == "Block":
-        return Volume(_device(volume), read_only, is_block=True)
+        return Volume(_block_device_path(volume), read_only, is_block=True)
     if own := await _own_directory(volume, request.services):
         return Volume(own, read_only, of_node=True, is_lasting=True)
-    return await _of_node(request, volume, read_only)
+    return await _volume_from_node_path(request, volume, read_only)
 
 
 async def _own_directory(volume: Object, services: Services) -> Path | None:
@@ -110,7 +110,7 @@ def _check(volume: Object, node: NodeFacts) -> None:
         raise VolumeError(f"in PersistentVolume {name}, {why}")
 
 
-def _device(volume: Object) -> Path:
+def _block_device_path(volume: Object) -> Path:
     name = volume["metadata"]["name"]
     if "local" not in volume["spec"]:
         raise VolumeError(f"no block volume plugin matched name: {name}")
@@ -120,7 +120,7 @@ def _device(volume: Object) -> Path:
     return path
 
 
-async def _of_node(request: Request, volume: Object, read_only: bool) -> Volume:
+async def _volume_from_node_path(request: Request, volume: Object, read_only: bool) -> Volume:
     spec = volume["spec"]
     if "hostPath" in spec:
         return replace(host_path.of_source(spec["hostPath"], request.services), read_only=read_only)

@@ -28,7 +28,7 @@ class ProjectedVolume:
         tokens: list[Token] = []
         for index, source in enumerate(request.source.get("sources") or []):
             if "serviceAccountToken" in source:
-                part, token = await _token(request, source["serviceAccountToken"], mode)
+                part, token = await _project_token(request, source["serviceAccountToken"], mode)
                 renew_at_s = token.renew_at_s if renew_at_s is None else min(renew_at_s, token.renew_at_s)
                 tokens.append(token)
             elif "clusterTrustBundle" in source:
@@ -37,10 +37,10 @@ class ProjectedVolume:
                 due_s = request.services.now_s() + trust_bundle.RENEW_AFTER_S
                 renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
             elif "podCertificate" in source:
-                part, due_s = await _certificate(request, index, source["podCertificate"], mode)
+                part, due_s = await _project_certificate(request, index, source["podCertificate"], mode)
                 renew_at_s = due_s if renew_at_s is None else min(renew_at_s, due_s)
             else:
-                part = await _part(request, source, mode)
+                part = await _project_source(request, source, mode)
             files |= part
         renewal.write(request, files)
         renewal.note_tokens(request, tokens)
@@ -50,7 +50,7 @@ class ProjectedVolume:
         cleanup.remove(directory)
 
 
-async def _part(request: Request, source: dict[str, dict[str, object]], mode: int) -> Payload:
+async def _project_source(request: Request, source: dict[str, dict[str, object]], mode: int) -> Payload:
     if "configMap" in source:
         return await sources.config_map(request, source["configMap"], mode)
     if "secret" in source:
@@ -60,7 +60,7 @@ async def _part(request: Request, source: dict[str, dict[str, object]], mode: in
     raise VolumeError(f"unsupported source of a projected volume: {', '.join(source) or 'none'}")
 
 
-async def _token(request: Request, source: dict[str, object], mode: int) -> tuple[Payload, Token]:
+async def _project_token(request: Request, source: dict[str, object], mode: int) -> tuple[Payload, Token]:
     audience = str(source.get("audience") or "")
     life_s = int(str(source.get("expirationSeconds") or DEFAULT_LIFE_S))
     token = await request.services.token(request.pod, audience, life_s)
@@ -68,7 +68,7 @@ async def _token(request: Request, source: dict[str, object], mode: int) -> tupl
     return {path: _secret_file(request, token.value.encode(), mode)}, token
 
 
-async def _certificate(
+async def _project_certificate(
     request: Request, index: int, source: dict[str, str], mode: int
 ) -> tuple[Payload, float]:
     issued = await request.services.certificate(request.pod, (request.volume["name"], index), source)

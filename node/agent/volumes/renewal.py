@@ -71,12 +71,13 @@ class _Secrets:
             self._loop.add_reader(self._inotify, self._read_events)
 
     def concern(self, request: Request, files: Payload) -> bool:
+        """Return whether the renewal applies to any of these files of the pod."""
         if uid(request.pod) not in self.renewal.pods:
             return False
         return any(each.secret in self.renewal.secrets for each in files.values())
 
     def write(self, request: Request, files: Payload, group: int | None) -> None:
-        renewed = {path: self._renewed(each) for path, each in files.items()}
+        renewed = {path: self._with_new_certificates(each) for path, each in files.items()}
         if self._written.get(request.directory) == renewed:  # a comparison on the disk would open the files
             return
         request.directory.mkdir(parents=True, exist_ok=True)
@@ -89,7 +90,7 @@ class _Secrets:
             self._loop.remove_reader(self._inotify)
             os.close(self._inotify)
 
-    def _renewed(self, file: File) -> File:
+    def _with_new_certificates(self, file: File) -> File:
         content = file.content
         for old, new in self.renewal.certificates if file.secret in self.renewal.secrets else ():
             content = content.replace(old.encode(), new.encode())

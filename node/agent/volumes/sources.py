@@ -15,16 +15,16 @@ from node.agent.volumes.payload import Payload
 
 
 async def config_map(request: Request, source: Object, mode: int) -> Payload:
-    return await _object(request, "ConfigMap", source.get("name", ""), source, mode)
+    return await _project_object(request, "ConfigMap", source.get("name", ""), source, mode)
 
 
 async def secret(request: Request, source: Object, mode: int) -> Payload:
     name = source.get("secretName") or source.get("name", "")
-    files = await _object(request, "Secret", name, source, mode)
+    files = await _project_object(request, "Secret", name, source, mode)
     return {path: replace(each, secret=name) for path, each in files.items()}
 
 
-async def _object(request: Request, kind: str, name: str, source: Object, mode: int) -> Payload:
+async def _project_object(request: Request, kind: str, name: str, source: Object, mode: int) -> Payload:
     optional = bool(source.get("optional"))
     found = await request.services.read(Ref(kind, namespace(request.pod), name))
     if found is None and not optional:

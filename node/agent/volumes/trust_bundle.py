@@ -24,7 +24,7 @@ RENEW_AFTER_S = 60.0
 async def files(services: Services, source: Object, mode: int) -> Payload:
     """Build the file of a ClusterTrustBundle projection. Raises VolumeError."""
     try:
-        bundles = await _bundles(services, source)
+        bundles = await _fetch_bundles(services, source)
     except (StatusError, ClientError) as error:
         raise VolumeError(f"while getting ClusterTrustBundle: {error}") from error
     anchors = {block.data for each in bundles for block in pem.blocks(each["spec"].get("trustBundle") or "")}
@@ -32,7 +32,7 @@ async def files(services: Services, source: Object, mode: int) -> Payload:
     return {payload.clean(source["path"]): File(text.encode(), mode)}
 
 
-async def _bundles(services: Services, source: Object) -> list[Object]:
+async def _fetch_bundles(services: Services, source: Object) -> list[Object]:
     name, signer = source.get("name"), source.get("signerName")
     if name:
         found = await services.find(BUNDLES, name, "")

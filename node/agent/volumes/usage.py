@@ -50,29 +50,29 @@ class VolumeUsage:
         now."""
         found = []
         for volume in pod["spec"].get("volumes") or ():
-            claim = _claim(pod, volume)
-            if claim and (here := ready.get(volume["name"])) and (used := await self._of(here)):
+            claim = _claim_name(pod, volume)
+            if claim and (here := ready.get(volume["name"])) and (used := await self._cached_usage(here)):
                 reference = {"name": claim, "namespace": namespace(pod)}
                 found.append({**used, "name": volume["name"], "pvcRef": reference})
         return found
 
-    async def _of(self, volume: Volume) -> Object:
+    async def _cached_usage(self, volume: Volume) -> Object:
         now_s, key = self._services.now_s(), str(volume.path)
         self._known = {path: each for path, each in self._known.items() if now_s - each[0] < MAX_AGE_S}
         if key not in self._known:
             try:
-                used = await self._ask(volume)
+                used = await self._measure_volume(volume)
             except (VolumeError, OSError):
                 used = {}
             self._known[key] = now_s, {"time": rfc3339(now_s), **used} if used else {}
         return self._known[key][1]
 
-    async def _ask(self, volume: Volume) -> Object:
+    async def _measure_volume(self, volume: Volume) -> Object:
         if (record := volume.path.parent / csi.RECORD).exists():
-            return await self._ask_driver(volume, json.loads(record.read_bytes()))
+            return await self._usage_from_driver(volume, json.loads(record.read_bytes()))
         return {} if volume.is_block else await asyncio.to_thread(of_file_system, str(volume.path))
 
-    async def _ask_driver(self, volume: Volume, record: Object) -> Object:
+    async def _usage_from_driver(self, volume: Volume, record: Object) -> Object:
         assert self._services.storage is not None
         driver = self._services.storage.get(record["driverName"])
         if not driver.can(csi.TELLS_USAGE):
@@ -82,7 +82,7 @@ class VolumeUsage:
         return {key: by_unit[unit].get(what, 0) for key, (unit, what) in _FIELDS.items() if unit in by_unit}
 
 
-def _claim(pod: Object, volume: Object) -> str:
+def _claim_name(pod: Object, volume: Object) -> str:
     if "ephemeral" in volume:
         return f"{name(pod)}-{volume['name']}"
     return str((volume.get("persistentVolumeClaim") or {}).get("claimName") or "")

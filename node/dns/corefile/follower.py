@@ -41,7 +41,7 @@ class Follower:
         self._is_started = False
         self._last: tuple[Object, Object] = ({coredns.KEY: coredns.USUAL}, {})
         for each in self._informers.values():
-            each.add_handler(self._changed, self._changed, self._changed)
+            each.add_handler(self._reload_if_changed, self._reload_if_changed, self._reload_if_changed)
 
     async def wait_applied(self) -> None:
         """Wait until the existing CoreDNS ConfigMaps are in effect, so that no early DNS query gets a wrong
@@ -50,10 +50,10 @@ class Follower:
             for each in self._informers.values():
                 await each.wait_synced()
             self._is_started = True
-            self._changed()
+            self._reload_if_changed()
 
-    def _changed(self, *_: Object) -> None:
-        main, custom = ((self._get(name) or {}).get("data") or {} for name in self._informers)
+    def _reload_if_changed(self, *_: Object) -> None:
+        main, custom = ((self._config_map(name) or {}).get("data") or {} for name in self._informers)
         main = {coredns.KEY: coredns.USUAL, **main}
         if not self._is_started or (main, custom) == self._last:
             return
@@ -79,10 +79,10 @@ class Follower:
             reason, problems = coredns.WITHOUT_EFFECT, found.warnings
             self._use(found)
         for file, text in problems[:_MAX_EVENTS]:
-            about = self._get(coredns.CUSTOM if file.startswith(CUSTOM) else coredns.NAME)
+            about = self._config_map(coredns.CUSTOM if file.startswith(CUSTOM) else coredns.NAME)
             self._warn(
                 {**(about or coredns.config_map()), "apiVersion": "v1", "kind": "ConfigMap"}, reason, text
             )
 
-    def _get(self, name: str) -> Object | None:
+    def _config_map(self, name: str) -> Object | None:
         return self._informers[name].get(coredns.NAMESPACE, name)

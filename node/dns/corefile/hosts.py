@@ -72,7 +72,7 @@ def read(
             case ["no_reverse"]:
                 hosts.has_reverse = False
             case ["ttl", *texts]:
-                hosts.ttl_s = _ttl_s(each, "".join(texts[:1]))
+                hosts.ttl_s = _parse_ttl_s(each, "".join(texts[:1]))
             case ["reload", _]:
                 pass  # every change applies at once
             case _ if hosts.fallthrough and each.words != ["fallthrough_unsupported"]:
@@ -82,7 +82,7 @@ def read(
     return hosts
 
 
-def _ttl_s(directive: Directive, text: str) -> int:
+def _parse_ttl_s(directive: Directive, text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) <= 65_535):
         raise Broken(directive, "ttl needs a number from 1 to 65535")
     return int(text)

@@ -64,14 +64,14 @@ class _Reader:
     def add_block(self, directive: Directive) -> None:
         if not directive.block:
             raise Broken(directive, "expected a zone, and plugins in { }")
-        block, zones = Block(), tuple(self._zones(directive))
+        block, zones = Block(), tuple(self._parse_zones(directive))
         for each in directive.block:
             self._add_plugin(block, each, zones)
         for zone in zones:
             if self.found.blocks.setdefault(zone, block) is not block:
                 raise Broken(directive, f"the zone {'.'.join(zone) or '.'} has a block already")
 
-    def _zones(self, directive: Directive) -> Iterator[Name]:
+    def _parse_zones(self, directive: Directive) -> Iterator[Name]:
         for key in " ".join(directive.words).replace(",", " ").split():
             zone, _, port = key.removeprefix("dns://").partition(":")
             if port not in ("", str(PORT)):
@@ -103,7 +103,7 @@ class _Reader:
             case "template":
                 block.templates += filter(None, [template.read(directive, zones, self._warn)])
             case "forward":
-                block.forwardings.append(self._forward(directive))
+                block.forwardings.append(self._parse_forward(directive))
             case _ if name in _UNSUPPORTED.split():
                 self._warn(
                     directive,
@@ -130,7 +130,7 @@ class _Reader:
                 case words if words != ["pods", "insecure"]:
                     self._warn(each, f"the option {words[0]} of kubernetes has no effect")
 
-    def _forward(self, directive: Directive) -> Forwarding:
+    def _parse_forward(self, directive: Directive) -> Forwarding:
         if len(directive.words) < 3:
             raise Broken(directive, "forward needs a zone and a server")
         _, zone, *targets = directive.words

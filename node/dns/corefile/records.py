@@ -26,23 +26,23 @@ def parse(text: str) -> Record:
         word = words.pop(0)
         ttl_s = int.from_bytes(_long(word)) if word.isdigit() else ttl_s
     kind, *data = words or [""]
-    fields = [_text] * max(len(data), 1) if kind.upper() == "TXT" else _FIELDS.get(kind.upper())
+    fields = [_encode_text] * max(len(data), 1) if kind.upper() == "TXT" else _FIELDS.get(kind.upper())
     if fields is None:
         raise ValueError(f"the type {kind!r} is not supported")
     if len(data) != len(fields):
         raise ValueError(f"{kind} needs {len(fields)} values")
     values = tuple(field(word) for field, word in zip(fields, data, strict=True))
-    return Record(_name(name), TYPES[kind.upper()], ttl_s, values)
+    return Record(_parse_name(name), TYPES[kind.upper()], ttl_s, values)
 
 
-def _name(word: str) -> Name:
+def _parse_name(word: str) -> Name:
     name = wire.name_of(word)
     if not name and word != ".":
         raise ValueError(f"{word!r} is no domain")
     return name
 
 
-def _number(size: int) -> Callable[[str], bytes]:
+def _integer_encoder(size: int) -> Callable[[str], bytes]:
     def encode(word: str) -> bytes:
         if int(word) not in range(1 << 8 * size):
             raise ValueError(f"{word} is out of range")
@@ -51,18 +51,23 @@ def _number(size: int) -> Callable[[str], bytes]:
     return encode
 
 
-def _text(word: str) -> bytes:
+def _encode_text(word: str) -> bytes:
     return bytes([len(word.encode())]) + word.encode()
 
 
-_short, _long = _number(2), _number(4)
+_short, _long = _integer_encoder(2), _integer_encoder(4)
 _FIELDS: dict[str, Sequence[_Field]] = {
     "A": [lambda word: IPv4Address(word).packed],
     "AAAA": [lambda word: IPv6Address(word).packed],
-    "CNAME": [_name],
-    "NS": [_name],
-    "PTR": [_name],
-    "MX": [_short, _name],
-    "SRV": [_short, _short, _short, lambda word: wire.plain(_name(word))],  # its target is never compressed
-    "SOA": [_name, _name, _long, _long, _long, _long, _long],
+    "CNAME": [_parse_name],
+    "NS": [_parse_name],
+    "PTR": [_parse_name],
+    "MX": [_short, _parse_name],
+    "SRV": [
+        _short,
+        _short,
+        _short,
+        lambda word: wire.plain(_parse_name(word)),
+    ],  # its target is never compressed
+    "SOA": [_parse_name, _parse_name, _long, _long, _long, _long, _long],
 }

@@ -51,7 +51,9 @@ def read(directive: Directive) -> Rule | None:
     field, *arguments = words or [""]
     if field.lower() in _UNSUPPORTED:
         return None
-    if (parse := {"name": _name_rule, "type": _type_rule, "ttl": _ttl_rule}.get(field.lower())) is None:
+    if (
+        parse := {"name": _name_rule, "type": _parse_type_rule, "ttl": _parse_ttl_rule}.get(field.lower())
+    ) is None:
         raise Broken(directive, f"rewrite knows no field {field!r}")
     try:
         return Rule(parse(arguments), mode == "stop")
@@ -63,12 +65,12 @@ def _name_rule(words: list[str]) -> Callable[[Route], Route | None]:
     if len(words) < 2:
         raise ValueError("expected a name and its replacement")
     how, old, new, *rest = ["exact", *words] if len(words) == 2 else words
-    how, new = how.lower(), _absolute(new)
+    how, new = how.lower(), _fully_qualified(new)
     rename = _renamer(how, old, new)
     is_auto, given = _answer_rules(rest)
 
     def apply(route: Route) -> Route | None:
-        asked = _text(route.name)
+        asked = _dotted_name(route.name)
         if (text := rename(asked)) is None:
             return None
         if not (name := wire.name_of(text)):
@@ -76,9 +78,9 @@ def _name_rule(words: list[str]) -> Callable[[Route], Route | None]:
         changes = given
         if is_auto or how == "exact":
             back = (
-                _renamer("suffix", new, _absolute(old))
+                _renamer("suffix", new, _fully_qualified(old))
                 if how == "suffix"
-                else partial(_moved, _text(name), asked)
+                else partial(_replace_suffix, _dotted_name(name), asked)
             )
             changes = [partial(_with_name, back), partial(_with_value, back), *given]
         return replace(route, name=name, changes=(*reversed(changes), *route.changes))
@@ -100,7 +102,7 @@ def _answer_rules(words: list[str]) -> tuple[bool, list[Change]]:
                 pass
             case ["name" | "value" as kind, old, new, *words]:
                 change = _with_name if kind == "name" else _with_value
-                changes.append(partial(change, _renamer("regex", old, _absolute(new))))
+                changes.append(partial(change, _renamer("regex", old, _fully_qualified(new))))
             case _:
                 raise ValueError("answer takes auto, or name or value with a pattern and its replacement")
         kinds.add(kind)
@@ -109,14 +111,14 @@ def _answer_rules(words: list[str]) -> tuple[bool, list[Change]]:
     return "auto" in kinds, changes
 
 
-def _type_rule(words: list[str]) -> Callable[[Route], Route | None]:
+def _parse_type_rule(words: list[str]) -> Callable[[Route], Route | None]:
     if len(words) != 2 or not all(each.upper() in TYPES for each in words):
         raise ValueError(f"expected two of {', '.join(TYPES)}")
     old, new = (TYPES[each.upper()] for each in words)
     return lambda route: replace(route, type=new) if route.type == old else None
 
 
-def _ttl_rule(words: list[str]) -> Callable[[Route], Route | None]:
+def _parse_ttl_rule(words: list[str]) -> Callable[[Route], Route | None]:
     found = re.fullmatch(r"([0-9]{0,9})(-?)([0-9]{0,9})", words[-1]) if len(words) in (2, 3) else None
     if found is None or not (found[1] or found[3]):
         raise ValueError("expected a name, and seconds or a range of them")
@@ -130,7 +132,7 @@ def _ttl_rule(words: list[str]) -> Callable[[Route], Route | None]:
         return replace(record, ttl_s=min(max(record.ttl_s, least_s), most_s))
 
     return lambda route: (
-        replace(route, changes=(clamped, *route.changes)) if rename(_text(route.name)) else None
+        replace(route, changes=(clamped, *route.changes)) if rename(_dotted_name(route.name)) else None
     )
 
 
@@ -139,8 +141,8 @@ def _renamer(how: str, old: str, new: str) -> _Rename:
     not match `old`. `how` is exact, prefix, suffix, substring or regex. Raises ValueError.
     """
     if how == "regex":
-        return partial(_by_pattern, _compiled(old, new), new)
-    old = _absolute(old)
+        return partial(_rewrite_by_regex, _compile_rewrite(old, new), new)
+    old = _fully_qualified(old)
     ways: dict[str, _Rename] = {
         "exact": lambda name: new if name == old else None,
         "prefix": lambda name: new + name.removeprefix(old) if name.startswith(old) else None,
@@ -152,7 +154,7 @@ def _renamer(how: str, old: str, new: str) -> _Rename:
     return ways[how]
 
 
-def _compiled(pattern: str, replacement: str) -> Any:
+def _compile_rewrite(pattern: str, replacement: str) -> Any:
     try:
         compiled = patterns.compiled(pattern)
     except ValueError:
@@ -162,19 +164,19 @@ def _compiled(pattern: str, replacement: str) -> Any:
     return compiled
 
 
-def _by_pattern(pattern: Any, replacement: str, name: str) -> str | None:
+def _rewrite_by_regex(pattern: Any, replacement: str, name: str) -> str | None:
     if (found := pattern.search(name)) is None:
         return None
     groups = {f"{{{at}}}": each or "" for at, each in enumerate((found.group(0), *found.groups()))}
     return re.sub(r"\{[0-9]+\}", lambda each: groups.get(each[0], each[0]), replacement)
 
 
-def _moved(old: str, new: str, name: str) -> str | None:
+def _replace_suffix(old: str, new: str, name: str) -> str | None:
     return name.removesuffix(old) + new if f".{name}".endswith(f".{old}") else None
 
 
 def _with_name(rename: _Rename, record: Record) -> Record:
-    return replace(record, name=_renamed(rename, record.name))
+    return replace(record, name=_apply_rename(rename, record.name))
 
 
 def _with_value(rename: _Rename, record: Record) -> Record:
@@ -182,17 +184,17 @@ def _with_value(rename: _Rename, record: Record) -> Record:
     if record.type not in NAMES_AFTER:
         return record
     *before, last = record.data
-    target = _renamed(rename, wire.read_name(last, 0)[0] if isinstance(last, bytes) else last)
+    target = _apply_rename(rename, wire.read_name(last, 0)[0] if isinstance(last, bytes) else last)
     return replace(record, data=(*before, wire.plain(target)))
 
 
-def _renamed(rename: _Rename, name: Name) -> Name:
-    return wire.name_of(rename(_text(name)) or "") or name
+def _apply_rename(rename: _Rename, name: Name) -> Name:
+    return wire.name_of(rename(_dotted_name(name)) or "") or name
 
 
-def _text(name: Name) -> str:
+def _dotted_name(name: Name) -> str:
     return ".".join(name) + "."
 
 
-def _absolute(text: str) -> str:
+def _fully_qualified(text: str) -> str:
     return text.lower().removesuffix(".") + "."

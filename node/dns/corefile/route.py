@@ -41,16 +41,16 @@ class Route:
 
     def with_cluster_ttl(self, answer: Answer) -> Answer:
         """Give the records of an answer from the cluster's zone the TTL that the Corefile names for them."""
-        return _changed(answer, lambda record: replace(record, ttl_s=self.cluster_ttl_s or 0))
+        return _map_records(answer, lambda record: replace(record, ttl_s=self.cluster_ttl_s or 0))
 
     def for_client(self, answer: Answer) -> Answer:
         """Apply the Corefile's rewrites to all records of a DNS answer, and return the answer for the client."""
         for change in self.changes:
-            answer = _changed(answer, change)
+            answer = _map_records(answer, change)
         return answer
 
 
-def _changed(answer: Answer, change: Change) -> Answer:
+def _map_records(answer: Answer, change: Change) -> Answer:
     return replace(
         answer,
         records=[change(each) for each in answer.records],

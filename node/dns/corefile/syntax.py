@@ -61,7 +61,7 @@ class Files:
 
     def text(self, directive: Directive, path: str) -> str | None:
         """Return the content of a file that a directive names, or None if the ConfigMaps lack it. Raises Broken."""
-        self.used.add(name := _name(path))
+        self.used.add(name := _config_map_key(path))
         self._left -= len(self._texts.get(name, "").split()) // 2  # a line of hosts may have many names
         if self._left < 0:
             raise Broken(directive, f"there are more than {_MAX_DIRECTIVES} lines, with those of hosts files")
@@ -69,15 +69,15 @@ class Files:
 
     def directives(self, name: str) -> list[Directive]:
         """Return the server blocks of a Corefile. Raises Broken."""
-        return list(self._expanded(self._parse(name), 0))
+        return list(self._expand_imports(self._parse(name), 0))
 
     def _parse(self, name: str) -> list[Directive]:
         if name not in self._parsed:
             self.used.add(name)
-            self._parsed[name] = _parsed(name, self._texts[name])
+            self._parsed[name] = _parse_directives(name, self._texts[name])
         return self._parsed[name]
 
-    def _expanded(self, directives: list[Directive], depth: int) -> Iterator[Directive]:
+    def _expand_imports(self, directives: list[Directive], depth: int) -> Iterator[Directive]:
         for each in directives:
             self._left -= 1
             if depth > _MAX_DEPTH or self._left < 0:
@@ -85,16 +85,18 @@ class Files:
             if re.fullmatch(r"\(.+\)", each.words[0]):
                 self._snippets[each.words[0][1:-1]] = each.block
             elif each.words[0] == "import":
-                yield from self._expanded(self._imported(each), depth + 1)
+                yield from self._expand_imports(self._resolve_import(each), depth + 1)
             else:
-                yield Directive(each.file, each.line, each.words, list(self._expanded(each.block, depth + 1)))
+                yield Directive(
+                    each.file, each.line, each.words, list(self._expand_imports(each.block, depth + 1))
+                )
 
-    def _imported(self, directive: Directive) -> list[Directive]:
+    def _resolve_import(self, directive: Directive) -> list[Directive]:
         if len(directive.words) != 2:
             raise Broken(directive, "import takes one file or pattern")
         if (wanted := directive.words[1]) in self._snippets:
             return self._snippets[wanted]
-        pattern = _name(posixpath.join(posixpath.dirname(directive.file), wanted))
+        pattern = _config_map_key(posixpath.join(posixpath.dirname(directive.file), wanted))
         alike = (name for name in sorted(self._texts) if name.count("/") == pattern.count("/"))
         names = [name for name in alike if fnmatchcase(name, pattern)]
         if not names and not re.search(r"[*?\[]", wanted):
@@ -107,11 +109,11 @@ def is_within(name: Name, zones: tuple[Name, ...]) -> bool:
     return any(not zone or name[-len(zone) :] == zone for zone in zones)
 
 
-def _name(path: str) -> str:
+def _config_map_key(path: str) -> str:
     return posixpath.normpath(path).removeprefix("/etc/coredns/")
 
 
-def _parsed(file: str, text: str) -> list[Directive]:
+def _parse_directives(file: str, text: str) -> list[Directive]:
     top = Directive(file, 1)
     opened, line = [top], 1
     current: Directive | None = None

@@ -38,13 +38,13 @@ class Template:
         """Answer a question, or return None to leave it to the next template or plugin."""
         if not is_within(name, self.zones) or (kind != self.type and _ANY not in (kind, self.type)):
             return None
-        found = next(filter(None, (each.search(_text(name)) for each in self.patterns)), None)
+        found = next(filter(None, (each.search(_dotted_name(name)) for each in self.patterns)), None)
         if found is None:
             return None if is_within(name, self.fallthrough) else _FAILURE
-        values = self._values(name, kind, found)
+        values = self._template_values(name, kind, found)
         try:
             answer, authority, additional = (
-                _records(self.sections.get(each, ()), values) for each in _SECTIONS
+                _render_records(self.sections.get(each, ()), values) for each in _SECTIONS
             )
         except (ValueError, KeyError):
             return _FAILURE
@@ -52,7 +52,7 @@ class Template:
             return _FAILURE
         return Answer(self.rcode, answer, authority, additional, _alias(answer, kind))
 
-    def _values(self, name: Name, kind: int, found: Any) -> dict[str, str]:
+    def _template_values(self, name: Name, kind: int, found: Any) -> dict[str, str]:
         zone = max((each for each in self.zones if is_within(name, (each,))), key=len)
         shown = self.type if kind == _ANY else kind
         groups = {
@@ -60,8 +60,8 @@ class Template:
         } | found.groupdict()
         return {
             **{f"group {key}": each or "" for key, each in groups.items()},
-            "Name": _text(name),
-            "Zone": _text(zone),
+            "Name": _dotted_name(name),
+            "Zone": _dotted_name(zone),
             "Class": "IN",
             "Type": next((text for text, number in records.TYPES.items() if number == shown), ""),
         }
@@ -91,7 +91,7 @@ def _add_option(template: Template, option: Directive) -> str:
     """Add an option to a template, and return what of it is not supported, or "". Raises Broken."""
     match option.words:
         case ["match", _, *_]:
-            template.patterns += [_pattern(option, each) for each in option.words[1:]]
+            template.patterns += [_compile_pattern(option, each) for each in option.words[1:]]
         case [section, _, *_] if section in _SECTIONS:
             template.sections.setdefault(section, []).extend(option.words[1:])
             actions = (each for text in option.words[1:] for each in _ACTION.finditer(text))
@@ -109,7 +109,7 @@ def _add_option(template: Template, option: Directive) -> str:
     return ""
 
 
-def _pattern(option: Directive, text: str) -> Any:
+def _compile_pattern(option: Directive, text: str) -> Any:
     try:
         return patterns.compiled(text)
     except ValueError:
@@ -118,7 +118,7 @@ def _pattern(option: Directive, text: str) -> Any:
         raise Broken(option, str(error)) from None
 
 
-def _records(texts: Sequence[str], values: Mapping[str, str]) -> list[Record]:
+def _render_records(texts: Sequence[str], values: Mapping[str, str]) -> list[Record]:
     def value(action: re.Match[str]) -> str:
         found = _FIELD.fullmatch(action[1])
         assert found is not None, "a template with another action is not kept"
@@ -135,5 +135,5 @@ def _alias(answer: Sequence[Record], kind: int) -> Name:
     return next((each for each in targets if isinstance(each, tuple)), ())
 
 
-def _text(name: Name) -> str:
+def _dotted_name(name: Name) -> str:
     return ".".join(name) + "."

@@ -77,7 +77,7 @@ def table(inside: Iterable[Network], doors: ListenerPorts | None, version: int =
     if doors is None:
         _refuse(batch, leaves, CODES[version][Unreachable.NETWORK])
     else:
-        _hand_over(batch, leaves, doors, version)
+        _add_redirect_rules(batch, leaves, doors, version)
     return batch
 
 
@@ -89,7 +89,7 @@ def _refuse(batch: Batch, matching: Iterable[bytes], code: int) -> None:
     batch.add_rule(TABLE, "taken", *matching, unreachable(code))
 
 
-def _hand_over(batch: Batch, leaves: Iterable[bytes], ports: ListenerPorts, version: int) -> None:
+def _add_redirect_rules(batch: Batch, leaves: Iterable[bytes], ports: ListenerPorts, version: int) -> None:
     if ports.holds:
         batch.add_rule(TABLE, "held", *first_of_connection(), *leaves, hold(QUEUES[version]))
         batch.add_rule(TABLE, "taken", *has_mark(REFUSED), reset())

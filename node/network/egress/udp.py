@@ -53,9 +53,9 @@ class UdpForwarder:
                 return
             destination = _original_destination(extra)
             if destination is not None:
-                self._received(data, (client[:2], destination))
+                self._on_datagram(data, (client[:2], destination))
 
-    def _received(self, data: bytes, key: Key) -> None:
+    def _on_datagram(self, data: bytes, key: Key) -> None:
         flow = self._flows.get(key)
         if flow is None:
             flow = _Pair(self._outside, self._stand, *key)

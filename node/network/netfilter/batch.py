@@ -111,17 +111,19 @@ class Batch:
 
     def add_entries(self, table: str, name: str, entries: Mapping[bytes, bytes | str]) -> None:
         """Add entries that map keys to data, to the name of a chain, or to b"" in a map without values."""
-        self._entries(NEW_ELEMENTS, table, name, [_entry(*each) for each in entries.items()])
+        self._add_entry_messages(
+            NEW_ELEMENTS, table, name, [_encode_map_entry(*each) for each in entries.items()]
+        )
 
     def delete_entries(self, table: str, name: str, keys: Iterable[bytes]) -> None:
-        self._entries(DELETE_ELEMENTS, table, name, [_entry(key, b"") for key in keys])
+        self._add_entry_messages(DELETE_ELEMENTS, table, name, [_encode_map_entry(key, b"") for key in keys])
 
     def add_elements(self, table: str, name: str, networks: Iterable[Place]) -> None:
-        self._elements(NEW_ELEMENTS, table, name, networks)
+        self._add_range_messages(NEW_ELEMENTS, table, name, networks)
 
     def delete_elements(self, table: str, name: str, networks: Iterable[Place]) -> None:
         """Delete ranges from a set. They must be given as they were added."""
-        self._elements(DELETE_ELEMENTS, table, name, networks)
+        self._add_range_messages(DELETE_ELEMENTS, table, name, networks)
 
     def commit(self) -> None:
         """Apply the batch atomically in the calling thread's namespace. If it raises FilterError, nothing has
@@ -155,14 +157,14 @@ class Batch:
             length += ADDRESS_BYTES[self.family] if part == ADDRESS else 4
         return number(kind, whole) + number(kind + 1, length)
 
-    def _elements(self, kind: int, table: str, name: str, networks: Iterable[Place]) -> None:
+    def _add_range_messages(self, kind: int, table: str, name: str, networks: Iterable[Place]) -> None:
         ranges, size = _ranges(networks), ADDRESS_BYTES[self.family]
         for start in range(0, len(ranges), RANGES_AT_ONCE):
             some = ranges[start : start + RANGES_AT_ONCE]
             elements = [element for each in some for element in _interval(*each, size)]
             self._add(kind, f"elements of {name}", text(1, table), text(2, name), nested(3, *elements))
 
-    def _entries(self, kind: int, table: str, name: str, entries: list[bytes]) -> None:
+    def _add_entry_messages(self, kind: int, table: str, name: str, entries: list[bytes]) -> None:
         for start in range(0, len(entries), ENTRIES_AT_ONCE):
             some = entries[start : start + ENTRIES_AT_ONCE]
             self._add(kind, f"entries of {name}", text(1, table), text(2, name), nested(3, *some))
@@ -193,7 +195,7 @@ def tables(family: int = IPV4) -> list[str]:
 def _ranges(places: Iterable[Place]) -> list[tuple[int, int]]:
     """Merge addresses and networks that touch into sorted ranges, each as the integers (first, last + 1)."""
     merged: list[tuple[int, int]] = []
-    for first, beyond in sorted(map(_range, places)):
+    for first, beyond in sorted(map(_integer_range, places)):
         if merged and first <= merged[-1][1]:
             merged[-1] = merged[-1][0], max(beyond, merged[-1][1])
         else:
@@ -201,7 +203,7 @@ def _ranges(places: Iterable[Place]) -> list[tuple[int, int]]:
     return merged
 
 
-def _range(place: Place) -> tuple[int, int]:
+def _integer_range(place: Place) -> tuple[int, int]:
     if isinstance(place, IPv4Address | IPv6Address):
         return int(place), int(place) + 1
     first = int(place.network_address)
@@ -210,17 +212,17 @@ def _range(place: Place) -> tuple[int, int]:
 
 def _interval(first: int, beyond: int, size_bytes: int) -> list[bytes]:
     """Encode a range as a start and an end element. The end is left out if the range reaches the last address."""
-    elements = [_element(first.to_bytes(size_bytes, "big"))]
+    elements = [_encode_set_element(first.to_bytes(size_bytes, "big"))]
     if beyond < 1 << size_bytes * 8:
-        elements.append(_element(beyond.to_bytes(size_bytes, "big"), INTERVAL_END))
+        elements.append(_encode_set_element(beyond.to_bytes(size_bytes, "big"), INTERVAL_END))
     return elements
 
 
-def _element(address: bytes, flags: int = 0) -> bytes:
+def _encode_set_element(address: bytes, flags: int = 0) -> bytes:
     return nested(1, nested(1, attribute(1, address)), number(3, flags))
 
 
-def _entry(key: bytes, value: bytes | str) -> bytes:
+def _encode_map_entry(key: bytes, value: bytes | str) -> bytes:
     if isinstance(value, str):
         target = nested(2, nested(2, number(1, GOTO), text(2, value)))
     else:

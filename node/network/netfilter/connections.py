@@ -72,23 +72,23 @@ def remember(connections: Iterable[Connection]) -> None:
     """Add connections to conntrack in the calling thread's namespace. Those that it knows already stay as
     they are.
     """
-    messages = [_message(count, each) for count, each in enumerate(connections, 1)]
+    messages = [_conntrack_message(count, each) for count, each in enumerate(connections, 1)]
     with wire.open_socket() as netlink:
         for start in range(0, len(messages), AT_ONCE):
             netlink.send(b"".join(messages[start : start + AT_ONCE]))
             wire.errors(netlink)
 
 
-def _message(sequence: int, connection: Connection) -> bytes:
+def _conntrack_message(sequence: int, connection: Connection) -> bytes:
     state = nested(1, attribute(1, bytes((ESTABLISHED,))), attribute(4, LIBERAL), attribute(5, LIBERAL))
     return wire.message(
-        CONNECTIONS << 8, sequence, _way(1, connection.client, connection.server),
-        _way(2, connection.server, connection.client), number(3, ANSWERED_AND_KEPT), nested(4, state),
+        CONNECTIONS << 8, sequence, _encode_tuple(1, connection.client, connection.server),
+        _encode_tuple(2, connection.server, connection.client), number(3, ANSWERED_AND_KEPT), nested(4, state),
         number(7, LIFETIME_S), flags=wire.CREATE | UNLESS_KNOWN | wire.ACK, family=_family(connection.client),
     )  # fmt: skip
 
 
-def _way(kind: int, source: Address, destination: Address) -> bytes:
+def _encode_tuple(kind: int, source: Address, destination: Address) -> bytes:
     family = _family(source)
     first = 1 if family == socket.AF_INET else 3  # the attributes of IPv4, and those of IPv6
     addresses = [

@@ -55,6 +55,7 @@ def _expression(name: str, *attributes: bytes) -> bytes:
 
 
 def value(data: bytes) -> bytes:
+    """Encode constant data for an nftables expression."""
     return attribute(1, data)
 
 
@@ -152,6 +153,7 @@ def remember(name: str, key: int, value: int, lifetime_s: int) -> bytes:
 
 
 def forget(name: str, key: int, value: int) -> bytes:
+    """Return an expression that deletes an entry from a dynamic map."""
     return _expression("dynset", text(1, name), number(3, 2), number(4, key), number(5, value))
 
 

@@ -68,16 +68,16 @@ class HeldPackets:
                     yield held
 
     def release(self, held: Held, mark: int = 0) -> None:
-        self._decide(held, ACCEPT, *((number(3, mark),) if mark else ()))
+        self._send_verdict(held, ACCEPT, *((number(3, mark),) if mark else ()))
 
     def drop(self, held: Held) -> None:
-        self._decide(held, DROP)
+        self._send_verdict(held, DROP)
 
     def close(self) -> None:
         """Close the queue, which drops the packets that still wait."""
         self.socket.close()
 
-    def _decide(self, held: Held, code: int, *attributes: bytes) -> None:
+    def _send_verdict(self, held: Held, code: int, *attributes: bytes) -> None:
         decision = attribute(2, struct.pack("!II", code, held.number))
         self._send(VERDICT, decision, *attributes)
 

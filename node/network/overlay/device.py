@@ -100,9 +100,9 @@ class Overlay:
         _admit(wanted)
         with Rtnetlink() as ip:
             for peer in self._peers - wanted:
-                _forget(ip, peer)
+                _remove_peer_routes(ip, peer)
             for peer in wanted:
-                _learn(ip, peer, TO_RELAYS if peer.is_relayed and not self.is_relayed else DEVICE)
+                _add_peer_routes(ip, peer, TO_RELAYS if peer.is_relayed and not self.is_relayed else DEVICE)
 
 
 def _bring_up(ip: Rtnetlink, name: str) -> None:
@@ -114,7 +114,7 @@ def _bring_up(ip: Rtnetlink, name: str) -> None:
     ip.set_up(name, arp=False)
 
 
-def _learn(ip: Rtnetlink, peer: Peer, way: str) -> None:
+def _add_peer_routes(ip: Rtnetlink, peer: Peer, way: str) -> None:
     theirs = hardware_address(peer.address)
     for name in DEVICES:
         ip.set_neighbour(name, peer.address, theirs, is_endpoint=True)
@@ -124,7 +124,7 @@ def _learn(ip: Rtnetlink, peer: Peer, way: str) -> None:
         ip.route_via(each, peer.gateway)
 
 
-def _forget(ip: Rtnetlink, peer: Peer) -> None:
+def _remove_peer_routes(ip: Rtnetlink, peer: Peer) -> None:
     theirs = hardware_address(peer.address)
     for each in (*peer.ranges, peer.gateway):
         ip.delete_route(each)

@@ -45,7 +45,7 @@ class Probe:
         """Return whether a ping of `size_bytes`, sent through VXLAN to the first machine, is answered within the
         timeout.
         """
-        ping, end_s = self._ping(node_ip, size_bytes), time.monotonic() + timeout_s
+        ping, end_s = self._vxlan_ping_packet(node_ip, size_bytes), time.monotonic() + timeout_s
         while time.monotonic() < end_s:
             try:
                 self._socket.sendto(ping, self._first)
@@ -63,7 +63,7 @@ class Probe:
                     return True
         return False
 
-    def _ping(self, node_ip: str, size_bytes: int) -> bytes:
+    def _vxlan_ping_packet(self, node_ip: str, size_bytes: int) -> bytes:
         ends = socket.inet_aton(node_ip) + socket.inet_aton(self.gateway)
         ip = _summed(
             lambda sum_: (

@@ -52,7 +52,8 @@ class Relay:
             threading.Thread(target=_for_ever, args=(copy,), name="relay", daemon=True).start()
 
     def admit(self, addresses: set[str]) -> None:
-        run_in(self._namespace, partial(_take_addresses, addresses - self._peers))
+        """Relay packets to and from these peers only."""
+        run_in(self._namespace, partial(_route_to_self, addresses - self._peers))
         self._peers = addresses
 
     def _copy_out(self) -> None:
@@ -136,7 +137,7 @@ def _set_up_relay(port: int) -> socket.socket:
     return made
 
 
-def _take_addresses(addresses: set[str]) -> None:
+def _route_to_self(addresses: set[str]) -> None:
     with Rtnetlink() as ip:
         for each in addresses:
             ip.route_to_self(each)

@@ -79,6 +79,7 @@ class Enforcer:
         await asyncio.gather(self._task, return_exceptions=True)
 
     def mark(self) -> None:
+        """Have the rules computed again."""
         self._wake.set()
 
     def admits(self, client: str, server: str, protocol: str, port: int) -> bool:
@@ -137,11 +138,11 @@ class Enforcer:
         if not is_open:
             self._surroundings.marker.touch()
         different = [name for name in local if self._built.get(name, self._unknown) != wanted[name]]
-        batches = {sides: self._batches(sides) for sides in {wanted[name] for name in different}}
+        batches = {sides: self._table_batches(sides) for sides in {wanted[name] for name in different}}
         problems = await asyncio.gather(
             *(self._build_one(name, local[name], wanted[name], batches[wanted[name]]) for name in different)
         )
-        self._report(next(filter(None, problems), ""))
+        self._report_new_problem(next(filter(None, problems), ""))
         if not self._problem:
             self._unknown = self._open
             if is_open:
@@ -177,7 +178,7 @@ class Enforcer:
                     each.forget()
                 raise
 
-    def _batches(self, sides: tuple[Isolation, ...]) -> list[Batch]:
+    def _table_batches(self, sides: tuple[Isolation, ...]) -> list[Batch]:
         return [rules.table(each, of.version) for each, of in zip(sides, self.families, strict=True)]
 
     async def _build_one(
@@ -195,7 +196,7 @@ class Enforcer:
         self._built[sandbox] = sides
         return ""
 
-    def _report(self, problem: str) -> None:
+    def _report_new_problem(self, problem: str) -> None:
         if problem and problem != self._problem:
             log.error("cannot enforce network policies", error=problem)
             for policy in self._policies.list():

@@ -30,9 +30,9 @@ class Feed:
         self._tables = tables
         self._wake = wake
         self._policies, self._pods, self._namespaces = policies, pods, namespaces
-        self._changed_policies = self._follow(policies, lambda each: each["spec"])
-        self._changed_pods = self._follow(pods, self._as_policies_see)
-        self._changed_namespaces = self._follow(namespaces, _labels)
+        self._changed_policies = self._track_changes(policies, lambda each: each["spec"])
+        self._changed_pods = self._track_changes(pods, self._as_policies_see)
+        self._changed_namespaces = self._track_changes(namespaces, _labels)
 
     async def wait_synced(self) -> None:
         for each in (self._policies, self._pods, self._namespaces):
@@ -59,13 +59,13 @@ class Feed:
             for table in self._tables:
                 table.put_policy(key, self._policies.get(*key))
 
-    def _follow(self, informer: Informer, essence: Callable[[_Object], object]) -> _Changed:
+    def _track_changes(self, informer: Informer, essence: Callable[[_Object], object]) -> _Changed:
         changed: _Changed = {}
-        mark = partial(self._mark, changed)
+        mark = partial(self._mark_changed, changed)
         informer.add_handler(mark, lambda old, new: mark(new) if essence(old) != essence(new) else None, mark)
         return changed
 
-    def _mark(self, changed: _Changed, obj: _Object) -> None:
+    def _mark_changed(self, changed: _Changed, obj: _Object) -> None:
         changed[key_of(obj)] = None
         self._wake()
 

@@ -33,9 +33,9 @@ class PolicyGate:
         """Watch for policies, and resume enforcing if an earlier agent left filters. The network must
         have started.
         """
-        self._policies.add_handler(self._added, lambda _, new: self._added(new))
+        self._policies.add_handler(self._on_policy_added, lambda _, new: self._on_policy_added(new))
         if self._network.name == "netns" and self._surroundings.marker.exists():
-            self._enforce().mark()
+            self._ensure_enforcer().mark()
 
     async def wait_synced(self) -> None:
         await self._policies.wait_synced()
@@ -78,13 +78,13 @@ class PolicyGate:
         if self._enforcer is not None:
             await self._enforcer.pod_starts(pod, sandbox_id)
 
-    def _added(self, policy: Object) -> None:
+    def _on_policy_added(self, policy: Object) -> None:
         if self._network.name == "netns":
-            self._enforce().mark()
+            self._ensure_enforcer().mark()
         else:
             self._surroundings.has_no_effect(policy, ON_LOOPBACK)
 
-    def _enforce(self) -> Enforcer:
+    def _ensure_enforcer(self) -> Enforcer:
         if self._enforcer is None:
             from node.network.policy.enforcer import Enforcer
 
@@ -93,11 +93,11 @@ class PolicyGate:
                 self._network,
                 self._policies,
                 self._surroundings,
-                self._changed,
+                self._notify_listeners,
                 lambda: self._filters_led,
             )
         return self._enforcer
 
-    def _changed(self) -> None:
+    def _notify_listeners(self) -> None:
         for listener in self._listeners:
             listener()

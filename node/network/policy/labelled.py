@@ -33,9 +33,9 @@ class Labelled(Generic[V]):
                 del self._filed[entry]
 
     def matching(self, scope: str, selector: LabelSelector) -> list[V]:
-        narrowest = min(selector_entries(scope, selector), key=self._count, default=[scope])
+        narrowest = min(selector_entries(scope, selector), key=self._count_indexed, default=[scope])
         found = (each for entry in narrowest for each in self._filed.get(entry, {}).values())
         return [value for labels, value in found if selector.matches(labels)]
 
-    def _count(self, entries: list[str]) -> int:
+    def _count_indexed(self, entries: list[str]) -> int:
         return sum(len(self._filed.get(each, ())) for each in entries)

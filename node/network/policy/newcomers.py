@@ -53,20 +53,23 @@ class Newcomers:
             if before == isolated:
                 return []
             made = table(isolated, (family.nodes, family.services), family.version)
-            return [made, *self._entries("pods", (), list(pods.addresses()) if isolated else ())]
+            return [made, *self._update_batches("pods", (), list(pods.addresses()) if isolated else ())]
         come = {each for each in moved if pods.keys_at(each)}
         return [
-            *self._entries("pods", moved - come, come),
-            *self._entries("isolated", before - isolated, isolated - before),
+            *self._update_batches("pods", moved - come, come),
+            *self._update_batches("isolated", before - isolated, isolated - before),
         ]
 
     def forget(self) -> None:
+        """Forget which addresses were written as isolated."""
         self._isolated = None
 
-    def _entries(self, name: str, gone: Collection[Address], come: Collection[Address]) -> Iterator[Batch]:
+    def _update_batches(
+        self, name: str, gone: Collection[Address], come: Collection[Address]
+    ) -> Iterator[Batch]:
         old, new = [each.packed for each in gone], [each.packed for each in come]
         for start in range(0, max(len(old), len(new)), _ADDRESSES_A_BATCH):
-            batch, some = _batch(self._family.version), slice(start, start + _ADDRESSES_A_BATCH)
+            batch, some = _new_batch(self._family.version), slice(start, start + _ADDRESSES_A_BATCH)
             batch.delete_entries(TABLE, name, old[some])
             batch.add_entries(TABLE, name, dict.fromkeys(new[some], b""))
             yield batch
@@ -76,7 +79,7 @@ def table(isolated: Collection[Address], known: Collection[Address | Network], v
     """Build the nftables batch that drops the TCP resets which isolated pods send to clients not yet known to this
     node, so that new pods retry. `isolated` has the local pods that a NetworkPolicy isolates for ingress.
     """
-    batch = _batch(version)
+    batch = _new_batch(version)
     if not isolated:
         batch.delete_table(TABLE)
         return batch
@@ -104,5 +107,5 @@ def table(isolated: Collection[Address], known: Collection[Address | Network], v
     return batch
 
 
-def _batch(version: int) -> Batch:
+def _new_batch(version: int) -> Batch:
     return Batch(IPV6 if version == 6 else IPV4)

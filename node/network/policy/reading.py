@@ -65,12 +65,12 @@ class Policy:
         differ.
         """
         return tuple(
-            opening for rule in self._spec.get("egress") or () for opening in self._egress_rule(rule)
+            opening for rule in self._spec.get("egress") or () for opening in self._egress_openings(rule)
         )
 
-    def _egress_rule(self, rule: Object) -> Iterator[Opening]:
+    def _egress_openings(self, rule: Object) -> Iterator[Opening]:
         wanted = rule.get("ports")
-        pods, blocks = self._peers(rule.get("to"))
+        pods, blocks = self._resolve_peers(rule.get("to"))
         numbers = tuple(_ports(wanted)) if wanted else None
         if numbers != ():
             yield Opening(frozenset(each.address for each in pods), blocks, numbers)
@@ -86,10 +86,10 @@ class Policy:
 
     @cached_property
     def _sources(self) -> list[tuple[frozenset[Address], tuple[Network, ...]]]:
-        peers = [self._peers(rule.get("from")) for rule in self._spec.get("ingress") or ()]
+        peers = [self._resolve_peers(rule.get("from")) for rule in self._spec.get("ingress") or ()]
         return [(frozenset(each.address for each in pods), blocks) for pods, blocks in peers]
 
-    def _peers(self, peers: Sequence[Object] | None) -> tuple[tuple[Pod, ...], tuple[Network, ...]]:
+    def _resolve_peers(self, peers: Sequence[Object] | None) -> tuple[tuple[Pod, ...], tuple[Network, ...]]:
         if not peers:
             return (), ANYWHERE[self._version]
         given = [peer["ipBlock"] for peer in peers if peer.get("ipBlock")]

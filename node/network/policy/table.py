@@ -77,7 +77,7 @@ class Table:
             return
         before = {each.address: self._pod_at(each.address) for each in (old, pod) if each is not None}
         for address in before:
-            self._file(key, address, pod is not None and pod.address == address)
+            self._index_by_address(key, address, pod is not None and pod.address == address)
         if pod is None:
             del self._pods[key]
         else:
@@ -100,11 +100,11 @@ class Table:
             self._isolating.remove(key)
             self._peers.forget(old)
         if policy is not None:
-            new = self._policies[key] = Policy(policy, self._select, self.version)
+            new = self._policies[key] = Policy(policy, self._select_peer_pods, self.version)
             self._isolating.put(key, new.namespace, new.selector, new)
         self._forget_answers()
 
-    def _file(self, key: Hashable, address: Address, has_it: bool) -> None:
+    def _index_by_address(self, key: Hashable, address: Address, has_it: bool) -> None:
         keys = self._keys.pop(address, ())
         if not has_it:
             keys = tuple(each for each in keys if each != key)
@@ -161,7 +161,7 @@ class Table:
         if answer is None:
             if len(self._answers) >= MAX_ANSWERS:
                 self._forget_answers()
-            answer = self._answers[question] = self._decide(*question)
+            answer = self._answers[question] = self._is_allowed(*question)
         return answer
 
     def admits_proxied(self, client: str, server: str, port: int) -> bool:
@@ -191,7 +191,7 @@ class Table:
             for each in policy.proxy_ports(pod, labels)
         )
 
-    def _decide(self, client: str, server: str, protocol: str, port: int) -> bool:
+    def _is_allowed(self, client: str, server: str, protocol: str, port: int) -> bool:
         sender, receiver = ip_address(client), ip_address(server)
         if sender == receiver or any(sender in network for network in self._nodes):
             return True
@@ -214,7 +214,7 @@ class Table:
             tuple(opening for each in egress for opening in each.egress) if egress else None,
         )
 
-    def _select(self, peer: Object, policy: Policy) -> Iterator[Pod]:
+    def _select_peer_pods(self, peer: Object, policy: Policy) -> Iterator[Pod]:
         pods, wanted = from_label_selector(peer.get("podSelector") or {}), peer.get("namespaceSelector")
         namespaces = None if wanted is None else from_label_selector(wanted)
         self._peers.note(policy, pods, namespaces)

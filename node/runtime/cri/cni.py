@@ -112,13 +112,13 @@ class CniServer:
         if command == "ADD":
             made = await self._network.setup_pod(sandbox_id)
             interfaces = [{"name": "eth0", "sandbox": made.netns_path}]
-            ips = [self._of_pod(each) for each in made.ips]
+            ips = [self._cni_ip_entry(each) for each in made.ips]
             return {"interfaces": interfaces, "ips": ips}, made.netns_path
         if command == "DEL":
             await self._network.teardown_pod(sandbox_id)
         return {}, None
 
-    def _of_pod(self, address: str) -> dict[str, Any]:
+    def _cni_ip_entry(self, address: str) -> dict[str, Any]:
         version, second = ipaddress.ip_address(address).version, self._network.second
         pods = second.pods if second and version == 6 else ipaddress.ip_network(self._network.pod_cidr)
         return {"version": str(version), "address": f"{address}/{pods.prefixlen}", "interface": 0}

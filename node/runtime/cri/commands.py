@@ -28,17 +28,17 @@ class Commands:
         except Refused as error:
             if error.code == "DEADLINE_EXCEEDED":
                 raise ExecTimeout(f"command {list(command)!r} timed out after {timeout_s:g}s") from error
-            raise _problem(error) from error
+            raise _to_runtime_error(error) from error
         return ExecResult(answer.get("stdout", b""), answer.get("stderr", b""), answer.get("exit_code", 0))
 
     async def exec(self, container_id: str, command: Sequence[str], streams: Streams) -> int:
-        return await self._stream("Exec", container_id, streams, True, cmd=list(command))
+        return await self._stream_command("Exec", container_id, streams, True, cmd=list(command))
 
     async def attach(self, container_id: str, streams: Streams, ends_input: bool) -> None:
         with contextlib.suppress(streaming.HungUp):  # the container has ended
-            await self._stream("Attach", container_id, streams, ends_input)
+            await self._stream_command("Attach", container_id, streams, ends_input)
 
-    async def _stream(
+    async def _stream_command(
         self, method: str, container_id: str, streams: Streams, ends_input: bool, **more: object
     ) -> int:
         wanted = {kind: getattr(streams, kind) is not None for kind in ("stdin", "stdout", "stderr")}
@@ -49,5 +49,5 @@ class Commands:
         return await streaming.run(answer["url"], streams, self._dial, ends_input)
 
 
-def _problem(error: Refused) -> RuntimeError_:
+def _to_runtime_error(error: Refused) -> RuntimeError_:
     return NotRunning(str(error)) if "CONTAINER_EXITED" in str(error) else StartError(str(error))

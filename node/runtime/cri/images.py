@@ -80,7 +80,7 @@ class Images:
         # A registry refuses the user's expired login for public images too.
         anonymous = [] if lookup(request.secrets, repository(reference)) else [Credentials()]
         for each in (*lookup(documents, repository(reference)), *anonymous):
-            fields = {"image": {"image": reference}, "auth": _auth(each)}
+            fields = {"image": {"image": reference}, "auth": _auth_config(each)}
             try:
                 async with self._sources.pulling(reference) if self._sources else nullcontext():
                     # The runtime itself ends a pull that makes no progress.
@@ -114,7 +114,7 @@ class Images:
         return await self._service.call(method, fields, service=IMAGES, timeout_s=timeout_s)
 
 
-def _auth(credentials: Credentials) -> Fields | None:
+def _auth_config(credentials: Credentials) -> Fields | None:
     if credentials == Credentials():
         return None
     return {

@@ -46,7 +46,7 @@ class PodGroups:
         """Return the PID of a running container's first process, in this namespace; 0 when there is none."""
         try:
             procs = self._limiter.memory / f"pod{pod_uid}" / container_id / "cgroup.procs"
-            return min(map(int, procs.read_text().split()), key=_started_at, default=0)
+            return min(map(int, procs.read_text().split()), key=_start_time_ticks, default=0)
         except OSError:
             return 0
 
@@ -63,7 +63,7 @@ def remove(path: str) -> None:
                 each.rmdir()
 
 
-def _started_at(pid: int) -> int:
+def _start_time_ticks(pid: int) -> int:
     try:
         return int(Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[19])
     except OSError:

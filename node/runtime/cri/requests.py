@@ -67,7 +67,7 @@ def sandbox(config: SandboxConfig, labels: dict[str, str], cgroup_parent: str, o
     """Build the CRI config of a sandbox, which with `of_node` gets no network namespace of its own. Every
     sandbox is privileged, since its containers are known only later; its own process only waits, and uses no
     privilege."""
-    spaces = _namespaces(config, of_node)
+    spaces = _namespace_options(config, of_node)
     return {
         "metadata": {
             "name": config.name,
@@ -110,7 +110,7 @@ def container(
     image: Fields | None = None,
 ) -> Fields:
     """Build the CRI config of a container. `image` is the runtime's description of the container's image."""
-    spaces = _namespaces(pod, of_node)
+    spaces = _namespace_options(pod, of_node)
     if config.target_container_id:
         spaces |= {"pid": TARGET, "target_id": config.target_container_id}
     return {
@@ -128,12 +128,12 @@ def container(
         "stdin": config.stdin,
         "stdin_once": config.stdin_once,
         "tty": config.tty,
-        "stop_signal": _signal(config.stop_signal),
+        "stop_signal": _cri_signal(config.stop_signal),
         "linux": {
             "resources": resources(config.resources),
             "security_context": {
                 **_user_of(image or {}, config.security),
-                **_security(config.security),
+                **_security_context(config.security),
                 "namespace_options": spaces,
             },
         },
@@ -159,7 +159,7 @@ def resources(wanted: Resources) -> Fields:
     }
 
 
-def _namespaces(pod: SandboxConfig, of_node: bool) -> Fields:
+def _namespace_options(pod: SandboxConfig, of_node: bool) -> Fields:
     processes = NODE if pod.host_pid else POD if pod.share_process_namespace else CONTAINER
     return {"network": NODE if of_node else POD, "pid": processes, "ipc": NODE if pod.host_ipc else POD}
 
@@ -174,7 +174,7 @@ def _user_of(image: Fields, wanted: SecurityContext) -> Fields:
     return {"run_as_user": {"value": (image.get("uid") or {}).get("value", 0)}}
 
 
-def _security(wanted: SecurityContext) -> Fields:
+def _security_context(wanted: SecurityContext) -> Fields:
     found: Fields = {
         "capabilities": {
             "add_capabilities": wanted.add_capabilities,
@@ -210,6 +210,6 @@ def _mount(mount: Mount) -> Fields:
     return found | {"host_path": mount.host_path}
 
 
-def _signal(name: str) -> int:
+def _cri_signal(name: str) -> int:
     plain = name.removeprefix("SIG")
     return _SIGNALS.index(plain) if plain in _SIGNALS else 0

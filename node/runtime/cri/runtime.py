@@ -100,7 +100,9 @@ class CriRuntime:
         self._ended: dict[str, ContainerStatus] = {}  # cached, since they no longer change
         self._inventory = Inventory(self._service, root)
         self._commands = Commands(self._service, self._dial)
-        self._watcher = Watcher(self._service, self._inventory, self._changed, self._revive)
+        self._watcher = Watcher(
+            self._service, self._inventory, self._publish_change, self._restart_own_runtime
+        )
         self._tasks: list[asyncio.Task[None]] = []
 
     @property
@@ -250,7 +252,7 @@ class CriRuntime:
         of_node = self._is_of_node(pod.config)
         mounts = [*self._volumes.mounts(config.mounts, pod.config.uid), *self._hosts_file(pod, config)]
         image = await self._images.describe(config.image)
-        fitted = dataclasses.replace(config, resources=self._within_node(config.resources))
+        fitted = dataclasses.replace(config, resources=self._clamp_to_node(config.resources))
         request = {
             "pod_sandbox_id": sandbox_id,
             "config": requests.container(fitted, pod.config, mounts, self._inventory.labels, of_node, image),
@@ -266,14 +268,14 @@ class CriRuntime:
         except (OSError, Refused) as error:
             raise CreateError(str(error)) from error
         self._records.save_container(made["container_id"], Container(sandbox_id, config))
-        self._changed(sandbox_id)
+        self._publish_change(sandbox_id)
         return str(made["container_id"])
 
     def node_limiter(self, cpu_quota_us: int) -> Limiter:
         """Return the limiter of the cgroup that holds all pods, and keep containers within its CPU quota."""
         return self._groups.node_limiter(cpu_quota_us) if self._groups else Limiter(0)
 
-    def _within_node(self, resources: Resources) -> Resources:
+    def _clamp_to_node(self, resources: Resources) -> Resources:
         return self._groups.within_node(resources) if self._groups else resources
 
     def _limit_pod(self, pod: SandboxConfig, resources: Resources) -> None:
@@ -321,11 +323,11 @@ class CriRuntime:
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]
     ) -> None:
-        known = self._known(container_id)
+        known = self._require_container(container_id)
         if resources != known.config.resources:
             request = {
                 "container_id": container_id,
-                "linux": requests.resources(self._within_node(resources)),
+                "linux": requests.resources(self._clamp_to_node(resources)),
             }
             try:
                 self._limit_pod(self._records.sandboxes[known.sandbox_id], resources)
@@ -348,7 +350,7 @@ class CriRuntime:
     async def container_status(self, container_id: str) -> ContainerStatus:
         if (ended := self._ended.get(container_id)) is not None:
             return ended
-        known = self._known(container_id)
+        known = self._require_container(container_id)
         request = {"container_id": container_id, "verbose": self._own is None}
         answer = await self._service.call("ContainerStatus", request)
         pod = self._records.sandboxes[known.sandbox_id]
@@ -423,7 +425,7 @@ class CriRuntime:
 
     # internals
 
-    def _known(self, container_id: str) -> Container:
+    def _require_container(self, container_id: str) -> Container:
         try:
             return self._records.containers[container_id]
         except KeyError:
@@ -431,11 +433,11 @@ class CriRuntime:
                 f'an error occurred when try to find container "{container_id}": not found'
             ) from None
 
-    def _changed(self, sandbox_id: str) -> None:
+    def _publish_change(self, sandbox_id: str) -> None:
         if (config := self._records.sandboxes.get(sandbox_id)) is not None:
             self._events.publish(RuntimeEvent(sandbox_id, config.uid))
 
-    async def _revive(self) -> None:
+    async def _restart_own_runtime(self) -> None:
         if self._own is not None:
             with contextlib.suppress(RuntimeError_):  # the next poll tries again
                 await self._own.start(self._cni)

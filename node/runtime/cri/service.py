@@ -95,7 +95,7 @@ class Service:
                 answer = await call(data, timeout=timeout_s, wait_for_ready=wait)
                 return messages.decode(messages.answer_of(method), answer)
             except self._error as error:
-                refusal = _refusal(error)
+                refusal = _to_runtime_error(error)
                 if not wait or not _may_be_repeated(method, refusal) or time.monotonic() > starting_until:
                     raise refusal from error
             except ValueError as error:
@@ -111,7 +111,7 @@ class Service:
             async for data in call(messages.encode("GetEventsRequest", {})):
                 yield messages.decode("ContainerEventResponse", data)
         except self._error as error:
-            raise _refusal(error) from error
+            raise _to_runtime_error(error) from error
 
 
 def _may_be_repeated(method: str, refusal: RuntimeError_) -> bool:
@@ -123,7 +123,7 @@ def _may_be_repeated(method: str, refusal: RuntimeError_) -> bool:
     )
 
 
-def _refusal(error: Any) -> RuntimeError_:
+def _to_runtime_error(error: Any) -> RuntimeError_:
     code, details = error.code().name, error.details() or ""
     if code == "NOT_FOUND":
         return NotFound(details)

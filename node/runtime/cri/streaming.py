@@ -75,7 +75,7 @@ async def run(url: str, streams: Streams, dial: Dial, ends_input: bool) -> int:
     connection = _Connection(await dial(parts.hostname or "127.0.0.1", parts.port or 80))
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
-            await connection.write(_request(parts.path, parts.netloc))
+            await connection.write(_upgrade_request(parts.path, parts.netloc))
             await _accepted(connection)
         session = Session(connection, is_server=False, gives_back=False)
         reading = asyncio.ensure_future(session.run())
@@ -90,7 +90,7 @@ async def run(url: str, streams: Streams, dial: Dial, ends_input: bool) -> int:
         connection.close()
 
 
-def _request(path: str, host: str) -> bytes:
+def _upgrade_request(path: str, host: str) -> bytes:
     headers = {"Host": host, "Connection": "Upgrade", "Upgrade": handshake.SPDY}
     headers |= {handshake.STREAM_PROTOCOL: PROTOCOL, "Content-Length": "0"}
     return proxying.request_head("POST", path, headers.items()).encode()
@@ -121,11 +121,11 @@ async def _join(session: Session, streams: Streams, ends_input: bool) -> int:
     if streams.tty:
         resize = await session.open({"streamtype": "resize"})
         if streams.sizes is not None:
-            feeding.append(asyncio.ensure_future(_resize(resize, streams.sizes)))
+            feeding.append(asyncio.ensure_future(_send_terminal_sizes(resize, streams.sizes)))
     if streams.stdin is not None:
-        feeding.append(asyncio.ensure_future(_feed(streams.stdin, opened["stdin"], ends_input)))
+        feeding.append(asyncio.ensure_future(_copy_input(streams.stdin, opened["stdin"], ends_input)))
     taking = [
-        asyncio.ensure_future(_take(opened[kind], sink))
+        asyncio.ensure_future(_copy_output(opened[kind], sink))
         for kind in ("stdout", "stderr")
         if (sink := getattr(streams, kind)) is not None
     ]
@@ -151,7 +151,7 @@ async def _all_of(stream: Stream) -> bytes:
     return output
 
 
-async def _feed(source: Source, stream: Stream, ends: bool) -> None:
+async def _copy_input(source: Source, stream: Stream, ends: bool) -> None:
     with contextlib.suppress(StreamReset, ConnectionError):  # the command reads no more
         while data := await source.read():
             await stream.write(data)
@@ -159,13 +159,13 @@ async def _feed(source: Source, stream: Stream, ends: bool) -> None:
         await stream.end()
 
 
-async def _take(stream: Stream, sink: Sink) -> None:
+async def _copy_output(stream: Stream, sink: Sink) -> None:
     with contextlib.suppress(StreamReset):
         while data := await stream.read():
             await sink.write(data)
 
 
-async def _resize(stream: Stream, sizes: AsyncIterator[TerminalSize]) -> None:
+async def _send_terminal_sizes(stream: Stream, sizes: AsyncIterator[TerminalSize]) -> None:
     with contextlib.suppress(StreamReset, ConnectionError):
         async for size in sizes:
             await stream.write(json.dumps({"Width": size.width, "Height": size.height}).encode())

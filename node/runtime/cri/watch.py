@@ -47,7 +47,7 @@ class Watcher:
 
     async def run(self) -> None:
         """Follow the runtime's events and poll its state, forever."""
-        await asyncio.gather(self._follow_events(), self._keep_looking())
+        await asyncio.gather(self._follow_events(), self._poll_forever())
 
     async def _follow_events(self) -> None:
         while True:
@@ -62,7 +62,7 @@ class Watcher:
             self._look_now.set()
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    async def _keep_looking(self) -> None:
+    async def _poll_forever(self) -> None:
         while True:
             try:
                 now = await self._inventory.everything()

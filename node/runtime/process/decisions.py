@@ -38,13 +38,14 @@ class Decisions:
         self._session = os.environ.get(SESSION_VARIABLE) or session_of(os.getppid())
 
     def of(self, reference: str) -> Decision | None:
+        """Return the decision that was recorded for an image in this session, if any."""
         found = _read(self._folder / quote(reference, safe=""))
         return found if found is not None and found.session == self._session else None
 
     def settle(self, reference: str, source: str, why: str = "") -> Decision:
         """Record for the whole cluster whether an image's containers run on files from a registry or on the
         host's programs, unless that was decided before. Return the decision that holds."""
-        with self._alone():
+        with self._exclusive_lock():
             if (known := self.of(reference)) is not None:
                 return known
             made = Decision(source, why, self._session)
@@ -52,7 +53,7 @@ class Decisions:
             return made
 
     @contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _exclusive_lock(self) -> Iterator[None]:
         self._folder.mkdir(parents=True, exist_ok=True)
         descriptor = os.open(self._folder / ".lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:

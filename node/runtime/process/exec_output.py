@@ -17,14 +17,15 @@ class ExecOutput:
     def __init__(self) -> None:
         self.stdin = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
         self._readers: dict[int, bytearray] = {}
-        self.stdout = self._pipe()
-        self.stderr = self._pipe()
+        self.stdout = self._open_pipe()
+        self.stderr = self._open_pipe()
         self.out, self.err = self._readers.values()
         loop = asyncio.get_running_loop()
         for reader in self._readers:
             loop.add_reader(reader, self._read, reader)
 
     def handed_over(self) -> None:
+        """Close this process's copies of the descriptors that the command has received."""
         for name in ("stdin", "stdout", "stderr"):
             fd = getattr(self, name)
             if fd >= 0:
@@ -39,9 +40,9 @@ class ExecOutput:
         for reader in list(self._readers):
             while reader in self._readers and self._read(reader):
                 pass
-            self._forget(reader)
+            self._close_reader(reader)
 
-    def _pipe(self) -> int:
+    def _open_pipe(self) -> int:
         reader, writer = os.pipe()
         os.set_blocking(reader, False)
         self._readers[reader] = bytearray()
@@ -53,13 +54,13 @@ class ExecOutput:
         except BlockingIOError:
             return False
         if not data:
-            self._forget(reader)
+            self._close_reader(reader)
             return False
         room = MAX_OUTPUT_BYTES - len(self._readers[reader])
         self._readers[reader] += data[:room]
         return True
 
-    def _forget(self, reader: int) -> None:
+    def _close_reader(self, reader: int) -> None:
         if self._readers.pop(reader, None) is not None:
             with contextlib.suppress(RuntimeError):
                 asyncio.get_running_loop().remove_reader(reader)

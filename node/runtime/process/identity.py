@@ -39,7 +39,7 @@ def identity_of(config: ContainerConfig, image: UnpackedImage) -> Identity:
     wanted, group, *_ = f"{image.config.get('User') or ''}:".split(":")
     if security.run_as_user is not None:
         wanted, group = str(security.run_as_user), ""
-    users, groups = _entries(layers, "passwd"), _entries(layers, "group")
+    users, groups = _read_etc_table(layers, "passwd"), _read_etc_table(layers, "group")
     user = _find_user(users, wanted or "0")
     gid = _find_group(groups, group, user.gid) if security.run_as_group is None else security.run_as_group
     more = set() if security.only_given_groups or not image.layers else _groups_of(groups, user)
@@ -76,7 +76,7 @@ def _number(text: str) -> int:
     return int(text) if text.isdecimal() else 0
 
 
-def _entries(layers: Sequence[str], name: str) -> Entries:
+def _read_etc_table(layers: Sequence[str], name: str) -> Entries:
     path = image_files.find(layers, f"etc/{name}")
     try:
         lines = map(str.strip, path.read_text(errors="replace").splitlines() if path else [])

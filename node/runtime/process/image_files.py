@@ -15,7 +15,7 @@ OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 def find(layers: Sequence[str], path: str) -> Path | None:
     """Return the file on disk that a path in the image leads to, or None. `layers` has the lowest first."""
     found = resolve(layers, path)
-    return None if found is None else _topmost(layers, found)
+    return None if found is None else _find_in_layers(layers, found)
 
 
 def resolve(layers: Sequence[str], path: str) -> list[str] | None:
@@ -30,7 +30,7 @@ def resolve(layers: Sequence[str], path: str) -> list[str] | None:
             done = done[:-1]
         if part in ("", ".", ".."):
             continue
-        entry = _topmost(layers, [*done, part])
+        entry = _find_in_layers(layers, [*done, part])
         if entry is None or links > MAX_LINKS:
             return None
         if not entry.is_symlink():
@@ -43,7 +43,7 @@ def resolve(layers: Sequence[str], path: str) -> list[str] | None:
     return done
 
 
-def _topmost(layers: Sequence[str], parts: Sequence[str]) -> Path | None:
+def _find_in_layers(layers: Sequence[str], parts: Sequence[str]) -> Path | None:
     for layer in reversed(layers):
         here, is_opaque = Path(layer), False
         for part in parts:

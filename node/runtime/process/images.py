@@ -68,7 +68,7 @@ class ImageStore:
         well-known ones for which the host's programs stand in. Return None if it is absent. Raises
         ImageError."""
         reference = normalise(image)
-        if (own := self._own(reference)) is not None:
+        if (own := self._find_local_image(reference)) is not None:
             return own
         decision = self._decision(reference)
         if decision is None and (held := self._held(reference)) is not None:
@@ -130,7 +130,7 @@ class ImageStore:
     def was_used(self, reference: str) -> None:
         self._names.add(reference)
 
-    def _own(self, reference: str) -> Image | None:
+    def _find_local_image(self, reference: str) -> Image | None:
         found = set_images.find(self._directory, reference)
         return found or self._held(reference, (LOADED, BUILT))
 
@@ -171,11 +171,11 @@ class ImageStore:
         known = self._store.name_of(reference)
         if known is not None and known.source == LOADED:
             if self._store.find(reference) is None and self._store.is_packed(known.id):
-                await self._restore(reference, known.id)
+                await self._unpack_again(reference, known.id)
             return
         is_here = self._held(reference) is not None
         try:
-            is_taken = await self._engines.take(reference, partial(self._take, reference, known), is_here)
+            is_taken = await self._engines.take(reference, partial(self._import, reference, known), is_here)
         except ImagesError as error:
             if is_here and isinstance(error, Unanswered):
                 return
@@ -183,13 +183,13 @@ class ImageStore:
         if not is_taken and self._engines.passed_over(reference) and self._held(reference, (BUILT,)):
             self._store.forget(reference)  # or an earlier build would run in its place
 
-    async def _take(self, reference: str, known: Name | None, engine_id: str, engine: Engine) -> None:
+    async def _import(self, reference: str, known: Name | None, engine_id: str, engine: Engine) -> None:
         assert self._client is not None
         assert self._store is not None
         if known is None or known.engine_id != engine_id or self._store.find(reference) is None:
             await self._client.take(reference, engine.path, engine_id)
 
-    async def _restore(self, reference: str, image_id: str) -> None:
+    async def _unpack_again(self, reference: str, image_id: str) -> None:
         assert self._client is not None
         try:
             if image_id not in self._damaged:
@@ -205,7 +205,7 @@ class ImageStore:
         ImageError.
         """
         reference = normalise(image)
-        is_known = self._own(reference) or self._decision(reference)
+        is_known = self._find_local_image(reference) or self._decision(reference)
         if is_known or self.obstacle or not self._may_ask(reference):
             return self.resolve(image, has_command)
         assert self._client is not None

@@ -82,7 +82,7 @@ class Limiter:
 
     def of_pod(self, pod_uid: str, amounts: PodResources) -> Settings:
         """Return the settings of a pod's cgroup, for a runtime that creates the containers' cgroups itself."""
-        pod = self._within(f"pod{pod_uid}")
+        pod = self._child_limiter(f"pod{pod_uid}")
         above = self._control() if self.version == 2 else []
         return [*above, *pod._settings(amounts, set_all=True)]
 
@@ -90,12 +90,12 @@ class Limiter:
         """Return the directories and settings of a container's cgroup, which lies inside its pod's if the pod
         has limits of its own. The pod's settings are always included, so whichever container comes first
         creates that cgroup."""
-        own = self._within(container_id)
+        own = self._child_limiter(container_id)
         settings, bounds, parents = self._control(), [own._bound("", resources)], [self]
         last: Settings = []
         if resources.pod is not None:
-            pod = self._within(f"pod{pod_uid}")
-            own = pod._within(container_id)
+            pod = self._child_limiter(f"pod{pod_uid}")
+            own = pod._child_limiter(container_id)
             settings += pod._settings(resources.pod, set_all=True) + pod._control()
             bounds = [pod._bound("pod", resources.pod), own._bound("", resources)]
             parents = [pod, self]
@@ -105,11 +105,11 @@ class Limiter:
             settings.append((own.memory / "memory.oom.group", 1))
         oom = "memory.events" if self.version == 2 else "memory.oom_control"
         return {
-            "directories": [str(each) for each in own._directories()],
-            "parents": [str(each) for parent in parents for each in parent._directories()],
+            "directories": [str(each) for each in own._cgroup_directories()],
+            "parents": [str(each) for parent in parents for each in parent._cgroup_directories()],
             "settings": [[str(path), str(value)] for path, value in settings],
             "oom": str(own.memory / oom),
-            "procs": [str(each / "cgroup.procs") for each in own._directories()],
+            "procs": [str(each / "cgroup.procs") for each in own._cgroup_directories()],
             "bounds": bounds,
             **({"after_children": str(last[0][0])} if last else {}),
         }
@@ -122,12 +122,12 @@ class Limiter:
 
     # ---- one group, or with version 1 one of each kind
 
-    def _within(self, name: str) -> Limiter:
+    def _child_limiter(self, name: str) -> Limiter:
         accounts = self.accounts / name if self.accounts else None
         cpuset = Cpuset(self.cpuset.group / name, self.cpuset.values) if self.cpuset else None
         return replace(self, memory=self.memory / name, cpu=self.cpu / name, accounts=accounts, cpuset=cpuset)
 
-    def _directories(self) -> list[Path]:
+    def _cgroup_directories(self) -> list[Path]:
         if self.version == 2:
             return [self.memory]
         others = [self.accounts, self.cpuset and self.cpuset.group]
@@ -224,13 +224,13 @@ def sweep(owner: Path) -> None:
     """Remove the cgroups that killed shims have left behind for the runtime directory `owner`. The kernel
     keeps those that still have a process."""
     with contextlib.suppress(OSError, KeyError):
-        for group in _groups(_name(owner)):
+        for group in _cgroup_paths(_name(owner)):
             for each in [*group.glob("*/*/"), *group.glob("*/"), group]:
                 with contextlib.suppress(OSError):
                     each.rmdir()
 
 
-def _groups(name: str) -> list[Path]:
+def _cgroup_paths(name: str) -> list[Path]:
     if is_unified():
         return [_parent_v2() / name]
     own = _own_groups()
@@ -249,10 +249,10 @@ def _detect_v1(name: str) -> Limiter:
     memory, cpu = (_group_v1(each, name) for each in ("memory", "cpu"))
     for group in (memory, cpu):
         _try(group)
-    return Limiter(1, memory, cpu, _accounts(name, cpu), _cpuset(name))
+    return Limiter(1, memory, cpu, _separate_cpuacct_group(name, cpu), _probe_cpuset(name))
 
 
-def _accounts(name: str, cpu: Path) -> Path | None:
+def _separate_cpuacct_group(name: str, cpu: Path) -> Path | None:
     with contextlib.suppress(OSError, KeyError):
         group = _group_v1("cpuacct", name)
         if group.parent.resolve() != cpu.parent.resolve():
@@ -261,7 +261,7 @@ def _accounts(name: str, cpu: Path) -> Path | None:
     return None
 
 
-def _cpuset(name: str) -> Cpuset | None:
+def _probe_cpuset(name: str) -> Cpuset | None:
     with contextlib.suppress(OSError, KeyError):
         group = _group_v1("cpuset", name)
         cpus, mems = ((group.parent / each).read_text().strip() for each in CPUSET_FILES)
@@ -281,7 +281,7 @@ def _detect_v2(name: str) -> Limiter:
     """Return a Limiter for a cgroup v2 group beside this process's own, or one that limits nothing if that is
     not permitted. It must be a sibling, since a cgroup with processes cannot delegate controllers to its
     children."""
-    (group,) = _groups(name)
+    (group,) = _cgroup_paths(name)
     if not os.access(group.parent / "cgroup.procs", os.W_OK):  # moving a process between siblings needs this
         return Limiter(0)
     group.mkdir(exist_ok=True)

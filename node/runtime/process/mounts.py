@@ -46,13 +46,13 @@ def mounts_of(
     for mount in config.mounts:
         if not mount.container_path.startswith("/"):
             raise CreateError(f"mount path {mount.container_path!r} is not absolute")
-        found = _of_image(mount, others) if mount.image else {"source": source_of(mount, pod_uid, hidden)}
+        found = _image_mount(mount, others) if mount.image else {"source": source_of(mount, pod_uid, hidden)}
         made.append({**found, "target": mount.container_path, "read_only": mount.read_only})
-    made += map(_device, config.devices)
+    made += map(_device_mount, config.devices)
     return sorted(made, key=depth)
 
 
-def _device(device: Device) -> dict[str, Any]:
+def _device_mount(device: Device) -> dict[str, Any]:
     mode = Path(device.host_path).stat().st_mode if Path(device.host_path).exists() else 0
     if not stat.S_ISCHR(mode) and not stat.S_ISBLK(mode):
         raise CreateError(
@@ -77,7 +77,7 @@ def source_of(mount: Mount, pod_uid: str, hidden: Sequence[str]) -> str:
     return source
 
 
-def _of_image(mount: Mount, images: Mapping[str, UnpackedImage | None]) -> dict[str, Any]:
+def _image_mount(mount: Mount, images: Mapping[str, UnpackedImage | None]) -> dict[str, Any]:
     image = images.get(mount.image)
     if image is None:
         raise CreateError(

@@ -30,6 +30,7 @@ async def into(source: Source, fd: int) -> None:
 
 
 async def nowhere(source: Source) -> None:
+    """Read and discard a stream until it ends."""
     while await source.read():
         pass
 
@@ -43,7 +44,7 @@ async def out_of(fd: int, sink: Sink, ended: asyncio.Event, is_terminal: bool) -
             data = os.read(fd, READ_BYTES)
         except BlockingIOError:
             if not ended.is_set():
-                await _readable_or(fd, ended)
+                await _wait_readable_or_ended(fd, ended)
             elif not await _readable_within(fd, TERMINAL_DRAIN_S if is_terminal else CHILD_DRAIN_S):
                 return
             continue
@@ -66,10 +67,10 @@ async def _write_all(fd: int, data: bytes) -> None:
         try:
             view = view[os.write(fd, view) :]
         except BlockingIOError:
-            await _writable(fd)
+            await _wait_writable(fd)
 
 
-async def _writable(fd: int) -> None:
+async def _wait_writable(fd: int) -> None:
     loop = asyncio.get_running_loop()
     ready = asyncio.Event()
     loop.add_writer(fd, ready.set)
@@ -90,7 +91,7 @@ async def readable(fd: int, ready: asyncio.Event | None = None) -> None:
         loop.remove_reader(fd)
 
 
-async def _readable_or(fd: int, ended: asyncio.Event) -> None:
+async def _wait_readable_or_ended(fd: int, ended: asyncio.Event) -> None:
     ready = asyncio.Event()
     ending = asyncio.ensure_future(ended.wait())
     ending.add_done_callback(lambda _: ready.set())

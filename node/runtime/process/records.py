@@ -145,7 +145,7 @@ def _sandbox_config(document: dict[str, Any]) -> SandboxConfig:
     return SandboxConfig(**document, host_aliases=aliases, memory_volumes=volumes)
 
 
-def _resources(document: dict[str, Any]) -> Resources:
+def _parse_resources(document: dict[str, Any]) -> Resources:
     pod = document.pop("pod", None)
     return Resources(**document, pod=PodResources(**pod) if pod else None)
 
@@ -154,6 +154,6 @@ def _container_config(document: dict[str, Any]) -> ContainerConfig:
     document["env"] = tuple((name, value) for name, value in document["env"])
     document["mounts"] = tuple(Mount(**mount) for mount in document["mounts"])
     document["devices"] = tuple(Device(**device) for device in document.get("devices", ()))
-    document["resources"] = _resources(document["resources"])
+    document["resources"] = _parse_resources(document["resources"])
     document["security"] = SecurityContext(**document["security"])
     return ContainerConfig(**document)

@@ -109,7 +109,9 @@ class ProcessRuntime:
         await self._spawner.close()  # a node without pods needs no spawner
         self._images.obstacle = isolation.obstacle_to_images
         self._host = spec.Host(isolation, limits.detect(self._root), hidden_paths(self._hidden))
-        await asyncio.gather(*(self._adopt(record) for record in list(self._records.load_sandboxes())))
+        await asyncio.gather(
+            *(self._adopt_sandbox(record) for record in list(self._records.load_sandboxes()))
+        )
         limits.sweep(self._root)
         # Left by an agent that was killed before it recorded the sandbox.
         for sandbox_id in await self._network.allocated():
@@ -130,7 +132,7 @@ class ProcessRuntime:
             raise NoHandler(config.handler)
         record = SandboxRecord(secrets.token_hex(32), config, time.time_ns())
         try:
-            network = await self._network_of(record)
+            network = await self._set_up_network(record)
             record.ips, record.netns_path = network.ips, network.netns_path or ""
             record.first_user = self._first_user(config)
             self._records.save_sandbox(record)
@@ -139,7 +141,7 @@ class ProcessRuntime:
             await self._spawner.spawn_shim(sandbox.directory)
             await sandbox.connect()
         except BaseException as error:
-            await self._discard(record)
+            await self._discard_sandbox(record)
             if isinstance(error, (OSError, NetworkError)):  # a full disk, no address left, no network
                 raise CreateError(f"failed to set up the sandbox of pod {config.name!r}: {error}") from error
             raise
@@ -155,12 +157,12 @@ class ProcessRuntime:
         taken = {each.record.first_user for each in self._sandboxes.values()}
         return secrets.choice([each for each in OWN_USERS if each not in taken])
 
-    async def _network_of(self, record: SandboxRecord) -> PodNetwork:
+    async def _set_up_network(self, record: SandboxRecord) -> PodNetwork:
         if record.config.host_network:
             return PodNetwork((), self._network.host_netns_path)
         return await self._network.setup_pod(record.id)
 
-    async def _discard(self, record: SandboxRecord) -> None:
+    async def _discard_sandbox(self, record: SandboxRecord) -> None:
         self._sandboxes.pop(record.id, None)
         if not record.config.host_network:
             await self._network.teardown_pod(record.id)
@@ -196,16 +198,16 @@ class ProcessRuntime:
         return [_sandbox_status(sandbox) for sandbox in self._sandboxes.values()]
 
     async def pod_sandbox_status(self, sandbox_id: str) -> SandboxStatus:
-        return _sandbox_status(self._sandbox(sandbox_id))
+        return _sandbox_status(self._require_sandbox(sandbox_id))
 
     def sandbox_root(self, sandbox_id: str) -> Path:
         """Return the path under /proc through which the agent can reach the sandbox's mounts."""
-        return Path(f"/proc/{self._sandbox(sandbox_id).shim.pid()}/root")
+        return Path(f"/proc/{self._require_sandbox(sandbox_id).shim.pid()}/root")
 
     # containers
 
     async def create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
-        sandbox = self._sandbox(sandbox_id)
+        sandbox = self._require_sandbox(sandbox_id)
         if not sandbox.ready:
             raise CreateError(f"sandbox {sandbox_id} is not ready")
         image = self._images.resolve(config.image, bool(config.command))
@@ -229,8 +231,10 @@ class ProcessRuntime:
         return container_id
 
     async def start_container(self, container_id: str) -> None:
-        container = self._container(container_id)
-        answer = await self._sandbox(container.record.sandbox_id).shim.request("start", cid=container_id)
+        container = self._require_container(container_id)
+        answer = await self._require_sandbox(container.record.sandbox_id).shim.request(
+            "start", cid=container_id
+        )
         container.update(answer["status"])
 
     async def stop_container(self, container_id: str, timeout_s: float, quick: bool = False) -> None:
@@ -239,7 +243,7 @@ class ProcessRuntime:
             return
         record, timeout_s, quick = container.record, max(timeout_s, 0.0), quick or self._quick_stop
         number = spec.stop_signal(record.config, record.image_config) if timeout_s else signal.SIGKILL
-        shim = self._sandbox(record.sandbox_id).shim
+        shim = self._require_sandbox(record.sandbox_id).shim
         with contextlib.suppress(NotFound, ShimGone):
             request = shim.request(
                 "stop", cid=container_id, signal=int(number), timeout_s=timeout_s, quick=quick
@@ -249,14 +253,14 @@ class ProcessRuntime:
             container.update(answer["status"])
 
     async def signal_container(self, container_id: str, number: signal.Signals) -> None:
-        container = self._container(container_id)
-        shim = self._sandbox(container.record.sandbox_id).shim
+        container = self._require_container(container_id)
+        shim = self._require_sandbox(container.record.sandbox_id).shim
         await shim.request("signal", cid=container_id, signal=int(number), quick=self._quick_stop)
 
     async def update_container(
         self, container_id: str, resources: Resources, annotations: Mapping[str, str]
     ) -> None:
-        container = self._container(container_id)
+        container = self._require_container(container_id)
         record = container.record
         if resources != record.config.resources:
             await self._change_limits(container_id, record.config.resources, resources)
@@ -268,7 +272,7 @@ class ProcessRuntime:
         if container is None:
             return
         await self.stop_container(container_id, 0)
-        sandbox = self._sandbox(container.record.sandbox_id)
+        sandbox = self._require_sandbox(container.record.sandbox_id)
         with contextlib.suppress(RuntimeError_):
             await sandbox.shim.request("forget", cid=container_id)
         sandbox.containers.pop(container_id, None)
@@ -280,7 +284,7 @@ class ProcessRuntime:
         return [c.describe() for c in found if sandbox_id in (None, c.record.sandbox_id)]
 
     async def container_status(self, container_id: str) -> ContainerStatus:
-        return self._container(container_id).describe()
+        return self._require_container(container_id).describe()
 
     async def writable_layer(self, container_id: str) -> DiskUsage:
         container = self._containers.get(container_id)
@@ -293,8 +297,8 @@ class ProcessRuntime:
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout_s: float) -> ExecResult:
         """Run a command in a container and return its result. As in CRI, a `timeout_s` of 0 means no limit."""
-        container = self._container(container_id)
-        shim = self._sandbox(container.record.sandbox_id).shim
+        container = self._require_container(container_id)
+        shim = self._require_sandbox(container.record.sandbox_id).shim
         output = ExecOutput()
         try:
             fds = (output.stdin, output.stdout, output.stderr)
@@ -315,7 +319,7 @@ class ProcessRuntime:
         return await streaming.exec_(self._running(container_id), container_id, command, streams)
 
     async def attach(self, container_id: str, streams: Streams) -> None:
-        config = self._container(container_id).record.config
+        config = self._require_container(container_id).record.config
         ends_with_input = not config.stdin_once or config.tty
         await streaming.attach(self._running(container_id), container_id, streams, ends_with_input)
 
@@ -344,7 +348,7 @@ class ProcessRuntime:
     # internals
 
     async def _change_limits(self, container_id: str, old: Resources, new: Resources) -> None:
-        sandbox = self._sandbox(self._container(container_id).record.sandbox_id)
+        sandbox = self._require_sandbox(self._require_container(container_id).record.sandbox_id)
         plan = self._host.limiter.change(container_id, new, sandbox.record.config.uid)
         answer = await self._running(container_id).request("update", cid=container_id, cgroups=plan)
         is_unwatched = "watch" in plan and not answer.get("watched")  # an older shim cannot watch
@@ -362,7 +366,7 @@ class ProcessRuntime:
         self._sandboxes[record.id] = sandbox
         return sandbox
 
-    async def _adopt(self, record: SandboxRecord) -> None:
+    async def _adopt_sandbox(self, record: SandboxRecord) -> None:
         sandbox = self._new_sandbox(record)
         for container in self._records.load_containers(record.id):
             status = self._records.load_status(container)
@@ -374,18 +378,18 @@ class ProcessRuntime:
             sandbox.lost()
 
     def _running(self, container_id: str) -> ShimClient:
-        container = self._container(container_id)
+        container = self._require_container(container_id)
         if container.state != ContainerState.RUNNING:
             raise NotRunning(f"container is in {container.state.upper()} state")
-        return self._sandbox(container.record.sandbox_id).shim
+        return self._require_sandbox(container.record.sandbox_id).shim
 
-    def _sandbox(self, sandbox_id: str) -> Sandbox:
+    def _require_sandbox(self, sandbox_id: str) -> Sandbox:
         try:
             return self._sandboxes[sandbox_id]
         except KeyError:
             raise NotFound(f'an error occurred when try to find sandbox "{sandbox_id}": not found') from None
 
-    def _container(self, container_id: str) -> Container:
+    def _require_container(self, container_id: str) -> Container:
         try:
             return self._containers[container_id]
         except KeyError:

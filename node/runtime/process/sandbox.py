@@ -34,7 +34,7 @@ class Container:
         self._directory = directory
         self._status = status or {"state": "created"}
         self._ended = ended
-        self._notice_end()
+        self._notify_if_exited()
 
     @property
     def state(self) -> ContainerState:
@@ -46,7 +46,7 @@ class Container:
         if self.state == ContainerState.EXITED or status == self._status:
             return False
         self._status = status
-        self._notice_end()
+        self._notify_if_exited()
         return True
 
     def lost(self) -> bool:
@@ -66,10 +66,10 @@ class Container:
             "reason": REASON_UNKNOWN,
         }
         write_record(str(self._directory / "status.json"), self._status, durable=True)
-        self._notice_end()
+        self._notify_if_exited()
         return True
 
-    def _notice_end(self) -> None:
+    def _notify_if_exited(self) -> None:
         if self.state == ContainerState.EXITED:
             self._ended(self.record)
 
@@ -137,7 +137,7 @@ class Sandbox:
         ShimGone.
         """
         self.ready = True
-        await self.shim.subscribe(self._heard, self.lost)
+        await self.shim.subscribe(self._on_container_status, self.lost)
 
     def lost(self) -> None:
         """Record that the shim is gone, and with it every process of the pod."""
@@ -158,7 +158,7 @@ class Sandbox:
     def shim_pid(directory: Path) -> int:
         return ShimClient(directory).pid()
 
-    def _heard(self, status: dict[str, Any]) -> None:
+    def _on_container_status(self, status: dict[str, Any]) -> None:
         container = self.containers.get(status["id"])
         if container is not None and container.update(status):
             self._changed()

@@ -78,15 +78,15 @@ class Spawner:
         """Start the shim, the process that owns a pod's containers, for a sandbox whose directory is
         prepared. Raises CreateError."""
         with contextlib.closing(_bind(directory)) as listener:
-            answer = await self._ask({"shim": str(directory)}, [listener.fileno()])
+            answer = await self._call_spawner({"shim": str(directory)}, [listener.fileno()])
         if answer != "ready":
             raise CreateError(f"the pod's shim cannot start: {answer or 'it has ended'}")
 
     async def probe(self, directory: Path) -> dict[str, Any]:
-        answer: dict[str, Any] = json.loads(await self._ask({"probe": str(directory)}, []))
+        answer: dict[str, Any] = json.loads(await self._call_spawner({"probe": str(directory)}, []))
         return answer
 
-    async def _ask(self, message: dict[str, Any], fds: Sequence[int]) -> str:
+    async def _call_spawner(self, message: dict[str, Any], fds: Sequence[int]) -> str:
         reader, writer = os.pipe()
         os.set_blocking(reader, False)
         try:

@@ -66,7 +66,7 @@ def build(
         "uid": identity.uid,
         "gid": identity.gid,
         "groups": list(identity.groups),
-        "capabilities": _capabilities(config),
+        "capabilities": _capability_mask(config),
         "privileged": config.security.privileged,
         "no_new_privs": _no_new_privs(config, image),
         "seccomp": _seccomp(config),
@@ -83,7 +83,7 @@ def build(
         "read_only_root": config.security.read_only_root,
         # Root of a user namespace can change nothing in an unmasked /proc; the machine's root could.
         "unmasked_proc": config.security.unmasked_proc and (host.isolation.user_namespace or first_user > 0),
-        "writable": _writable(host.isolation),
+        "writable": _writable_layer_spec(host.isolation),
         "mounts": mounts.mounts_of(config, image, volumes, sandbox.uid, host.hidden),
         "hidden": list(host.hidden),
         "etc_files": etc_files(sandbox, ips, config),
@@ -98,7 +98,7 @@ def build(
     }
 
 
-def _writable(isolation: Isolation) -> dict[str, Any]:
+def _writable_layer_spec(isolation: Isolation) -> dict[str, Any]:
     in_memory = 0 if isolation.layers_on_disk else MEMORY_LAYER_BYTES
     return {"options": isolation.overlay_options, "memory_bytes": in_memory}
 
@@ -142,7 +142,7 @@ def _host_path() -> str:
     return ":".join(dict.fromkeys(entry for entry in entries if entry.startswith("/")))
 
 
-def _capabilities(config: ContainerConfig) -> int:
+def _capability_mask(config: ContainerConfig) -> int:
     security = config.security
     return capabilities.container_mask(
         security.privileged, security.add_capabilities, security.drop_capabilities
@@ -157,7 +157,7 @@ def _seccomp(config: ContainerConfig) -> str:
     from node.runtime.process.seccomp import profile  # imported late, as few pods ask for one
 
     if wanted == RUNTIME_DEFAULT:
-        names = profile.names_of(_capabilities(config), capabilities.NAMES)
+        names = profile.names_of(_capability_mask(config), capabilities.NAMES)
         return b64encode(profile.runtime_default(names)).decode()
     try:
         return b64encode(profile.load(Path(wanted))).decode()

@@ -42,9 +42,11 @@ class _Ends:
         return self.ours(reader)
 
     def null(self, flags: int) -> None:
+        """Give the command /dev/null as its next descriptor."""
         self.theirs.append(os.open(os.devnull, flags | os.O_CLOEXEC))
 
     def ours(self, fd: int) -> int:
+        """Make a descriptor non-blocking, and keep it to be closed later."""
         os.set_blocking(fd, False)
         self._ours.add(fd)
         return fd
@@ -55,6 +57,7 @@ class _Ends:
             os.close(fd)
 
     def handed_over(self) -> None:
+        """Close this process's copies of the descriptors that the shim has received."""
         for fd in self.theirs:
             os.close(fd)
         self.theirs.clear()
@@ -66,7 +69,7 @@ class _Ends:
 
 
 @contextlib.contextmanager
-def _ends() -> Iterator[_Ends]:
+def _open_ends() -> Iterator[_Ends]:
     made = _Ends()
     try:
         yield made
@@ -75,28 +78,30 @@ def _ends() -> Iterator[_Ends]:
 
 
 async def exec_(shim: ShimClient, container_id: str, command: Sequence[str], streams: Streams) -> int:
-    with _ends() as ends:
+    with _open_ends() as ends:
         ended = asyncio.Event()
         works: list[Work] = []  # these must finish
         feeds: list[Work] = []  # these end with the command
         if not streams.tty:
-            _plain(ends, streams, ended, works, feeds)
+            _connect_pipes(ends, streams, ended, works, feeds)
         fields = {"cid": container_id, "argv": list(command), "tty": streams.tty}
-        conversation = _begin(shim, "exec", ends, works + feeds, fields)
+        conversation = _open_conversation(shim, "exec", ends, works + feeds, fields)
         try:
             if streams.tty:
                 _, fds = await conversation.receive()
                 _on_terminal(ends.ours(fds[0]), streams, ended, works, feeds)
-            code = asyncio.ensure_future(_exit_code(conversation, ended))
-            await _run([code, *_started(works)], _started(feeds))
+            code = asyncio.ensure_future(_wait_for_exit_code(conversation, ended))
+            await _run([code, *_start_all(works)], _start_all(feeds))
             return await code
         finally:
             conversation.close()
 
 
-def _plain(ends: _Ends, streams: Streams, ended: asyncio.Event, works: list[Work], feeds: list[Work]) -> None:
+def _connect_pipes(
+    ends: _Ends, streams: Streams, ended: asyncio.Event, works: list[Work], feeds: list[Work]
+) -> None:
     if streams.stdin is not None:
-        feeds.append(_feed(ends, streams, ends.pipe_in()))
+        feeds.append(_feed_stdin(ends, streams, ends.pipe_in()))
     else:
         ends.null(os.O_RDONLY)
     for sink in (streams.stdout, streams.stderr):
@@ -106,7 +111,7 @@ def _plain(ends: _Ends, streams: Streams, ended: asyncio.Event, works: list[Work
             ends.null(os.O_WRONLY)
 
 
-async def _feed(ends: _Ends, streams: Streams, fd: int) -> None:
+async def _feed_stdin(ends: _Ends, streams: Streams, fd: int) -> None:
     assert streams.stdin is not None
     await pumps.into(streams.stdin, fd)
     ends.close(fd)
@@ -122,7 +127,7 @@ def _on_terminal(
         feeds.append(pumps.resize(master, streams.sizes))
 
 
-async def _exit_code(conversation: Conversation, ended: asyncio.Event) -> int:
+async def _wait_for_exit_code(conversation: Conversation, ended: asyncio.Event) -> int:
     answer, _ = await conversation.receive()
     ended.set()
     return int(answer["exit_code"])
@@ -138,7 +143,7 @@ async def attach(
     """Connect the streams to a running container. With `ends_with_input`, the end of the caller's input detaches
     it, and the container goes on.
     """
-    with _ends() as ends, contextlib.suppress(_InputEnded):
+    with _open_ends() as ends, contextlib.suppress(_InputEnded):
         wanted: list[tuple[str, Sink]] = []
         if streams.stdout is not None:
             wanted.append(("stdout", streams.stdout))
@@ -148,21 +153,23 @@ async def attach(
         works = [pumps.out_of(ends.pipe_out(), sink, never, is_terminal=False) for _, sink in wanted]
         outputs = [name for name, _ in wanted]
         fields = {"cid": container_id, "outputs": outputs, "stdin": streams.stdin is not None}
-        conversation = _begin(shim, "attach", ends, works, fields)
+        conversation = _open_conversation(shim, "attach", ends, works, fields)
         try:
-            _, fds = await _or_close(conversation.receive(), works)
+            _, fds = await _await_or_close(conversation.receive(), works)
             feeds: list[Work] = []
             if fds:
-                _input(ends, ends.ours(fds[0]), container_id, conversation, streams, feeds, ends_with_input)
+                _add_input_feeds(
+                    ends, ends.ours(fds[0]), container_id, conversation, streams, feeds, ends_with_input
+                )
             elif streams.stdin is not None:
                 feeds.append(pumps.nowhere(streams.stdin))
             over = asyncio.ensure_future(conversation.receive())
-            await _run([over, *_started(works)], _started(feeds))
+            await _run([over, *_start_all(works)], _start_all(feeds))
         finally:
             conversation.close()
 
 
-def _input(
+def _add_input_feeds(
     ends: _Ends,
     fd: int,
     container_id: str,
@@ -185,7 +192,9 @@ def _input(
         feeds.append(pumps.resize(fd, streams.sizes))
 
 
-def _begin(shim: ShimClient, op: str, ends: _Ends, works: list[Work], fields: dict[str, Any]) -> Conversation:
+def _open_conversation(
+    shim: ShimClient, op: str, ends: _Ends, works: list[Work], fields: dict[str, Any]
+) -> Conversation:
     try:
         conversation = shim.converse(op, ends.theirs, **fields)
     except BaseException:
@@ -196,7 +205,7 @@ def _begin(shim: ShimClient, op: str, ends: _Ends, works: list[Work], fields: di
     return conversation
 
 
-async def _or_close(answer: Coroutine[Any, Any, Any], works: list[Work]) -> Any:
+async def _await_or_close(answer: Coroutine[Any, Any, Any], works: list[Work]) -> Any:
     try:
         return await answer
     except BaseException:
@@ -205,7 +214,7 @@ async def _or_close(answer: Coroutine[Any, Any, Any], works: list[Work]) -> Any:
         raise
 
 
-def _started(works: list[Work]) -> list[asyncio.Future[Any]]:
+def _start_all(works: list[Work]) -> list[asyncio.Future[Any]]:
     return [asyncio.ensure_future(work) for work in works]
 
 

@@ -138,7 +138,7 @@ def test_a_child_finds_out_what_the_kernel_allows(
 
 def test_a_child_looks_where_pods_listen(kernel: Kernel, monkeypatch: pytest.MonkeyPatch) -> None:
     found = {"10.0.0.2": [listening.Listening("TCP", "::", 80)]}
-    monkeypatch.setattr(listening, "_visit", lambda *_: found.items())
+    monkeypatch.setattr(listening, "_listeners_by_pod", lambda *_: found.items())
     with kernel:
         listening.of_pods(Path("/network"), [])
     for answer, expected in ((kernel.written(0), found), (b"", {})):

@@ -58,8 +58,8 @@ def main(program: str, directory: str, network: str, lifeline_pid: int) -> int:
 def _run(program: str, directory: str, lifeline: int) -> int:
     try:
         linux.prctl_name("balsa-ctrd")
-        _cover_host(directory)
-        _take_name(directory)
+        _mount_over_host_paths(directory)
+        _set_hostname_from(directory)
         _keep([program, "--config", f"{directory}/config.toml"], lifeline)
     except BaseException as error:
         print(f"keeper: {type(error).__name__}: {error}", file=sys.stderr, flush=True)
@@ -67,7 +67,7 @@ def _run(program: str, directory: str, lifeline: int) -> int:
     return 0
 
 
-def _cover_host(directory: str) -> None:
+def _mount_over_host_paths(directory: str) -> None:
     linux.mount(None, "/", None, linux.MS_REC | linux.MS_SLAVE)
     linux.mount("proc", "/proc", "proc", linux.MS_NOSUID | linux.MS_NODEV | linux.MS_NOEXEC)
     resolv_conf = os.path.realpath("/etc/resolv.conf")
@@ -81,7 +81,7 @@ def _cover_host(directory: str) -> None:
         linux.mount(f"{directory}/{RESOLV_CONF}", resolv_conf, None, linux.MS_BIND)
 
 
-def _take_name(directory: str) -> None:
+def _set_hostname_from(directory: str) -> None:
     with contextlib.suppress(FileNotFoundError), open(f"{directory}/{HOSTNAME}") as file:
         if name := file.read(64):
             linux.unshare(linux.CLONE_NEWUTS)

@@ -112,6 +112,7 @@ class Containerd:
         return self._images is not None and await self._images.supply(reference, present_id)
 
     def pulling(self, reference: str) -> contextlib.AbstractAsyncContextManager[None]:
+        """Configure an image's registries for containerd, and return a context in which it reaches local ones."""
         domain, path, _ = split(reference)
         try:
             of_machine = [each for each in hosts.endpoints(domain, path) if each.is_local]

@@ -43,7 +43,7 @@ class LocalImages:
         """Import the image into containerd if it was loaded with `balsa image load` or a local engine such as
         Docker has it, and return whether it was found. `present_id` returns the ID that containerd has under
         the name. Raises ImageError if the import fails."""
-        name, supply = self._store.name_of(reference), partial(self._supply, reference, present_id)
+        name, supply = self._store.name_of(reference), partial(self._import_if_stale, reference, present_id)
         try:
             if name is not None and name.source == LOADED:
                 await supply(name.id, None)
@@ -70,24 +70,24 @@ class LocalImages:
                 raise
             return True
 
-    async def _supply(
+    async def _import_if_stale(
         self, reference: str, present_id: Callable[[], Awaitable[str]], source_id: str, engine: Engine | None
     ) -> None:
         async with self._giving:
             present = await present_id()
             if present != source_id and self._ids.get(reference) != (source_id, present):
-                self._ids[reference] = (source_id, await self._give(reference, source_id, engine))
+                self._ids[reference] = (source_id, await self._import_image(reference, source_id, engine))
                 await _listed(self._ids[reference][1], present_id)
 
-    async def _give(self, reference: str, source_id: str, engine: Engine | None) -> str:
+    async def _import_image(self, reference: str, source_id: str, engine: Engine | None) -> str:
         self._store.create()
         async with locked(self._store.lock_file, fcntl.LOCK_SH):
             exported, archive = self._store.spool(), self._store.spool()
             try:
                 if engine is None:
-                    image = self._loaded(source_id)
+                    image = self._image_from_store(source_id)
                 else:
-                    image = await asyncio.to_thread(_exported, engine, reference, exported)
+                    image = await asyncio.to_thread(_export_from_engine, engine, reference, exported)
                 await asyncio.to_thread(_write, image, reference, archive)
                 await self._load(archive)
             finally:
@@ -95,7 +95,7 @@ class LocalImages:
                 archive.unlink(missing_ok=True)
         return image_id_of(image)
 
-    def _loaded(self, image_id: str) -> Found:
+    def _image_from_store(self, image_id: str) -> Found:
         config = self._store.packed_config(image_id).read_bytes()
         files = map(self._store.packed_layer, manifest.config_of(config)["rootfs"]["diff_ids"])
         return Found((), config, tuple(Part(each, 0, each.stat().st_size) for each in files))
@@ -110,7 +110,7 @@ async def _listed(image_id: str, present_id: Callable[[], Awaitable[str]]) -> No
     raise RuntimeError_("containerd has taken it, but does not list it")
 
 
-def _exported(engine: Engine, reference: str, file: Path) -> Found:
+def _export_from_engine(engine: Engine, reference: str, file: Path) -> Found:
     engine.export(reference, file)
     with closing(Archive(file)) as archive:
         return archive.runnable()
@@ -122,14 +122,14 @@ def _write(image: Found, reference: str, file: Path) -> None:
     listing = [{"Config": "config.json", "RepoTags": [reference], "Layers": list(layers)}]
     with tarfile.open(file, "w") as archive:
         for name, data in (("manifest.json", json.dumps(listing).encode()), ("config.json", image.config)):
-            archive.addfile(_entry(name, len(data)), io.BytesIO(data))
+            archive.addfile(_tar_entry(name, len(data)), io.BytesIO(data))
         for name, part in layers.items():
             with part.file.open("rb") as source:
                 source.seek(part.offset)
-                archive.addfile(_entry(name, part.size_bytes), source)
+                archive.addfile(_tar_entry(name, part.size_bytes), source)
 
 
-def _entry(name: str, size_bytes: int) -> tarfile.TarInfo:
+def _tar_entry(name: str, size_bytes: int) -> tarfile.TarInfo:
     entry = tarfile.TarInfo(name)
     entry.size = size_bytes
     return entry

@@ -29,12 +29,13 @@ class LocalRegistries:
 
     @asynccontextmanager
     async def reachable(self, endpoints: Sequence[Endpoint]) -> AsyncIterator[None]:
+        """Relay registries on the machine's loopback into the node while a pull needs them."""
         addresses = Counter({_address_of(each) for each in endpoints})
         self._pulls += addresses
         try:
             async with self._opening:
                 for address in addresses.keys() - self._relays.keys():
-                    await self._open(address)
+                    await self._start_relay(address)
             yield
         finally:
             self._pulls -= addresses
@@ -42,7 +43,7 @@ class LocalRegistries:
                 relay.abort()
                 await relay.close()
 
-    async def _open(self, address: Address) -> None:
+    async def _start_relay(self, address: Address) -> None:
         with suppress(OSError):  # the port is taken on the node
             listening = await self._network.listen(*address, socket.SOCK_STREAM)
             self._relays[address] = TcpRelay(_reach_machine)

@@ -61,17 +61,17 @@ def profile(known: Collection[str], capabilities: Collection[str]) -> dict[str, 
     if "SYS_ADMIN" in capabilities:
         rules.append({"names": ["clone"], "action": "SCMP_ACT_ALLOW"})
     else:
-        rules.append(_allow("clone", "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES, 0))
+        rules.append(_allow_if_argument("clone", "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES, 0))
         # A filter cannot see the flags of clone3. Programs fall back to clone when they are told that it does not
         # exist.
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": errno.ENOSYS})
-    rules += [_allow("personality", "SCMP_CMP_EQ", each) for each in PERSONALITIES]
-    rules.append(_allow("socket", "SCMP_CMP_LT", AF_ALG))
-    rules.append(_allow("socket", "SCMP_CMP_EQ", AF_ALG + 1))
-    rules.append(_allow("socket", "SCMP_CMP_GT", AF_VSOCK))
+    rules += [_allow_if_argument("personality", "SCMP_CMP_EQ", each) for each in PERSONALITIES]
+    rules.append(_allow_if_argument("socket", "SCMP_CMP_LT", AF_ALG))
+    rules.append(_allow_if_argument("socket", "SCMP_CMP_EQ", AF_ALG + 1))
+    rules.append(_allow_if_argument("socket", "SCMP_CMP_GT", AF_VSOCK))
     return {"defaultAction": "SCMP_ACT_ERRNO", "syscalls": rules}
 
 
-def _allow(name: str, operator: str, value: int, second: int = 0) -> dict[str, Any]:
+def _allow_if_argument(name: str, operator: str, value: int, second: int = 0) -> dict[str, Any]:
     condition = {"index": 0, "value": value, "valueTwo": second, "op": operator}
     return {"names": [name], "action": "SCMP_ACT_ALLOW", "args": [condition]}

@@ -77,7 +77,7 @@ def _section(decisions: Decisions) -> list[Instruction]:
         if rules:
             left = 2 * (len(steps) - index - 1)
             compared.append((JUMP, 0, 0, left + len(blocks)))
-            blocks += _block(rules, decisions.otherwise)
+            blocks += _compile_rules(rules, decisions.otherwise)
         else:
             compared.append((RETURN, 0, 0, answer))
     return [(LOAD, 0, 0, NUMBER), *compared, *blocks]
@@ -96,7 +96,7 @@ def _ranges(decisions: Decisions) -> list[tuple[int, int, Sequence[Rule]]]:
     return found[::-1]
 
 
-def _block(rules: Sequence[Rule], otherwise: int) -> list[Instruction]:
+def _compile_rules(rules: Sequence[Rule], otherwise: int) -> list[Instruction]:
     block: list[Instruction] = []
     for rule in rules:
         tests: list[Instruction] = [(RETURN, 0, 0, rule.answer)]

@@ -59,7 +59,9 @@ def compile_profile(profile: Object) -> bytes:
     try:
         named = profile.get("architectures") or native
         wanted = [each for each in ARCHITECTURES if each in (native[0], *named) and each in native]
-        return assemble({ARCHITECTURES[each][1]: _decide(profile, ARCHITECTURES[each][0]) for each in wanted})
+        return assemble(
+            {ARCHITECTURES[each][1]: _compile_profile(profile, ARCHITECTURES[each][0]) for each in wanted}
+        )
     except (AttributeError, KeyError, TypeError) as error:
         raise ValueError(f"it is no seccomp profile: {type(error).__name__}: {error}") from error
 
@@ -69,12 +71,12 @@ def load(path: Path) -> bytes:
     return compile_profile(json.loads(path.read_bytes()))
 
 
-def _decide(profile: Object, column: str) -> Decisions:
+def _compile_profile(profile: Object, column: str) -> Decisions:
     numbers = table()[column]
-    otherwise = _answer(profile["defaultAction"], profile.get("defaultErrnoRet"))
+    otherwise = _return_value(profile["defaultAction"], profile.get("defaultErrnoRet"))
     rules: dict[int, list[Rule]] = {}
     for entry in profile.get("syscalls") or ():
-        found = _rules(entry)
+        found = _parse_rules(entry)
         for name in entry["names"]:
             if name in numbers:
                 rules.setdefault(numbers[name], []).extend(found)
@@ -84,15 +86,15 @@ def _decide(profile: Object, column: str) -> Decisions:
     return Decisions(rules, otherwise, max(rules, default=-1) + 1, newer)
 
 
-def _rules(entry: Object) -> list[Rule]:
-    answer = _answer(entry["action"], entry.get("errnoRet"))
-    conditions = [_condition(each) for each in entry.get("args") or ()]
+def _parse_rules(entry: Object) -> list[Rule]:
+    answer = _return_value(entry["action"], entry.get("errnoRet"))
+    conditions = [_parse_condition(each) for each in entry.get("args") or ()]
     if len({each.argument for each in conditions}) < len(conditions):
         return [Rule((each,), answer) for each in conditions]
     return [Rule(tuple(conditions), answer)]
 
 
-def _condition(entry: Object) -> Condition:
+def _parse_condition(entry: Object) -> Condition:
     operator, index = str(entry["op"]).removeprefix("SCMP_CMP_"), int(entry["index"])
     if not 0 <= index <= 5:
         raise ValueError(f"a system call has no argument {index}")
@@ -101,7 +103,7 @@ def _condition(entry: Object) -> Condition:
     return Condition(index, operator, int(entry["value"]))
 
 
-def _answer(action: str, number: int | None) -> int:
+def _return_value(action: str, number: int | None) -> int:
     if action not in ACTIONS:
         raise ValueError(f"the action {action!r} is not supported")
     if ACTIONS[action] in (ERRNO, TRACE):

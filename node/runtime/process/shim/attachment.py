@@ -35,6 +35,7 @@ class Attachment:
 
     @property
     def behind(self) -> bool:
+        """Return whether the client has fallen too far behind the output."""
         return any(len(buffer) >= MAX_PENDING_BYTES for buffer in self.pending.values())
 
     @property
@@ -62,10 +63,10 @@ class Attachment:
         except BlockingIOError:
             return
         except OSError:
-            self._finish(fd)
+            self._mark_finished(fd)
             return
         if self.ending:
-            self._finish(fd)
+            self._mark_finished(fd)
 
     def end(self) -> None:
         """Hand over the rest of an ended container's output. The pipes are enlarged to take it at once, because
@@ -80,7 +81,7 @@ class Attachment:
 
     def close(self) -> None:
         for fd in list(self.pending):
-            self._finish(fd)
+            self._mark_finished(fd)
 
     def take_finished(self) -> list[int]:
         """Return and forget the descriptors of an attached client's finished pipes. The caller stops watching
@@ -88,7 +89,7 @@ class Attachment:
         finished, self._finished = self._finished, []
         return finished
 
-    def _finish(self, fd: int) -> None:
+    def _mark_finished(self, fd: int) -> None:
         del self.pending[fd]
         self._finished.append(fd)
 

@@ -52,9 +52,9 @@ class Clients:
             client.close()
             return
         self._connected.add(client)
-        self._selector.register(client, selectors.EVENT_READ, lambda: self._receive(client))
+        self._selector.register(client, selectors.EVENT_READ, lambda: self._handle_message(client))
 
-    def _receive(self, client: socket.socket) -> None:
+    def _handle_message(self, client: socket.socket) -> None:
         fds: list[int] = []
         if client not in self._connected:  # hung up in the same turn
             return

@@ -32,13 +32,14 @@ class HostView:
         self._targets = targets
 
     def make(self) -> None:
+        """Build the container's root from overlays of the host's file system."""
         try:
             self._layer.overlay(["/"], self._root)
         except OSError:
-            self._project_each()
+            self._overlay_top_level()
         else:
             for point in _mounted_at_top():
-                self._project(point, MAX_DEPTH)
+                self._overlay_host_path(point, MAX_DEPTH)
         for point in _data_mounts():
             if os.path.isdir(self._root + point) and not self._is_hidden(point):
                 with contextlib.suppress(OSError):
@@ -48,15 +49,15 @@ class HostView:
         if not os.path.lexists(self._root + "/var/run"):
             os.symlink("/run", self._root + "/var/run")
 
-    def _project_each(self) -> None:
+    def _overlay_top_level(self) -> None:
         linux.mount(self._layer.directory("root", 0o755), self._root, None, linux.MS_BIND)
         for entry in os.scandir("/"):
             if entry.is_symlink():
                 os.symlink(os.readlink(entry.path), f"{self._root}/{entry.name}")
             elif entry.is_dir() and entry.name not in OWN_TOP_LEVEL:
-                self._project(entry.path, MAX_DEPTH)
+                self._overlay_host_path(entry.path, MAX_DEPTH)
 
-    def _project(self, path: str, depth: int) -> None:
+    def _overlay_host_path(self, path: str, depth: int) -> None:
         target = self._root + path
         inside = [each[len(path) :] for each in self._targets if each.startswith(path + "/")]
         try:
@@ -75,7 +76,7 @@ class HostView:
             if child.is_symlink():
                 os.symlink(os.readlink(child.path), self._root + child.path)
             elif child.is_dir():
-                self._project(child.path, depth - 1)
+                self._overlay_host_path(child.path, depth - 1)
             elif child.is_file():
                 self._bind_read_only(child.path, self._root + child.path)
 

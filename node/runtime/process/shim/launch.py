@@ -51,19 +51,19 @@ def run_child(status: int, steps: Callable[[], None]) -> None:
     try:
         steps()
     except LaunchError as error:
-        _report(status, error.kind, str(error))
+        _report_error(status, error.kind, str(error))
     except own_users.NotMapped as error:
-        _report(status, "CreateError", str(error))
+        _report_error(status, "CreateError", str(error))
     except OSError as error:
         cause = ": ".join(str(each) for each in (error.filename, error.strerror or error) if each)
-        _report(status, "CreateError", f"the container cannot be set up on this machine: {cause}")
+        _report_error(status, "CreateError", f"the container cannot be set up on this machine: {cause}")
     except BaseException as error:
-        _report(status, "CreateError", f"{type(error).__name__}: {error}")
+        _report_error(status, "CreateError", f"{type(error).__name__}: {error}")
     finally:
         os._exit(EXIT_START_ERROR)
 
 
-def _report(status: int, kind: str, message: str) -> None:
+def _report_error(status: int, kind: str, message: str) -> None:
     with contextlib.suppress(OSError):
         os.write(status, json.dumps({"kind": kind, "error": message}).encode()[:4096])
 
@@ -152,13 +152,13 @@ def become(spec: dict[str, Any], stdio: Stdio, in_own_user_namespace: bool) -> N
         _give_pipe(number, spec["uid"])
     _set_limits(spec)
     if spec["tty"]:
-        _take_terminal()
+        _set_controlling_tty()
     os.umask(0o022)
     if spec["isolated"]:
         _close_directories()
     _enter_working_directory(spec["cwd"], may_make_it=spec["isolated"])
     if spec["isolated"]:
-        _take_identity(spec, in_own_user_namespace)
+        _drop_privileges(spec, in_own_user_namespace)
     else:
         _take_host_identity(spec)
     linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -196,7 +196,7 @@ def _set_oom_score(wanted: int) -> None:
             return
 
 
-def _take_terminal() -> None:
+def _set_controlling_tty() -> None:
     with contextlib.suppress(OSError):
         fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
@@ -224,7 +224,7 @@ def _enter_working_directory(path: str, may_make_it: bool) -> None:
         raise LaunchError("CreateError", f"cannot enter the working directory {path!r}: {error}") from error
 
 
-def _take_identity(spec: dict[str, Any], in_own_user_namespace: bool) -> None:
+def _drop_privileges(spec: dict[str, Any], in_own_user_namespace: bool) -> None:
     with contextlib.suppress(OSError):
         linux.join_new_session_keyring()
     exists = max(spec["uid"], spec["gid"]) < spec["ids"]

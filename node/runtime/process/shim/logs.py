@@ -42,7 +42,7 @@ class LineSplitter:
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
         finished, line_feed, self._rest = (self._rest + data).replace(b"\r\n", b"\n").rpartition(b"\n")
-        found = _tagged(finished) if line_feed else []
+        found = _tag_lines(finished) if line_feed else []
         while len(self._rest) > MAX_LINE_BYTES:
             found.append(("P", self._rest[:MAX_LINE_BYTES]))
             self._rest = self._rest[MAX_LINE_BYTES:]
@@ -53,14 +53,14 @@ class LineSplitter:
         return [("P", rest)] if rest else []
 
 
-def _tagged(finished: bytes) -> list[tuple[str, bytes]]:
+def _tag_lines(finished: bytes) -> list[tuple[str, bytes]]:
     lines = finished.split(b"\n")
     if max(map(len, lines)) <= MAX_LINE_BYTES:
         return [("F", finished)]
-    return [piece for line in lines for piece in _pieces(line)]
+    return [piece for line in lines for piece in _split_long_line(line)]
 
 
-def _pieces(line: bytes) -> list[tuple[str, bytes]]:
+def _split_long_line(line: bytes) -> list[tuple[str, bytes]]:
     cut = range(0, max(len(line), 1), MAX_LINE_BYTES)
     parts = [line[start : start + MAX_LINE_BYTES] for start in cut]
     return [("P", part) for part in parts[:-1]] + [("F", parts[-1])]

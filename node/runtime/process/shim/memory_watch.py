@@ -53,7 +53,7 @@ class MemoryWatch:
         """Raise BelowUsage for limits that would get a container killed at once."""
         if not any(limits):
             return
-        used = self._measure(proportional_bytes)
+        used = self._bytes_by_container(proportional_bytes)
         for of, limit, amount in (("pod", limits[1], sum(used.values())), ("", limits[0], used[container])):
             if 0 < limit < amount:
                 raise cgroups.BelowUsage(f"{of} {limit} {amount}".strip())
@@ -63,14 +63,14 @@ class MemoryWatch:
         if not self._limits or time.monotonic() < self._due:
             return set()
         began = time.process_time()
-        over = victims(self._limits, self._measure(resident_bytes))
-        over = over and victims(self._limits, self._measure(proportional_bytes))
+        over = victims(self._limits, self._bytes_by_container(resident_bytes))
+        over = over and victims(self._limits, self._bytes_by_container(proportional_bytes))
         confirmed, self._suspects = over & self._suspects, over - self._suspects
         pause_s = min(max((time.process_time() - began) / CPU_SHARE, MIN_INTERVAL_S), MAX_INTERVAL_S)
         self._due = time.monotonic() + (CONFIRM_AFTER_S if self._suspects else pause_s)
         return confirmed
 
-    def _measure(self, bytes_of: Callable[[int], int]) -> dict[str, int]:
+    def _bytes_by_container(self, bytes_of: Callable[[int], int]) -> dict[str, int]:
         return {name: sum(map(bytes_of, _trees(roots))) for name, roots in self._roots().items()}
 
 
@@ -111,11 +111,11 @@ def _trees(roots: Iterable[int]) -> set[int]:
     while queue and len(found) < processes.MAX_WALK:
         if (pid := queue.pop()) not in found:
             found.add(pid)
-            queue += _children(pid)
+            queue += _child_pids(pid)
     return found
 
 
-def _children(pid: int) -> list[int]:
+def _child_pids(pid: int) -> list[int]:
     found: list[int] = []
     with contextlib.suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):

@@ -23,7 +23,7 @@ class OutputWatch:
     def start(self, container: Container) -> None:
         """Start to read the pipes of a running container."""
         for reader in container.readers:
-            self._selector.register(reader, selectors.EVENT_READ, self._reader(container, reader))
+            self._selector.register(reader, selectors.EVENT_READ, self._on_readable(container, reader))
 
     def stop(self, container: Container) -> None:
         """Stop watching the pipes of an ended container. What is left in them is then read without waiting."""
@@ -31,7 +31,7 @@ class OutputWatch:
             self._selector.unregister(fd)
         container.is_held = False
 
-    def _reader(self, container: Container, fd: int) -> Callable[[], None]:
+    def _on_readable(self, container: Container, fd: int) -> Callable[[], None]:
         def ready() -> None:
             if fd not in container.readers:  # the container's exit has closed it in the same turn
                 return
@@ -66,12 +66,12 @@ class OutputWatch:
             if fd in watched and fd not in waiting:
                 self._selector.unregister(fd)
             elif fd not in watched and fd in waiting:
-                ready = self._writer(container, attachment, fd)
+                ready = self._on_writable(container, attachment, fd)
                 self._selector.register(fd, selectors.EVENT_WRITE, ready)
             if fd not in attachment.pending:
                 os.close(fd)
 
-    def _writer(self, container: Container, attachment: Attachment, fd: int) -> Callable[[], None]:
+    def _on_writable(self, container: Container, attachment: Attachment, fd: int) -> Callable[[], None]:
         def ready() -> None:
             if fd in attachment.pending:
                 attachment.flush(fd)

@@ -238,7 +238,7 @@ def kill_survivors(container: Container) -> None:
     session nor a parent in it, but its mount namespace or its cgroups."""
     killed: set[int] = {container.pid}
     for _ in range(KILL_PASSES):
-        found = {*descendants(container.pid), *_members(container)} - killed
+        found = {*descendants(container.pid), *_container_pids(container)} - killed
         if not found:
             break
         kill_all(found)
@@ -246,7 +246,7 @@ def kill_survivors(container: Container) -> None:
     container.release_mounts()
 
 
-def _members(container: Container) -> Iterator[int]:
+def _container_pids(container: Container) -> Iterator[int]:
     for path in container.spec["cgroup_files"]:
         with contextlib.suppress(OSError), open(path) as file:
             yield from (pid for pid in map(int, file) if pid > 0)  # 0 is a process that we cannot see

@@ -60,7 +60,7 @@ class Shim:
         self.selector = selectors.DefaultSelector()
         self.clients = Clients(listener, self.selector, self._dispatch, self._client_gone)
         self.output = OutputWatch(self.selector)
-        self.memory = MemoryWatch(self._roots)
+        self.memory = MemoryWatch(self._root_pids)
         self.stopping = False
         self.wake_reader = -1  # a byte for each signal
 
@@ -72,15 +72,15 @@ class Shim:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.signal(signal.SIGTERM, lambda *_: setattr(self, "stopping", True))
         register = self.selector.register
-        register(self.wake_reader, selectors.EVENT_READ, self._drain)
+        register(self.wake_reader, selectors.EVENT_READ, self._on_wakeup)
         register(self.clients.listener, selectors.EVENT_READ, self.clients.accept)
         if self.lifeline >= 0:
             register(self.lifeline, selectors.EVENT_READ, self._lose_lifeline)
-        self._reap()
+        self._reap_children()
         while not self.stopping:
             for key, _ in self.selector.select(self._next_deadline_s()):
                 self._handle(key)
-            self._look_again()
+            self._recheck_blocked_signals()
             for container in self.containers.values():
                 self.output.drop_stalled(container)
             self._kill_overdue()
@@ -115,7 +115,7 @@ class Shim:
             if waiting is client:
                 processes.kill_tree(pid)
 
-    def _container(self, request: dict[str, Any]) -> Container:
+    def _require_container(self, request: dict[str, Any]) -> Container:
         try:
             return self.containers[request["cid"]]
         except KeyError:
@@ -130,13 +130,13 @@ class Shim:
         try:
             cgroups.create(container.spec["cgroups"])
             pid = processes.start_container(
-                container, self._shm(container), self._pid_owner(container), self.users
+                container, self._shm_directory(container), self._pid_owner(container), self.users
             )
         except (LaunchError, OSError) as error:
             message = str(error)
             container.failed_to_start(message)
             cgroups.remove(container.spec["cgroups"])
-            self._publish(container)
+            self._publish_status(container)
             raise Refused(getattr(error, "kind", "CreateError"), message) from error
         container.started(pid)
         self.memory.limit(cid, container.spec["cgroups"].get("watch", ()))
@@ -145,10 +145,10 @@ class Shim:
             self.selector.register(
                 container.change_of_user, selectors.EVENT_READ, lambda: self._refuse_change_of_user(container)
             )
-        self._publish(container)
+        self._publish_status(container)
         return {"status": container.status}
 
-    def _shm(self, container: Container) -> str:
+    def _shm_directory(self, container: Container) -> str:
         return "/dev/shm" if container.spec.get("host_ipc") else self.directory + "/shm"  # noqa: S108
 
     def _refuse_change_of_user(self, container: Container) -> None:
@@ -184,31 +184,31 @@ class Shim:
     def _do_stop(
         self, client: socket.socket, request: dict[str, Any], fds: list[int]
     ) -> dict[str, Any] | None:
-        container = self._container(request)
+        container = self._require_container(request)
         if not container.running:
             return {"status": container.status}
         self.stops.append((client, container.id))
         deadline = time.monotonic() + request["timeout_s"]
         # Many programs give up their clean-up at a second signal, so containerd sends only one.
         if request["timeout_s"] > 0 and (container.id not in self.deadlines or request.get("quick")):
-            self._signal(container, request)
+            self._send_signal(container, request)
         self.deadlines[container.id] = min(deadline, self.deadlines.get(container.id, deadline))
         return None
 
     def _do_signal(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:
-        container = self._container(request)
+        container = self._require_container(request)
         if container.running:
-            self._signal(container, request)
+            self._send_signal(container, request)
         return {}
 
     def _do_oom_kill(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:
-        if not self._container(request).running:
+        if not self._require_container(request).running:
             raise Refused("NotRunning", "the container is not running")
         self._oom_kill(request["cid"])
         return {}
 
     def _do_update(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> dict[str, Any]:
-        container = self._container(request)
+        container = self._require_container(request)
         if not container.running:
             raise Refused("NotRunning", "the container is not running")
         watched = request["cgroups"].get("watch", ())
@@ -222,14 +222,14 @@ class Shim:
         self.memory.limit(container.id, watched)
         return {"watched": bool(watched)}
 
-    def _signal(self, container: Container, request: dict[str, Any]) -> None:
+    def _send_signal(self, container: Container, request: dict[str, Any]) -> None:
         if not request.get("quick"):
             quick_stop.send(container.pid, request["signal"])
         elif quick_stop.signal_or_default(container, request["signal"]):
             self.blocked[container.id] = request["signal"]
 
     def _do_exec(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> None:
-        container = self._container(request)
+        container = self._require_container(request)
         if not container.running:
             raise Refused("NotRunning", "the container is not running")
         if len(fds) != (0 if request["tty"] else 3):
@@ -242,7 +242,7 @@ class Shim:
             os.close(master)
 
     def _do_attach(self, client: socket.socket, request: dict[str, Any], fds: list[int]) -> None:
-        container = self._container(request)
+        container = self._require_container(request)
         if not container.running:
             raise Refused("NotRunning", "the container is not running")
         outputs = dict(zip(request["outputs"], [os.dup(fd) for fd in fds], strict=True))
@@ -277,12 +277,12 @@ class Shim:
 
     # children
 
-    def _drain(self) -> None:
+    def _on_wakeup(self) -> None:
         with contextlib.suppress(BlockingIOError):
             os.read(self.wake_reader, 4096)
-        self._reap()
+        self._reap_children()
 
-    def _reap(self) -> None:
+    def _reap_children(self) -> None:
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -290,9 +290,9 @@ class Shim:
                 return
             if pid == 0:
                 return
-            self._ended(pid, status)
+            self._on_child_exit(pid, status)
 
-    def _ended(self, pid: int, status: int) -> None:
+    def _on_child_exit(self, pid: int, status: int) -> None:
         if pid in self.execs:
             client, _ = self.execs.pop(pid)
             code = os.waitstatus_to_exitcode(status)
@@ -320,13 +320,13 @@ class Shim:
             attachment.has_stdin = False
             attachment.end()
         self.output.update(container)
-        self._publish(container)
+        self._publish_status(container)
         waiting = [client for client, cid in self.stops if cid == container.id]
         self.stops = [(client, cid) for client, cid in self.stops if cid != container.id]
         for client in waiting:
             self.clients.answer(client, {"status": container.status})
 
-    def _publish(self, container: Container) -> None:
+    def _publish_status(self, container: Container) -> None:
         for client in list(self.subscribers):
             self.clients.answer(client, {"status": container.status})
 
@@ -341,7 +341,7 @@ class Shim:
             due.append(now + STALL_CHECK_S)
         return max(min(due) - now, 0.0) if due else None
 
-    def _look_again(self) -> None:
+    def _recheck_blocked_signals(self) -> None:
         for cid, number in list(self.blocked.items()):
             container = self.containers.get(cid)
             if container is None or not container.running or not quick_stop.recheck(container, number):
@@ -363,15 +363,15 @@ class Shim:
         container = self.containers[cid]
         container.is_over_limit = True
         processes.kill_everything(container)
-        for pid in self._execs_in(cid):
+        for pid in self._exec_pids_in(cid):
             processes.kill_tree(pid)
 
-    def _roots(self) -> dict[str, list[int]]:
+    def _root_pids(self) -> dict[str, list[int]]:
         return {
-            cid: [each.pid, *self._execs_in(cid)] for cid, each in self.containers.items() if each.running
+            cid: [each.pid, *self._exec_pids_in(cid)] for cid, each in self.containers.items() if each.running
         }
 
-    def _execs_in(self, cid: str) -> list[int]:
+    def _exec_pids_in(self, cid: str) -> list[int]:
         return [pid for pid, (_, inside) in self.execs.items() if inside == cid]
 
     def _lose_lifeline(self) -> None:
@@ -389,7 +389,7 @@ class Shim:
         deadline = time.monotonic() + KILL_WAIT_S
         while any(container.running for container in running) and time.monotonic() < deadline:
             signal.sigtimedwait((signal.SIGCHLD,), 0.01)
-            self._reap()
+            self._reap_children()
         if self.pause_pid:
             processes.kill_all([self.pause_pid])
         processes.kill_all(processes.descendants(os.getpid()))  # orphans that were handed to us

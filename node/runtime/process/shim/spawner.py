@@ -46,12 +46,12 @@ def main() -> None:
         for fd in fds:
             os.set_inheritable(fd, False)
         if fds:
-            forks.start(partial(_child, agent, message, fds))
+            forks.start(partial(_run_child, agent, message, fds))
         for fd in fds:
             os.close(fd)
 
 
-def _child(agent: socket.socket, message: bytes, fds: list[int]) -> int:
+def _run_child(agent: socket.socket, message: bytes, fds: list[int]) -> int:
     agent.close()
     request = json.loads(message)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -69,7 +69,7 @@ def _shim(directory: str, listener: int, ready: int) -> int:
         with open(directory + "/shim.log", "ab") as log:
             os.dup2(log.fileno(), 2)
         listening = socket.socket(fileno=listener)
-        shim = _prepare(directory, listening)
+        shim = _set_up_shim(directory, listening)
         listening.listen(LISTEN_BACKLOG)  # here, so that SO_PEERCRED names the shim
         os.write(ready, b"ready")
     except BaseException as error:
@@ -85,7 +85,7 @@ def _shim(directory: str, listener: int, ready: int) -> int:
         return 1
 
 
-def _prepare(directory: str, listener: socket.socket) -> server.Shim:
+def _set_up_shim(directory: str, listener: socket.socket) -> server.Shim:
     with open(directory + "/shim.json") as file:
         config: dict[str, Any] = json.load(file)
     linux.prctl(linux.PR_SET_CHILD_SUBREAPER, 1)
