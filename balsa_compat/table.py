@@ -726,6 +726,10 @@ NAMES = {
     },
     "node.ingress.http2.connection": {
         "CONNECTION_WINDOW": "component_base.transport.http2_endpoint:CONNECTION_WINDOW_BYTES",
+        "Stream.ended": "balsa_compat.ingress_streams",
+        "Stream.they_ended": "balsa_compat.ingress_streams",
+        "Stream.window": "balsa_compat.ingress_streams",
+        "Stream.pending": "balsa_compat.ingress_streams",
     },
     "node.ingress.proxy.message": {
         "Body": "component_base.transport.http_syntax",
@@ -1032,6 +1036,7 @@ CALLS = {
         "EphemeralVolume.tear_down": "balsa_compat.node",
     },
     "node.agent.volumes.projected": {"ProjectedVolume.tear_down": "balsa_compat.node"},
+    "node.ingress.http2.connection": {"Stream.__init__": "balsa_compat.ingress_streams:stream"},
     "node.linux": {"make_read_only": "balsa_compat.node"},
     "node.network.links": {"make_local": "balsa_compat.node"},
     "node.runtime.process.runtime": {"ProcessRuntime.__init__": "balsa_compat.node:process_runtime"},
