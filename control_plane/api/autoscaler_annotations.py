@@ -55,11 +55,13 @@ _RULES = ("stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance")
 def write(name: str, value: Any) -> str:
     """Encode a field of an autoscaling/v2 HorizontalPodAutoscaler as the text of its annotation `name` in v1."""
     if name in _LAYOUTS:
-        value = [_flat(each, _LAYOUTS[name]) for each in value]
+        value = [_flatten_metric(each, _LAYOUTS[name]) for each in value]
     elif name == CONDITIONS:
-        value = [_in_order({"lastTransitionTime": None} | each, _CONDITION) for each in value]
+        value = [_pick_keys_in_order({"lastTransitionTime": None} | each, _CONDITION) for each in value]
     else:
-        value = _renamed({key: _all_rules(value.get(key)) for key in ("scaleUp", "scaleDown")}, is_upper=True)
+        value = _renamed(
+            {key: _ordered_scaling_rules(value.get(key)) for key in ("scaleUp", "scaleDown")}, is_upper=True
+        )
     return orjson.dumps(value).decode()
 
 
@@ -72,7 +74,7 @@ def read(name: str, text: str) -> Any:
     try:
         value = orjson.loads(text)
         if name in _LAYOUTS and isinstance(value, list):
-            value = [_nested(each, _LAYOUTS[name]) if isinstance(each, dict) else each for each in value]
+            value = [_nest_metric(each, _LAYOUTS[name]) if isinstance(each, dict) else each for each in value]
         elif name == BEHAVIOR:
             value = _renamed(value, is_upper=False)
         return decode(node, {field: value}).object.get(field)
@@ -80,30 +82,30 @@ def read(name: str, text: str) -> Any:
         return None
 
 
-def _places(layout: str) -> list[tuple[str, list[str], bool]]:
+def _parse_layout(layout: str) -> list[tuple[str, list[str], bool]]:
     pairs = (each.split("=") for each in layout.split())
     return [(name.rstrip("!"), path.split("."), name.endswith("!")) for name, path in pairs]
 
 
-def _flat(metric: Object, layouts: dict[str, str]) -> Object:
+def _flatten_metric(metric: Object, layouts: dict[str, str]) -> Object:
     flat = {"type": metric.get("type", "")}
     for source in (each for each in layouts if each in metric):
         flat[source] = {}
-        for name, path, is_always in _places(layouts[source]):
+        for name, path, is_always in _parse_layout(layouts[source]):
             value = meta.nested(metric[source], *path, default="0" if is_always else None)
             if value is not None:
-                flat[source][name] = _in_order(value, _INNER) if isinstance(value, dict) else value
+                flat[source][name] = _pick_keys_in_order(value, _INNER) if isinstance(value, dict) else value
     return flat
 
 
-def _nested(metric: Object, layouts: dict[str, str]) -> Object:
+def _nest_metric(metric: Object, layouts: dict[str, str]) -> Object:
     nested = dict(metric)
     for source, layout in layouts.items():
         given = metric.get(source)
         if not isinstance(given, dict) or "current" in given or meta.nested(given, "target", "type"):
             continue  # the source is absent, or already has the shape of v2
         made = nested[source] = {}
-        for name, (*above, last), is_always in _places(layout):
+        for name, (*above, last), is_always in _parse_layout(layout):
             if given.get(name) is not None or is_always:
                 (made.setdefault(above[0], {}) if above else made)[last] = given.get(name, "0")
         if layouts is _TARGETS:
@@ -119,14 +121,16 @@ def _target_type(source: str, target: Object) -> str:
     return "Value" if is_total else "AverageValue"
 
 
-def _all_rules(rules: Object | None) -> Object | None:
+def _ordered_scaling_rules(rules: Object | None) -> Object | None:
     if rules is None:
         return None
-    policies = [_in_order(each, ("type", "value", "periodSeconds")) for each in rules.get("policies") or ()]
+    policies = [
+        _pick_keys_in_order(each, ("type", "value", "periodSeconds")) for each in rules.get("policies") or ()
+    ]
     return {key: rules.get(key) for key in _RULES} | {"policies": policies or None}
 
 
-def _in_order(value: Object, keys: tuple[str, ...]) -> Object:
+def _pick_keys_in_order(value: Object, keys: tuple[str, ...]) -> Object:
     return {key: value[key] for key in keys if key in value}
 
 

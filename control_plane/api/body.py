@@ -28,7 +28,7 @@ class BodyError(ApiError):
 def readable(raw: bytes) -> bytes:
     """Replace invalid UTF-8 and unpaired surrogates in JSON, as Go's decoder does."""
     text = raw.decode("utf-8", _EACH_BYTE)
-    return _ESCAPE.sub(_whole_character, text).encode()
+    return _ESCAPE.sub(_replace_lone_surrogate, text).encode()
 
 
 def _replace_bytes(error: UnicodeError) -> tuple[str, int]:
@@ -36,7 +36,7 @@ def _replace_bytes(error: UnicodeError) -> tuple[str, int]:
     return "\N{REPLACEMENT CHARACTER}" * (error.end - error.start), error.end
 
 
-def _whole_character(escape: re.Match[str]) -> str:
+def _replace_lone_surrogate(escape: re.Match[str]) -> str:
     return r"\ufffd" if escape["half"] else escape[0]
 
 

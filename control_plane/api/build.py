@@ -67,6 +67,7 @@ def build_directory() -> Path:
 
 @lru_cache(maxsize=1)
 def stamp() -> str:
+    """Return a hash of the inputs and the compilers from which the schema data is built."""
     # Imported late: it loads importlib.metadata, which only programs that read a schema need.
     from control_plane.api import sources
 

@@ -147,10 +147,10 @@ class _Walk:
             return binascii.b2a_base64(bytes(item), newline=False).decode()  # Go takes bytes as numbers, too
         if type(item) is not str:
             self.fail(node, json_type(item), item)
-        return _base64(item)
+        return _decode_base64(item)
 
     def quantity(self, node: Node, item: Any) -> str:
-        return _quantity(item)
+        return _decode_quantity(item)
 
     def any(self, node: Node, item: Any) -> Any:
         return item
@@ -213,7 +213,7 @@ class _Walk:
             raise DecodeError(f"json: cannot unmarshal {json_type(item)} into Go value of type string")
         if item.startswith(_ZERO_TIME) and _parse_time(item) == _NEVER:
             return None
-        return _micro_time(item) if node.type is Type.MICRO_TIME else _time(item)
+        return _decode_micro_time(item) if node.type is Type.MICRO_TIME else _decode_time(item)
 
     def where(self, key: str) -> str:
         path = ""
@@ -261,7 +261,7 @@ def json_type(value: Any) -> str:
     return "object"
 
 
-def _quantity(item: Any) -> str:
+def _decode_quantity(item: Any) -> str:
     if type(item) not in (str, int, float):
         raise DecodeError(quantity.FORMAT_MESSAGE)
     try:
@@ -275,7 +275,7 @@ def _canonical_quantity(item: str | int | float) -> str:
     return quantity.canonical(item.strip() if isinstance(item, str) else item)
 
 
-def _base64(text: str) -> str:
+def _decode_base64(text: str) -> str:
     compact = text.translate({10: None, 13: None}) if "\n" in text or "\r" in text else text
     try:
         binascii.a2b_base64(compact, strict_mode=True)
@@ -299,13 +299,13 @@ _ZERO_TIME, _NEVER = "0001-01-01", datetime(1, 1, 1, tzinfo=UTC)  # Go's zero ti
 _RFC3339 = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d{1,9})?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
 
-def _time(text: str) -> str:
+def _decode_time(text: str) -> str:
     if _UTC_SECONDS.fullmatch(text):
         return text
     return written(_parse_time(text))
 
 
-def _micro_time(text: str) -> str:
+def _decode_micro_time(text: str) -> str:
     if _UTC_MICROS.fullmatch(text):
         return text
     moment = _parse_time(text)

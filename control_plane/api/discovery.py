@@ -20,7 +20,6 @@ from control_plane.api.registry import Registry, Resource, Subresource
 
 Document = dict[str, Any]
 
-AGGREGATED_VERSIONS = ("v2", "v2beta1")
 CURRENT = "Current"
 
 
@@ -35,7 +34,7 @@ def api_versions(server_address: str = "") -> Document:
 
 def api_groups(registry: Registry, aggregated: Sequence[Document] = ()) -> Document:
     """Return the document for `GET /apis`. `aggregated` are the APIGroup objects of other servers."""
-    groups = [_group(registry, name) for name in registry.groups()]
+    groups = [_api_group(registry, name) for name in registry.groups()]
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [*groups, *aggregated]}
 
 
@@ -43,7 +42,7 @@ def api_group(registry: Registry, group: str) -> Document | None:
     """Return the document for `GET /apis/<group>`, or None for an unknown group."""
     if group not in registry.groups():
         return None
-    return {"kind": "APIGroup", "apiVersion": "v1", **_group(registry, group)}
+    return {"kind": "APIGroup", "apiVersion": "v1", **_api_group(registry, group)}
 
 
 def api_resources(registry: Registry, group: str, version: str) -> Document | None:
@@ -52,8 +51,8 @@ def api_resources(registry: Registry, group: str, version: str) -> Document | No
         return None
     rows: list[Document] = []
     for resource in registry.of_group_version(group, version):
-        rows.append(_resource(resource))
-        rows += [_subresource(resource, sub) for _, sub in sorted(resource.subresources.items())]
+        rows.append(_api_resource(resource))
+        rows += [_api_subresource(resource, sub) for _, sub in sorted(resource.subresources.items())]
     group_version = f"{group}/{version}" if group else version
     document = {"kind": "APIResourceList", "groupVersion": group_version, "resources": rows}
     return {**document, "apiVersion": "v1"} if group else document
@@ -131,6 +130,7 @@ class Discovery:
         )
 
     def aggregated(self, core: bool, api_version: str) -> Rendered:
+        """Return the aggregated discovery document of the core group, or of all other groups."""
         return self._render(
             ("aggregated", str(core), api_version),
             lambda: aggregated_groups(self._registry, core, api_version, self.others),
@@ -149,12 +149,12 @@ class Discovery:
         return self._rendered[key]
 
 
-def _group(registry: Registry, group: str) -> Document:
+def _api_group(registry: Registry, group: str) -> Document:
     versions = [{"groupVersion": f"{group}/{v}", "version": v} for v in registry.versions(group)]
     return {"name": group, "versions": versions, "preferredVersion": versions[0]}
 
 
-def _resource(resource: Resource) -> Document:
+def _api_resource(resource: Resource) -> Document:
     row: Document = {
         "name": resource.resource,
         "singularName": resource.singular,
@@ -162,13 +162,13 @@ def _resource(resource: Resource) -> Document:
         "kind": resource.kind,
         "verbs": list(resource.verbs),
     }
-    row |= _names(resource)
+    row |= _aliases(resource)
     if resource.persisted:
         row["storageVersionHash"] = storage_version_hash(resource)
     return row
 
 
-def _subresource(resource: Resource, sub: Subresource) -> Document:
+def _api_subresource(resource: Resource, sub: Subresource) -> Document:
     group, version, kind = resource.subresource_gvk(sub.name)
     row: Document = {
         "name": f"{resource.resource}/{sub.name}",
@@ -180,7 +180,7 @@ def _subresource(resource: Resource, sub: Subresource) -> Document:
     return row | {"kind": kind, "verbs": list(sub.verbs)}
 
 
-def _names(resource: Resource) -> Document:
+def _aliases(resource: Resource) -> Document:
     names: Document = {}
     if resource.short_names:
         names["shortNames"] = list(resource.short_names)
@@ -211,7 +211,7 @@ def _discovery_resource(resource: Resource) -> Document:
         "scope": "Namespaced" if resource.namespaced else "Cluster",
         "singularResource": resource.singular,
         "verbs": list(resource.verbs),
-        **_names(resource),
+        **_aliases(resource),
     }
     if resource.subresources:
         item["subresources"] = [

@@ -23,21 +23,21 @@ def restore(kind: str, given: Object, decoded: Object) -> None:
     """
     if kind == "HorizontalPodAutoscaler":
         for direction in ("scaleUp", "scaleDown"):
-            _copy(given, decoded, ("spec", "behavior", direction), ("policies",))
+            _copy_empty_values(given, decoded, ("spec", "behavior", direction), ("policies",))
     elif kind == "CustomResourceDefinition":
-        for before, after in _items(given, decoded, "versions"):
+        for before, after in _paired_items(given, decoded, "versions"):
             if meta.nested(after, "subresources", "status") is not None:
-                _copy(before, after, ("schema", "openAPIV3Schema"), _OF_ROOT_SCHEMA)
+                _copy_empty_values(before, after, ("schema", "openAPIV3Schema"), _OF_ROOT_SCHEMA)
     elif kind == "Pod" and "ephemeralContainers" in decoded.get("spec", ()):
-        for before, after in _items(given, decoded, "ephemeralContainers"):
-            _copy(before, after, (), _OF_EPHEMERAL)
-            _copy(before, after, ("resources",), _OF_RESOURCES)
+        for before, after in _paired_items(given, decoded, "ephemeralContainers"):
+            _copy_empty_values(before, after, (), _OF_EPHEMERAL)
+            _copy_empty_values(before, after, ("resources",), _OF_RESOURCES)
 
 
 def restore_overhead(given: Object, decoded: Object) -> None:
     """Copy an empty `spec.overhead`, which decoding drops, from the pod as `given` to the `decoded`
     one, for admission to see."""
-    _copy(given, decoded, ("spec",), ("overhead",))
+    _copy_empty_values(given, decoded, ("spec",), ("overhead",))
 
 
 def drop_overhead(pod: Object) -> None:
@@ -46,12 +46,12 @@ def drop_overhead(pod: Object) -> None:
         del pod["spec"]["overhead"]
 
 
-def _items(given: Object, decoded: Object, key: str) -> list[tuple[Object, Object]]:
+def _paired_items(given: Object, decoded: Object, key: str) -> list[tuple[Object, Object]]:
     before, after = (meta.nested(each, "spec", key) or () for each in (given, decoded))
     return [(one or {}, other) for one, other in zip(before, after, strict=True)]
 
 
-def _copy(given: Object, decoded: Object, path: tuple[str, ...], keys: tuple[str, ...]) -> None:
+def _copy_empty_values(given: Object, decoded: Object, path: tuple[str, ...], keys: tuple[str, ...]) -> None:
     source = meta.nested(given, *path) or {}
     for key in keys:
         if source.get(key) in ([], {}):

@@ -89,7 +89,7 @@ def chosen(text: str) -> dict[str, bool]:
 
     Raises ValueError, which names all that are refused.
     """
-    wanted = dict(_pair(each) for each in text.split(",") if each.strip())
+    wanted = dict(_parse_gate(each) for each in text.split(",") if each.strip())
     reasons = [
         _why_fixed(name)
         for name, is_on in wanted.items()
@@ -116,7 +116,7 @@ def _why_fixed(gate: str) -> str:
     return f"{gate} is always {'on' if DEFAULTS[gate] else 'off'} in Balsa"
 
 
-def _pair(text: str) -> tuple[str, bool]:
+def _parse_gate(text: str) -> tuple[str, bool]:
     name, _, value = (each.strip() for each in text.partition("="))
     if not name or value.lower() not in _VALUES:
         raise ValueError(f"{text!r} is not NAME=true or NAME=false")
@@ -126,7 +126,7 @@ def _pair(text: str) -> tuple[str, bool]:
 def add_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--feature-gates",
-        type=_argument,
+        type=_parse_gates_flag,
         default="",
         metavar="NAME=BOOL,...",
         help=f"feature gates of Kubernetes; the API server and the controller manager switch {', '.join(SWITCHABLE)}, "
@@ -134,7 +134,7 @@ def add_flag(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _argument(text: str) -> dict[str, bool]:
+def _parse_gates_flag(text: str) -> dict[str, bool]:
     try:
         return chosen(text)
     except ValueError as error:

@@ -62,23 +62,23 @@ def in_order(tree: Any) -> Any:
         and (made := native.extension.in_order(tree, _sorted_keys)) is not NotImplemented
     ):
         return made
-    return _in_order(tree)
+    return _sort_tree(tree)
 
 
-def _in_order(tree: Any) -> Any:
+def _sort_tree(tree: Any) -> Any:
     if not tree or not isinstance(tree, dict):
         return tree
-    return {key: _in_order(below) if (below := tree[key]) else below for key in _sorted_keys(tree)}
+    return {key: _sort_tree(below) if (below := tree[key]) else below for key in _sorted_keys(tree)}
 
 
 def _sorted_keys(tree: Object) -> list[str]:
     keys = sorted(tree)
     if not keys[-1].startswith("f:"):  # most keys are field names, which sort as strings
-        keys.sort(key=_remembered_rank if len("".join(keys)) <= _MAX_RANKED_CHARS else _rank)
+        keys.sort(key=_remembered_rank if len("".join(keys)) <= _MAX_RANKED_CHARS else _key_sort_order)
     return keys
 
 
-def _rank(key: str) -> tuple[int, Any]:
+def _key_sort_order(key: str) -> tuple[int, Any]:
     kind = key[:1]
     if kind not in ("k", "v", "i"):
         return _KINDS.get(kind, len(_KINDS)), key
@@ -88,7 +88,7 @@ def _rank(key: str) -> tuple[int, Any]:
         return len(_KINDS), key
 
 
-_remembered_rank = lru_cache(maxsize=_REMEMBERED_RANKS)(_rank)
+_remembered_rank = lru_cache(maxsize=_REMEMBERED_RANKS)(_key_sort_order)
 
 
 def _value_rank(value: Any) -> tuple[int, Any]:

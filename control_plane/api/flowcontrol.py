@@ -23,7 +23,7 @@ _SERVICE_ACCOUNTS = "system:serviceaccounts"
 _MANAGER, _SCHEDULER = "system:kube-controller-manager", "system:kube-scheduler"
 
 
-def _level(name: str, spec: Object) -> Object:
+def _priority_level(name: str, spec: Object) -> Object:
     metadata = {"name": name, "annotations": {AUTO_UPDATE: "true"}}
     return {
         "apiVersion": _API_VERSION,
@@ -33,44 +33,44 @@ def _level(name: str, spec: Object) -> Object:
     }
 
 
-def _queues(name: str, shares: int, lendable: int, queues: int, hand: int) -> Object:
+def _queuing_level(name: str, shares: int, lendable: int, queues: int, hand: int) -> Object:
     queuing = {"queues": queues, "handSize": hand, "queueLengthLimit": 50}
     response = {"type": "Queue", "queuing": queuing}
-    return _limited(name, shares, lendable, response)
+    return _limited_level(name, shares, lendable, response)
 
 
-def _limited(name: str, shares: int, lendable: int, response: Object) -> Object:
+def _limited_level(name: str, shares: int, lendable: int, response: Object) -> Object:
     limited = {
         "nominalConcurrencyShares": shares,
         "lendablePercent": lendable,
         "limitResponse": response,
     }
-    return _level(name, {"type": "Limited", "limited": limited})
+    return _priority_level(name, {"type": "Limited", "limited": limited})
 
 
 def mandatory_levels() -> list[Object]:
     exempt = {"nominalConcurrencyShares": 0, "lendablePercent": 0}
     return [
-        _level(EXEMPT, {"type": "Exempt", "exempt": exempt}),
-        _limited(CATCH_ALL, 5, 0, {"type": "Reject"}),
+        _priority_level(EXEMPT, {"type": "Exempt", "exempt": exempt}),
+        _limited_level(CATCH_ALL, 5, 0, {"type": "Reject"}),
     ]
 
 
 def suggested_levels() -> list[Object]:
     return [
-        _queues("system", 30, 33, 64, 6),
-        _queues("node-high", 40, 25, 64, 6),
-        _queues("leader-election", 10, 0, 16, 4),
-        _queues("workload-high", 40, 50, 128, 6),
-        _queues("workload-low", 100, 90, 128, 6),
-        _queues("global-default", 20, 50, 128, 6),
+        _queuing_level("system", 30, 33, 64, 6),
+        _queuing_level("node-high", 40, 25, 64, 6),
+        _queuing_level("leader-election", 10, 0, 16, 4),
+        _queuing_level("workload-high", 40, 50, 128, 6),
+        _queuing_level("workload-low", 100, 90, 128, 6),
+        _queuing_level("global-default", 20, 50, 128, 6),
     ]
 
 
 def mandatory_schemas() -> list[Object]:
     return [
-        _everything(EXEMPT, EXEMPT, 1, "", _groups(_ADMINISTRATORS)),
-        _everything(CATCH_ALL, CATCH_ALL, 10000, "ByUser", _everyone()),
+        _match_all_schema(EXEMPT, EXEMPT, 1, "", _group_subjects(_ADMINISTRATORS)),
+        _match_all_schema(CATCH_ALL, CATCH_ALL, 10000, "ByUser", _everyone()),
     ]
 
 
@@ -78,27 +78,31 @@ def suggested_schemas() -> list[Object]:
     core_system = _users(_MANAGER, _SCHEDULER) + _system_accounts()
     probes = [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]
     nodes = [
-        _resources(["*"], "", ["nodes", "nodes/status"], cluster_scope=True),
-        _resources(["*"], "coordination.k8s.io", ["leases"]),
+        _resource_rule(["*"], "", ["nodes", "nodes/status"], cluster_scope=True),
+        _resource_rule(["*"], "coordination.k8s.io", ["leases"]),
     ]
-    leases = [_resources(["get", "create", "update"], "coordination.k8s.io", ["leases"])]
-    accounts = _groups(_SERVICE_ACCOUNTS)
+    leases = [_resource_rule(["get", "create", "update"], "coordination.k8s.io", ["leases"])]
+    accounts = _group_subjects(_SERVICE_ACCOUNTS)
     return [
-        _everything("system-nodes", "system", 500, "ByUser", _groups(_NODES)),
-        _schema("system-node-high", "node-high", 400, "ByUser", _groups(_NODES), {"resourceRules": nodes}),
-        _schema("probes", EXEMPT, 2, "", _everyone(), {"nonResourceRules": probes}),
-        _schema(
+        _match_all_schema("system-nodes", "system", 500, "ByUser", _group_subjects(_NODES)),
+        _flow_schema(
+            "system-node-high", "node-high", 400, "ByUser", _group_subjects(_NODES), {"resourceRules": nodes}
+        ),
+        _flow_schema("probes", EXEMPT, 2, "", _everyone(), {"nonResourceRules": probes}),
+        _flow_schema(
             "system-leader-election", "leader-election", 100, "ByUser", core_system, {"resourceRules": leases}
         ),
-        _everything("kube-controller-manager", "workload-high", 800, "ByNamespace", _users(_MANAGER)),
-        _everything("kube-scheduler", "workload-high", 800, "ByNamespace", _users(_SCHEDULER)),
-        _everything("kube-system-service-accounts", "workload-high", 900, "ByNamespace", _system_accounts()),
-        _everything("service-accounts", "workload-low", 9000, "ByUser", accounts),
-        _everything("global-default", "global-default", 9900, "ByUser", _everyone()),
+        _match_all_schema("kube-controller-manager", "workload-high", 800, "ByNamespace", _users(_MANAGER)),
+        _match_all_schema("kube-scheduler", "workload-high", 800, "ByNamespace", _users(_SCHEDULER)),
+        _match_all_schema(
+            "kube-system-service-accounts", "workload-high", 900, "ByNamespace", _system_accounts()
+        ),
+        _match_all_schema("service-accounts", "workload-low", 9000, "ByUser", accounts),
+        _match_all_schema("global-default", "global-default", 9900, "ByUser", _everyone()),
     ]
 
 
-def _schema(
+def _flow_schema(
     name: str, level: str, precedence: int, method: str, subjects: Sequence[Object], rules: Object
 ) -> Object:
     spec: Object = {
@@ -112,20 +116,24 @@ def _schema(
     return {"apiVersion": _API_VERSION, "kind": "FlowSchema", "metadata": metadata, "spec": spec}
 
 
-def _everything(name: str, level: str, precedence: int, method: str, subjects: Sequence[Object]) -> Object:
+def _match_all_schema(
+    name: str, level: str, precedence: int, method: str, subjects: Sequence[Object]
+) -> Object:
     rules = {
-        "resourceRules": [_resources(["*"], "*", ["*"], cluster_scope=True)],
+        "resourceRules": [_resource_rule(["*"], "*", ["*"], cluster_scope=True)],
         "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
     }
-    return _schema(name, level, precedence, method, subjects, rules)
+    return _flow_schema(name, level, precedence, method, subjects, rules)
 
 
-def _resources(verbs: list[str], group: str, resources: list[str], *, cluster_scope: bool = False) -> Object:
+def _resource_rule(
+    verbs: list[str], group: str, resources: list[str], *, cluster_scope: bool = False
+) -> Object:
     rule: Object = {"verbs": verbs, "apiGroups": [group], "resources": resources, "namespaces": ["*"]}
     return {**rule, "clusterScope": True} if cluster_scope else rule
 
 
-def _groups(*names: str) -> list[Object]:
+def _group_subjects(*names: str) -> list[Object]:
     return [{"kind": "Group", "group": {"name": name}} for name in names]
 
 
@@ -134,7 +142,7 @@ def _users(*names: str) -> list[Object]:
 
 
 def _everyone() -> list[Object]:
-    return _groups(_UNAUTHENTICATED, _AUTHENTICATED)
+    return _group_subjects(_UNAUTHENTICATED, _AUTHENTICATED)
 
 
 def _system_accounts() -> list[Object]:

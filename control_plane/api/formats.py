@@ -73,7 +73,7 @@ def unknown_in(schema: Mapping[str, Any]) -> Iterator[str]:
             yield from unknown_in(each)
 
 
-def _full(pattern: str) -> Check:
+def _full_matcher(pattern: str) -> Check:
     compiled = re.compile(pattern, re.ASCII)
     return lambda text: compiled.fullmatch(text) is not None
 
@@ -173,7 +173,7 @@ def _is_isbn13(text: str) -> bool:
 
 
 _FORMATS: Mapping[str, Check] = {
-    "bsonobjectid": _full(f"{_HEX}{{24}}"),
+    "bsonobjectid": _full_matcher(f"{_HEX}{{24}}"),
     "uri": is_request_uri,
     "email": lambda text: _EMAIL.fullmatch(text) is not None,
     "hostname": _is_hostname,
@@ -181,18 +181,18 @@ _FORMATS: Mapping[str, Check] = {
     "ipv6": _is_ipv6,
     "cidr": _is_cidr,
     "mac": _is_mac,
-    "uuid": _full(_UUID % (_HEX, _HEX)),
-    "uuid3": _full(_UUID % ("3", _HEX)),
-    "uuid4": _full(_UUID % ("4", "[89abAB]")),
-    "uuid5": _full(_UUID % ("5", "[89abAB]")),
+    "uuid": _full_matcher(_UUID % (_HEX, _HEX)),
+    "uuid3": _full_matcher(_UUID % ("3", _HEX)),
+    "uuid4": _full_matcher(_UUID % ("4", "[89abAB]")),
+    "uuid5": _full_matcher(_UUID % ("5", "[89abAB]")),
     "isbn": lambda text: _is_isbn10(text) or _is_isbn13(text),
     "isbn10": _is_isbn10,
     "isbn13": _is_isbn13,
     "creditcard": _is_card,
-    "ssn": _full(r"\d{3}[- ]\d{2}[- ]\d{4}"),
-    "hexcolor": _full(f"#?({_HEX}{{3}}|{_HEX}{{6}})"),
-    "rgbcolor": _full(rf"rgb\(\s*{_BYTE}\s*,\s*{_BYTE}\s*,\s*{_BYTE}\s*\)"),
-    "byte": _full(r"([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})"),
+    "ssn": _full_matcher(r"\d{3}[- ]\d{2}[- ]\d{4}"),
+    "hexcolor": _full_matcher(f"#?({_HEX}{{3}}|{_HEX}{{6}})"),
+    "rgbcolor": _full_matcher(rf"rgb\(\s*{_BYTE}\s*,\s*{_BYTE}\s*,\s*{_BYTE}\s*\)"),
+    "byte": _full_matcher(r"([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})"),
     "password": lambda text: True,
     "date": _is_date,
     "duration": _is_duration,

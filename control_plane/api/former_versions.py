@@ -19,20 +19,20 @@ _PER_VERSION = {"subresources": "subresources", "validation": "schema"}  # in v1
 def is_kept(api_version: str, kind: str) -> bool:
     """Tell whether a kind is stored in this API version today. That is always true for a custom
     kind, whose CRD decides."""
-    return _kept(api_version.rpartition("/")[0], kind) in (None, api_version)
+    return _kept_version(api_version.rpartition("/")[0], kind) in (None, api_version)
 
 
 def current(obj: Object) -> Object:
     """Convert an object to the version that is stored today. Return `obj` itself if it has that version."""
     have, kind = obj["apiVersion"], obj["kind"]
-    kept = _kept(have.rpartition("/")[0], kind)
+    kept = _kept_version(have.rpartition("/")[0], kind)
     if kept is None or kept == have:
         return obj
     change = _CHANGED.get((have, kind))
     return {**change(obj), "apiVersion": kept} if change else conversion.convert(obj, kept)
 
 
-def _kept(group: str, kind: str) -> str | None:
+def _kept_version(group: str, kind: str) -> str | None:
     return _versions().get((group, kind))
 
 
@@ -65,7 +65,7 @@ def _definition(obj: Object) -> Object:
     if spec.pop("preserveUnknownFields", True):  # v1 leaves out what is false
         spec["preserveUnknownFields"] = True
     if "conversion" in spec:
-        spec["conversion"] = _conversion(spec["conversion"])
+        spec["conversion"] = _upgrade_conversion(spec["conversion"])
     return {**obj, "spec": spec}
 
 
@@ -77,7 +77,7 @@ def _with_columns(version: Object, common: list[Object] | None) -> Object:
     return {**version, "additionalPrinterColumns": renamed}
 
 
-def _conversion(legacy: Object) -> Object:
+def _upgrade_conversion(legacy: Object) -> Object:
     if "webhookClientConfig" not in legacy:
         return {"strategy": legacy.get("strategy", "None")}
     reviews = legacy.get("conversionReviewVersions") or ["v1beta1"]
@@ -90,26 +90,26 @@ def _requests(claim_spec: Object) -> Object:
     under `exactly`."""
     devices = dict(claim_spec.get("devices") or {})
     if "requests" in devices:
-        devices["requests"] = [_request(each) for each in devices["requests"]]
+        devices["requests"] = [_upgrade_request(each) for each in devices["requests"]]
     return {**claim_spec, "devices": devices} if devices else claim_spec
 
 
-def _request(legacy: Object) -> Object:
+def _upgrade_request(legacy: Object) -> Object:
     outside: Object = {key: legacy[key] for key in ("name", "firstAvailable") if key in legacy}
     exactly: Object = {key: value for key, value in legacy.items() if key not in outside}
     return {**outside, "exactly": exactly} if exactly else outside
 
 
-def _claim(obj: Object) -> Object:
+def _upgrade_claim(obj: Object) -> Object:
     return {**obj, "spec": _requests(obj.get("spec") or {})}
 
 
-def _claim_template(obj: Object) -> Object:
+def _upgrade_claim_template(obj: Object) -> Object:
     spec = obj.get("spec") or {}
     return {**obj, "spec": {**spec, "spec": _requests(spec.get("spec") or {})}}
 
 
-def _slice(obj: Object) -> Object:
+def _upgrade_slice(obj: Object) -> Object:
     spec = dict(obj.get("spec") or {})
     if "devices" in spec:
         spec["devices"] = [
@@ -122,7 +122,7 @@ def _slice(obj: Object) -> Object:
 _DEVICES = "resource.k8s.io/v1beta1"
 _CHANGED: Mapping[tuple[str, str], Callable[[Object], Object]] = {
     ("apiextensions.k8s.io/v1beta1", "CustomResourceDefinition"): _definition,
-    (_DEVICES, "ResourceClaim"): _claim,
-    (_DEVICES, "ResourceClaimTemplate"): _claim_template,
-    (_DEVICES, "ResourceSlice"): _slice,
+    (_DEVICES, "ResourceClaim"): _upgrade_claim,
+    (_DEVICES, "ResourceClaimTemplate"): _upgrade_claim_template,
+    (_DEVICES, "ResourceSlice"): _upgrade_slice,
 }

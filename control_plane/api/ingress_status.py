@@ -65,10 +65,10 @@ def urls(ingress: Object) -> list[str]:
     spec = ingress["spec"]
     secure = {host for tls in spec.get("tls") or () for host in tls.get("hosts") or [""]}
     hosts = list(dict.fromkeys(rule.get("host") or "" for rule in spec.get("rules") or ())) or [""]
-    return [url for host in hosts for url in _of_host(host, points, host in secure or "" in secure)]
+    return [url for host in hosts for url in _urls_for_host(host, points, host in secure or "" in secure)]
 
 
-def _of_host(host: str, points: Iterable[Point], secure: bool) -> Iterator[str]:
+def _urls_for_host(host: str, points: Iterable[Point], secure: bool) -> Iterator[str]:
     name = host.replace("*", "any") or "localhost"
     is_local = name == "localhost" or name.endswith(".localhost")
     for each in points:

@@ -19,12 +19,12 @@ def problem(raw: bytes) -> str:
     """Return Go's error message for invalid JSON, or "" if the text is valid."""
     text = raw.decode(errors="replace")
     try:
-        json.loads(text, parse_constant=_refuse)
+        json.loads(text, parse_constant=_refuse_constant)
     except json.JSONDecodeError as error:
-        return _told(text, error)
+        return _go_error_message(text, error)
     except _NoNumber as error:
         place = text.index(str(error))
-        return _invalid(text[place], "looking for beginning of value")
+        return _invalid_character(text[place], "looking for beginning of value")
     except RecursionError:
         return "exceeded max depth"
     return ""
@@ -52,24 +52,24 @@ class _NoNumber(Exception):
     """The text has NaN or Infinity, which Python reads but JSON does not allow."""
 
 
-def _refuse(name: str) -> None:
+def _refuse_constant(name: str) -> None:
     raise _NoNumber(name)
 
 
-def _told(text: str, error: json.JSONDecodeError) -> str:
+def _go_error_message(text: str, error: json.JSONDecodeError) -> str:
     place, what = error.pos, error.msg
     if what.startswith("Unterminated string") or place >= len(text):
         return _UNFINISHED
     if what.startswith("Invalid \\"):
         at = text.find("\\", place)
-        return _invalid(text[at + 1 : at + 2], "in string escape code")
+        return _invalid_character(text[at + 1 : at + 2], "in string escape code")
     if what == "Expecting ',' delimiter":
-        return _invalid(text[place], f"after {_before(text[:place])}")
+        return _invalid_character(text[place], f"after {_before(text[:place])}")
     if what == "Expecting value":
         for literal in _LITERALS:
             if text[place] == literal[0]:
-                return _in_literal(text[place:], literal)
-    return _invalid(text[place], _WHERE.get(what, what))
+                return _bad_literal_message(text[place:], literal)
+    return _invalid_character(text[place], _WHERE.get(what, what))
 
 
 def _before(read: str) -> str:
@@ -88,14 +88,14 @@ def _before(read: str) -> str:
     return "array element" if opened and opened[-1] == "[" else "object key:value pair"
 
 
-def _in_literal(text: str, literal: str) -> str:
+def _bad_literal_message(text: str, literal: str) -> str:
     for given, wanted in zip(text, literal, strict=False):
         if given != wanted:
-            return _invalid(given, f"in literal {literal} (expecting '{wanted}')")
+            return _invalid_character(given, f"in literal {literal} (expecting '{wanted}')")
     return _UNFINISHED
 
 
-def _invalid(char: str, where: str) -> str:
+def _invalid_character(char: str, where: str) -> str:
     if not char:
         return _UNFINISHED
     shown = {"'": r"'\''", '"': "'\"'"}.get(char) or "'" + json.dumps(char, ensure_ascii=False)[1:-1] + "'"

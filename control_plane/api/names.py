@@ -52,16 +52,16 @@ _MAX_REMEMBERED = 1024  # the cache size of each check
 _NAME_CHARS = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character"
 
 
-def _regex(message: str, pattern: str, *examples: str) -> str:
+def _regex_error(message: str, pattern: str, *examples: str) -> str:
     shown = " or ".join(f"'{example}', " for example in examples)
     return f"{message} (e.g. {shown}regex used for validation is '{pattern}')"
 
 
-def _characters(limit: int) -> str:
+def _max_characters_error(limit: int) -> str:
     return f"must be no more than {limit} characters"
 
 
-def _bytes(limit: int) -> str:
+def _max_bytes_error(limit: int) -> str:
     return f"must be no more than {limit} bytes"
 
 
@@ -88,14 +88,14 @@ def _remembering(check: Check) -> Check:
 
 @_remembering
 def dns_label(value: str) -> Problems:
-    problems = [_characters(LABEL_MAX)] if len(value) > LABEL_MAX else []
+    problems = [_max_characters_error(LABEL_MAX)] if len(value) > LABEL_MAX else []
     if not _LABEL_RE.fullmatch(value):
         problems.append("must not contain dots" if _SUBDOMAIN_RE.fullmatch(value) else _LABEL_MESSAGE)
     return problems
 
 
 def dns1035_label(value: str) -> Problems:
-    problems = [_characters(LABEL_MAX)] if len(value) > LABEL_MAX else []
+    problems = [_max_characters_error(LABEL_MAX)] if len(value) > LABEL_MAX else []
     if not _DNS1035_RE.fullmatch(value):
         problems.append(_DNS1035_MESSAGE)
     return problems
@@ -103,7 +103,7 @@ def dns1035_label(value: str) -> Problems:
 
 @_remembering
 def dns_subdomain(value: str) -> Problems:
-    problems = [_characters(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
+    problems = [_max_characters_error(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
     if not _SUBDOMAIN_RE.fullmatch(value):
         problems.append(_SUBDOMAIN_MESSAGE)
     return problems
@@ -120,14 +120,14 @@ def domain_prefixed_path(value: str) -> Problems:
 
 
 def subdomain_with_underscores(value: str) -> Problems:
-    problems = [_characters(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
+    problems = [_max_characters_error(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
     if not _UNDERSCORED_RE.fullmatch(value):
         problems.append(_UNDERSCORED_MESSAGE)
     return problems
 
 
 def wildcard_subdomain(value: str) -> Problems:
-    too_long = [_characters(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
+    too_long = [_max_characters_error(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
     if not value.startswith("*.") or not _SUBDOMAIN_RE.fullmatch(value[2:]):
         return [*too_long, _WILDCARD_MESSAGE]
     return too_long
@@ -156,14 +156,14 @@ def label_key(value: str) -> Problems:
     if not name:
         problems.append("name part must be non-empty")
     elif len(name) > LABEL_MAX:
-        problems.append(f"name part {_bytes(LABEL_MAX)}")
+        problems.append(f"name part {_max_bytes_error(LABEL_MAX)}")
     if not _NAME_RE.fullmatch(name):
         problems.append(f"name part {_LABEL_KEY_MESSAGE}")
     return problems
 
 
 def label_value(value: str) -> Problems:
-    problems = [_bytes(LABEL_MAX)] if len(value) > LABEL_MAX else []
+    problems = [_max_bytes_error(LABEL_MAX)] if len(value) > LABEL_MAX else []
     if value and not _NAME_RE.fullmatch(value):
         problems.append(_LABEL_VALUE_MESSAGE)
     return problems
@@ -191,7 +191,7 @@ def env_name(value: str) -> Problems:
 
 
 def config_key(value: str) -> Problems:
-    problems = [_characters(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
+    problems = [_max_characters_error(SUBDOMAIN_MAX)] if len(value) > SUBDOMAIN_MAX else []
     if not _CONFIG_KEY_RE.fullmatch(value):
         problems.append(_CONFIG_KEY_MESSAGE)
     if value in (".", ".."):
@@ -202,7 +202,7 @@ def config_key(value: str) -> Problems:
 
 
 def port_name(value: str) -> Problems:
-    problems = [_characters(PORT_NAME_MAX)] if len(value) > PORT_NAME_MAX else []
+    problems = [_max_characters_error(PORT_NAME_MAX)] if len(value) > PORT_NAME_MAX else []
     if not _PORT_NAME_RE.fullmatch(value):
         problems.append("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)")
     if not re.search("[a-z]", value):
@@ -222,14 +222,14 @@ def percent(value: str) -> Problems:
     if _PERCENT_RE.fullmatch(value):
         return []
     message = "a valid percent string must be a numeric string followed by an ending '%'"
-    return [_regex(message, _PERCENT, "1%", "93%")]
+    return [_regex_error(message, _PERCENT, "1%", "93%")]
 
 
 def http_header(value: str) -> Problems:
     if _HEADER_RE.fullmatch(value):
         return []
     message = "a valid HTTP header must consist of alphanumeric characters or '-'"
-    return [_regex(message, "[-A-Za-z0-9]+", "X-Header-Name")]
+    return [_regex_error(message, "[-A-Za-z0-9]+", "X-Header-Name")]
 
 
 def condition_reason(value: str) -> Problems:
@@ -239,7 +239,9 @@ def condition_reason(value: str) -> Problems:
         "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric "
         "characters or '_,:', and must end with an alphanumeric character or '_'"
     )
-    return [_regex(message, _REASON, "my_name", "MY_NAME", "MyName", "ReasonA,ReasonB", "ReasonA:ReasonB")]
+    return [
+        _regex_error(message, _REASON, "my_name", "MY_NAME", "MyName", "ReasonA,ReasonB", "ReasonA:ReasonB")
+    ]
 
 
 def c_identifier(value: str) -> Problems:
@@ -249,7 +251,7 @@ def c_identifier(value: str) -> Problems:
         "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric "
         "characters or '_'"
     )
-    return [_regex(message, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName")]
+    return [_regex_error(message, _C_IDENTIFIER, "my_name", "MY_NAME", "MyName")]
 
 
 def sysctl(value: str) -> Problems:
@@ -295,7 +297,7 @@ def is_ip(value: str) -> bool:
 
 def canonical_ip(value: str) -> Problems:
     """Check that an IP address is valid and in its canonical spelling, as newer fields require."""
-    return ip(value) or _canonical(value, str(ipaddress.ip_address(value)))
+    return ip(value) or _check_canonical(value, str(ipaddress.ip_address(value)))
 
 
 def cidr(value: str) -> Problems:
@@ -318,10 +320,10 @@ def cidr(value: str) -> Problems:
 
 
 def canonical_cidr(value: str) -> Problems:
-    return cidr(value) or _canonical(value, str(ipaddress.ip_network(value)))
+    return cidr(value) or _check_canonical(value, str(ipaddress.ip_network(value)))
 
 
-def _canonical(value: str, wanted: str) -> Problems:
+def _check_canonical(value: str, wanted: str) -> Problems:
     return [] if value == wanted else [f'must be in canonical form ("{wanted}")']
 
 
@@ -341,48 +343,48 @@ def as_prefix(value: str) -> str:
     return value[:-1] + "a" if len(value) > 1 and value.endswith("-") else value
 
 
-_LABEL_MESSAGE = _regex(
+_LABEL_MESSAGE = _regex_error(
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character",
     _LABEL,
     "my-name",
     "123-abc",
 )
-_STRICT_ENV_MESSAGE = _regex(
+_STRICT_ENV_MESSAGE = _regex_error(
     "a valid environment variable name must consist of alphabetic characters, digits, '_', '-', or '.', "
     "and must not start with a digit",
     _STRICT_ENV_RE.pattern,
     *("my.env-name", "MY_ENV.NAME", "MyEnvName1"),
 )
-_DNS1035_MESSAGE = _regex(
+_DNS1035_MESSAGE = _regex_error(
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character",
     "[a-z]([-a-z0-9]*[a-z0-9])?",
     "my-name",
     "abc-123",
 )
-_SUBDOMAIN_MESSAGE = _regex(
+_SUBDOMAIN_MESSAGE = _regex_error(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character",
     _SUBDOMAIN,
     "example.com",
 )
-_UNDERSCORED_MESSAGE = _regex(
+_UNDERSCORED_MESSAGE = _regex_error(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', and must start and end with an alphanumeric character",
     _UNDERSCORED,
     "example.com",
 )
-_WILDCARD_MESSAGE = _regex(
+_WILDCARD_MESSAGE = _regex_error(
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character",
     rf"\*\.{_SUBDOMAIN}",
     "*.example.com",
 )
-_LABEL_KEY_MESSAGE = _regex(_NAME_CHARS, _NAME, "MyName", "my.name", "123-abc")
-_LABEL_VALUE_MESSAGE = _regex(
+_LABEL_KEY_MESSAGE = _regex_error(_NAME_CHARS, _NAME, "MyName", "my.name", "123-abc")
+_LABEL_VALUE_MESSAGE = _regex_error(
     f"a valid label must be an empty string or consist{_NAME_CHARS.removeprefix('must consist')}",
     f"({_NAME})?",
     "MyValue",
     "my_value",
     "12345",
 )
-_CONFIG_KEY_MESSAGE = _regex(
+_CONFIG_KEY_MESSAGE = _regex_error(
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
     _CONFIG_KEY,
     "key.name",

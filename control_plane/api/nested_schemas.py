@@ -24,34 +24,34 @@ def decode_in(definition: Object) -> None:
     type. Raises DecodeError."""
     for version in meta.nested(definition, "spec", "versions") or ():
         if root := meta.nested(version, "schema", "openAPIV3Schema"):
-            _finish(root)
+            _decode_nested(root)
 
 
-def _finish(props: Object) -> None:
+def _decode_nested(props: Object) -> None:
     if _NESTING.isdisjoint(props):
         return
     for key in ("properties", "patternProperties", "definitions"):
         for child in props.get(key, {}).values():
-            _finish(child)
+            _decode_nested(child)
     for key in ("allOf", "anyOf", "oneOf"):
         for child in props.get(key, ()):
-            _finish(child)
+            _decode_nested(child)
     if "not" in props:
-        _finish(props["not"])
+        _decode_nested(props["not"])
     for key in ("additionalProperties", "additionalItems"):
         if key in props and not isinstance(props[key], bool):
             if not isinstance(props[key], dict):
                 raise DecodeError("boolean or JSON schema expected")
-            props[key] = _decoded(props[key])
+            props[key] = _decode_props(props[key])
     if isinstance(items := props.pop("items", None), dict):
-        props["items"] = _decoded(items)
+        props["items"] = _decode_props(items)
     elif isinstance(items, list) and items:
-        props["items"] = [_decoded({} if each is None else each) for each in items]
+        props["items"] = [_decode_props({} if each is None else each) for each in items]
 
 
-def _decoded(value: Any) -> Object:
+def _decode_props(value: Any) -> Object:
     node = schema.definition(_PROPS)
     assert node is not None
     props = decode(node, value).object
-    _finish(props)
+    _decode_nested(props)
     return props

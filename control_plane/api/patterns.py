@@ -56,13 +56,13 @@ class Allowance:
 
     def _compile(self, pattern: str, as_path: bool) -> _Outcome:
         if (outcome := self._paid.get((pattern, as_path))) is None:
-            self._pay(_steps_of_text(pattern, as_path))
+            self._spend_steps(_steps_of_text(pattern, as_path))
             outcome = _compile(pattern, as_path)
-            self._pay(outcome.steps)
+            self._spend_steps(outcome.steps)
             self._paid[pattern, as_path] = outcome
         return outcome
 
-    def _pay(self, steps: int) -> None:
+    def _spend_steps(self, steps: int) -> None:
         self._left -= steps
         if self._left < 0:
             raise TooCostly
@@ -98,7 +98,7 @@ def _compile(pattern: str, as_path: bool) -> _Outcome:
     try:
         program = re2.compile(pattern.encode() if as_path else pattern, options)
     except re2.error as error:
-        why = _reason(error)
+        why = _error_text(error)
         return _Outcome(None, why, _TOO_LARGE_STEPS if why.startswith("pattern too large") else 0)
     return _Outcome(program, "", program.programsize)
 
@@ -113,7 +113,7 @@ def _steps_of_text(pattern: str, as_path: bool) -> int:
     return 4 * len(pattern) + classes + optional**2 // 250
 
 
-def _reason(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     found = error.args[0] if error.args else ""
     return found.decode("utf-8", "replace") if isinstance(found, bytes) else str(found)
 

@@ -50,6 +50,7 @@ class NodeAffinity:
 
     @property
     def anywhere(self) -> bool:
+        """Return whether the pod may run on any node."""
         return not self.selector and self.required is None
 
     def score(self, labels: Mapping[str, str], name: str) -> int:
@@ -91,16 +92,16 @@ def node_affinity(spec: Object) -> NodeAffinity:
     required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
     terms = None if required is None else node_terms(required)
     preferred = affinity.get("preferredDuringSchedulingIgnoredDuringExecution") or ()
-    weighted = tuple((each["weight"], _node_term(each.get("preference") or {})) for each in preferred)
+    weighted = tuple((each["weight"], _parse_node_term(each.get("preference") or {})) for each in preferred)
     return NodeAffinity(selector, terms, tuple((w, term) for w, term in weighted if w))
 
 
 def node_terms(selector: Object) -> tuple[NodeTerm, ...]:
     """Return the terms of a NodeSelector; a node has to match any one."""
-    return tuple(map(_node_term, selector.get("nodeSelectorTerms") or ()))
+    return tuple(map(_parse_node_term, selector.get("nodeSelectorTerms") or ()))
 
 
-def _node_term(term: Object) -> NodeTerm:
+def _parse_node_term(term: Object) -> NodeTerm:
     expressions, fields = term.get("matchExpressions") or (), term.get("matchFields") or ()
     if not (all(map(_is_clear, expressions)) and all(map(_names_a_node, fields))):
         return NOWHERE
@@ -148,11 +149,11 @@ class Toleration:
             case "Exists":
                 return True
             case "Lt" | "Gt":
-                return _compare(self.operator, taint.value, self.value)
+                return _compare_integers(self.operator, taint.value, self.value)
         return False
 
 
-def _compare(operator: str, taint_value: str, value: str) -> bool:
+def _compare_integers(operator: str, taint_value: str, value: str) -> bool:
     left, right = int64(taint_value), int64(value)
     if left is None or right is None:
         return False

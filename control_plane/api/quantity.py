@@ -64,10 +64,10 @@ class Quantity:
         return self.nanos == 0
 
     def __add__(self, other: Quantity) -> Quantity:
-        return Quantity(_cap(self.nanos + other.nanos), other.format if self.is_zero else self.format)
+        return Quantity(_clamp_nanos(self.nanos + other.nanos), other.format if self.is_zero else self.format)
 
     def __sub__(self, other: Quantity) -> Quantity:
-        return Quantity(_cap(self.nanos - other.nanos), other.format if self.is_zero else self.format)
+        return Quantity(_clamp_nanos(self.nanos - other.nanos), other.format if self.is_zero else self.format)
 
     def __neg__(self) -> Quantity:
         return Quantity(-self.nanos, self.format)
@@ -104,11 +104,11 @@ def parse(text: str | int | float) -> Quantity:
     match = _SYNTAX.fullmatch(spelled)
     assert match is not None, "the pattern takes every string"
     sign, whole, fraction, suffix = match.groups()
-    multiplier, form = _suffix(suffix)
+    multiplier, form = _parse_suffix(suffix)
     with localcontext() as context:
         context.prec = 2 * _MAX_DIGITS
         number = Decimal(f"{whole or '0'}.{fraction or '0'}") * multiplier * NANO
-        nanos = _cap(int(number.to_integral_value(ROUND_UP)))
+        nanos = _clamp_nanos(int(number.to_integral_value(ROUND_UP)))
     return Quantity(-nanos if sign == "-" else nanos, form)
 
 
@@ -125,14 +125,14 @@ def canonical(text: str | int | float) -> str:
 
 
 def from_units(units: int, form: Format = Format.DECIMAL_SI) -> Quantity:
-    return Quantity(_cap(units * NANO), form)
+    return Quantity(_clamp_nanos(units * NANO), form)
 
 
 def from_milli(milli: int) -> Quantity:
-    return Quantity(_cap(milli * (NANO // 1000)))
+    return Quantity(_clamp_nanos(milli * (NANO // 1000)))
 
 
-def _suffix(suffix: str) -> tuple[Decimal, Format]:
+def _parse_suffix(suffix: str) -> tuple[Decimal, Format]:
     if suffix in _DECIMAL:
         return Decimal(10) ** _DECIMAL[suffix], Format.DECIMAL_SI
     if suffix in _BINARY:
@@ -144,7 +144,7 @@ def _suffix(suffix: str) -> tuple[Decimal, Format]:
     return Decimal(10) ** power, Format.DECIMAL_EXPONENT
 
 
-def _cap(nanos: int) -> int:
+def _clamp_nanos(nanos: int) -> int:
     return max(min(nanos, _MAX_NANOS), -_MAX_NANOS)
 
 

@@ -108,12 +108,12 @@ class Registry:
     @classmethod
     def builtin(cls, also: Iterable[tuple[str, str]] = ()) -> Registry:
         """Return a registry of the built-in resources. `also` adds groups and versions that are off by default."""
-        return cls([*_builtin(), *_optional(also)])
+        return cls([*_builtin_resources(), *_optional_resources(also)])
 
     @classmethod
     def optional(cls, wanted: Iterable[tuple[str, str]]) -> Registry:
         """Return a registry of only these groups and versions, which are off by default."""
-        return cls(_optional(wanted))
+        return cls(_optional_resources(wanted))
 
     def add(self, *served: Resource) -> None:
         """Register resources to be served, replacing any of the same group, version and name."""
@@ -216,26 +216,26 @@ _GROUP_ORDER = tuple(
 _built: tuple[Resource, ...] = ()
 
 
-def _builtin() -> tuple[Resource, ...]:
+def _builtin_resources() -> tuple[Resource, ...]:
     global _built
     if not _built:
         _built = tuple(
-            _resource(group, version, row)
+            _resource_from_row(group, version, row)
             for (group, version), rows in resources.TABLE.items()
             for row in rows
         )
     return _built
 
 
-def _optional(wanted: Iterable[tuple[str, str]]) -> list[Resource]:
+def _optional_resources(wanted: Iterable[tuple[str, str]]) -> list[Resource]:
     return [
-        _resource(group, version, row)
+        _resource_from_row(group, version, row)
         for group, version in wanted
         for row in resources.OFF_BY_DEFAULT[group, version]
     ]
 
 
-def _resource(group: str, version: str, row: Row) -> Resource:
+def _resource_from_row(group: str, version: str, row: Row) -> Resource:
     storage_group, storage_version = row.stored_as or (group, version)
     return Resource(
         group=group,

@@ -64,10 +64,10 @@ def known_to(minor: int, registry: Registry) -> Registry:
     """Return a copy of the registry without the resources that are newer than Kubernetes 1.`minor`."""
     if minor == NEWEST:
         return registry
-    return Registry([each for each in registry if _since(each) <= minor])
+    return Registry([each for each in registry if _first_stable_minor(each) <= minor])
 
 
-def _since(resource: Resource) -> int:
+def _first_stable_minor(resource: Resource) -> int:
     if resource.custom or resource.version != "v1":
         return 0
     return _STABLE_SINCE.get(resource.resource) or _STABLE_SINCE.get(resource.group, 0)

@@ -54,12 +54,12 @@ def _cluster(
     return Row(resource, kind, short, categories, namespaced=False, sub=sub)
 
 
-def _review(resource: str, kind: str, namespaced: bool = False) -> Row:
+def _review_row(resource: str, kind: str, namespaced: bool = False) -> Row:
     return Row(resource, kind, namespaced=namespaced, verbs=REVIEW_VERBS)
 
 
 _CORE = (
-    _review("bindings", "Binding", namespaced=True),
+    _review_row("bindings", "Binding", namespaced=True),
     Row("componentstatuses", "ComponentStatus", "cs", namespaced=False, verbs=READ_VERBS),
     Row("configmaps", "ConfigMap", "cm"),
     Row("endpoints", "Endpoints", "ep"),
@@ -127,14 +127,14 @@ TABLE: Mapping[tuple[str, str], tuple[Row, ...]] = {
     ),
     ("events.k8s.io", "v1"): (Row("events", "Event", "ev", stored_as=("", "v1")),),
     ("authentication.k8s.io", "v1"): (
-        _review("selfsubjectreviews", "SelfSubjectReview"),
-        _review("tokenreviews", "TokenReview"),
+        _review_row("selfsubjectreviews", "SelfSubjectReview"),
+        _review_row("tokenreviews", "TokenReview"),
     ),
     ("authorization.k8s.io", "v1"): (
-        _review("localsubjectaccessreviews", "LocalSubjectAccessReview", namespaced=True),
-        _review("selfsubjectaccessreviews", "SelfSubjectAccessReview"),
-        _review("selfsubjectrulesreviews", "SelfSubjectRulesReview"),
-        _review("subjectaccessreviews", "SubjectAccessReview"),
+        _review_row("localsubjectaccessreviews", "LocalSubjectAccessReview", namespaced=True),
+        _review_row("selfsubjectaccessreviews", "SelfSubjectAccessReview"),
+        _review_row("selfsubjectrulesreviews", "SelfSubjectRulesReview"),
+        _review_row("subjectaccessreviews", "SubjectAccessReview"),
     ),
     ("autoscaling", "v2"): (
         Row("horizontalpodautoscalers", "HorizontalPodAutoscaler", "hpa", "all", sub=(STATUS,)),

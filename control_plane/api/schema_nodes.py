@@ -180,6 +180,7 @@ class Schemas:
         return compiled.get("m", "") if compiled else ""
 
     def always(self, definition: str) -> tuple[tuple[str, Node], ...]:
+        """Return the fields of a definition that are written even when empty."""
         found = self._always.get(definition)
         if found is None:
             found = tuple(each for each in self.fields(definition).items() if each[1].is_always_written)

@@ -61,8 +61,10 @@ def compile_table(definitions: dict[str, Definition], messages: dict[str, list[l
         name = pending.pop()
         if name in table["definitions"] or name in _SPECIAL:
             continue
-        table["definitions"][name] = _definition(definitions[name], go_flags(message_name(name), messages))
-        pending += _references(definitions[name])
+        table["definitions"][name] = _compile_definition(
+            definitions[name], go_flags(message_name(name), messages)
+        )
+        pending += _find_references(definitions[name])
     return table
 
 
@@ -78,10 +80,10 @@ def go_flags(message: str, messages: dict[str, list[list[Any]]]) -> Flags:
     return flags
 
 
-def _definition(schema: Definition, flags: Flags) -> dict[str, Any]:
+def _compile_definition(schema: Definition, flags: Flags) -> dict[str, Any]:
     fields = {}
     for name, prop in schema.get("properties", {}).items():
-        spec = _spec(prop)
+        spec = _compile_property(prop)
         flag = flags.get(name, "o")  # apiVersion and kind are omitempty
         fields[name] = spec | {key: 1 for key in "op" if key in flag}
     compiled: dict[str, Any] = {"f": fields}
@@ -90,13 +92,13 @@ def _definition(schema: Definition, flags: Flags) -> dict[str, Any]:
     return compiled
 
 
-def _spec(prop: Definition) -> Spec:
-    spec = _type(prop)
+def _compile_property(prop: Definition) -> Spec:
+    spec = _compile_type(prop)
     spec |= {short: prop[long] for long, short in _PATCH_KEYS.items() if long in prop}
     return spec
 
 
-def _type(prop: Definition) -> Spec:
+def _compile_type(prop: Definition) -> Spec:
     reference = prop.get("$ref")
     if reference == _RAW_EXTENSION:
         return {"t": int(Type.ANY), "mt": "atomic"}
@@ -106,9 +108,9 @@ def _type(prop: Definition) -> Spec:
         return {"t": int(Type.STRUCT), "r": reference}
     match prop.get("type"):
         case "array":
-            return {"t": int(Type.ARRAY), "i": _spec(prop["items"])}
+            return {"t": int(Type.ARRAY), "i": _compile_property(prop["items"])}
         case "object" if "additionalProperties" in prop:
-            return {"t": int(Type.MAP), "i": _spec(prop["additionalProperties"])}
+            return {"t": int(Type.MAP), "i": _compile_property(prop["additionalProperties"])}
         case "string" if prop.get("format") == "byte":
             return {"t": int(Type.BYTES)}
         case "integer":
@@ -118,13 +120,13 @@ def _type(prop: Definition) -> Spec:
     return {"t": int(Type.ANY)}
 
 
-def _references(schema: Any) -> Iterable[str]:
+def _find_references(schema: Any) -> Iterable[str]:
     if isinstance(schema, list):
         for item in schema:
-            yield from _references(item)
+            yield from _find_references(item)
     elif isinstance(schema, dict):
         reference = schema.get("$ref")
         if isinstance(reference, str):
             yield reference
         for value in schema.values():
-            yield from _references(value)
+            yield from _find_references(value)

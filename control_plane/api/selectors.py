@@ -44,7 +44,7 @@ class Requirement:
                 return value is not None
             case "!":
                 return value is None
-        return value is not None and _compare(self.operator, value, next(iter(self.values)))
+        return value is not None and _compare_integers(self.operator, value, next(iter(self.values)))
 
     def __str__(self) -> str:
         values = ",".join(sorted(self.values))
@@ -172,7 +172,7 @@ def parse_fields(text: str) -> FieldSelector:
     return FieldSelector(tuple(parsed[term] for term in terms))
 
 
-def _compare(operator: str, value: str, bound: str) -> bool:
+def _compare_integers(operator: str, value: str, bound: str) -> bool:
     left, right = int64(value), int64(bound)
     if left is None or right is None:
         return False
@@ -185,7 +185,7 @@ def int64(text: str) -> int | None:
     return number if number is not None and -(2**63) <= number < 2**63 else None
 
 
-def _tokens(text: str) -> list[str]:
+def _tokenize(text: str) -> list[str]:
     tokens, position = [], 0
     text = text.rstrip()
     while position < len(text):
@@ -201,7 +201,7 @@ class _Parser:
     """Recursive descent over the tokens; `""` stands for the end."""
 
     def __init__(self, text: str) -> None:
-        self.tokens = _tokens(text)
+        self.tokens = _tokenize(text)
         self.position = 0
 
     def peek(self) -> str:
@@ -237,13 +237,13 @@ class _Parser:
         operator = self.take()
         match operator:
             case "=" | "==":
-                return _checked(Requirement(key, "=", frozenset((self.exact_value(),))))
+                return _validated_requirement(Requirement(key, "=", frozenset((self.exact_value(),))))
             case "!=":
-                return _checked(Requirement(key, "!=", frozenset((self.exact_value(),))))
+                return _validated_requirement(Requirement(key, "!=", frozenset((self.exact_value(),))))
             case "in" | "notin":
-                return _checked(Requirement(key, operator, self.value_set()))
+                return _validated_requirement(Requirement(key, operator, self.value_set()))
             case ">" | "<":
-                return _checked(
+                return _validated_requirement(
                     Requirement(key, "gt" if operator == ">" else "lt", frozenset((self.exact_value(),)))
                 )
         raise SelectorError(
@@ -308,7 +308,7 @@ def quote_plain(text: str) -> str:
     return f"'{text}'"
 
 
-def _checked(requirement: Requirement) -> Requirement:
+def _validated_requirement(requirement: Requirement) -> Requirement:
     found = []
     for index, value in enumerate(sorted(requirement.values)):
         invalid = f"Invalid value: {quote(value)}"

@@ -39,22 +39,24 @@ class PostStartHooks:
     finished: asyncio.Event = field(default_factory=asyncio.Event)  # set once the caches show the writes
 
     def checks(self) -> dict[str, Callable[[], str | None]]:
-        return {f"poststarthook/{name}": self._check(name) for name in self.hooks}
+        return {f"poststarthook/{name}": self._health_check_for(name) for name in self.hooks}
 
-    def _check(self, name: str) -> Callable[[], str | None]:
+    def _health_check_for(self, name: str) -> Callable[[], str | None]:
         return lambda: None if name in self.done else "not finished"
 
     async def run(self, core: Core) -> None:
         await core.feed.synced.wait()
         with suppress(StoreError):  # the hooks try again
             core.founding = await _found(core)
-        await asyncio.gather(*(self._run_one(core, name, hook) for name, hook in self.hooks.items()))
+        await asyncio.gather(
+            *(self._run_until_success(core, name, hook) for name, hook in self.hooks.items())
+        )
         core.founding = None
         with suppress(StoreError):
             await core.freshness.caught_up()
         self.finished.set()
 
-    async def _run_one(self, core: Core, name: str, hook: Hook) -> None:
+    async def _run_until_success(self, core: Core, name: str, hook: Hook) -> None:
         while True:
             try:
                 await hook(core)

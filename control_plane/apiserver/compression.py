@@ -21,7 +21,9 @@ def compress(request: Request, response: Response) -> None:
     """Compress a response if its client accepts that. A long one is compressed while it is sent."""
     if "Content-Encoding" in response.headers or not accepts_gzip(request.headers.get("Accept-Encoding", "")):
         return
-    if request.connection.remote.startswith(_LOOPBACK) and not _shrinks((response.body, *response.rest)):
+    if request.connection.remote.startswith(_LOOPBACK) and not _compresses_well(
+        (response.body, *response.rest)
+    ):
         return  # compressing and inflating it would take longer than sending it
     if response.size_bytes() <= TURN_BYTES:
         response.body = gzip(response.whole_body())
@@ -31,7 +33,7 @@ def compress(request: Request, response: Response) -> None:
     response.headers |= {"Content-Encoding": "gzip", "Vary": "Accept-Encoding"}
 
 
-def _shrinks(parts: _Parts) -> bool:
+def _compresses_well(parts: _Parts) -> bool:
     sample = b"".join(islice(pieces(parts, _SAMPLE_BYTES), 2))  # the first may be only the head of a list
     return len(gzip(sample)) < len(sample) * _MOST_SHARE
 

@@ -165,7 +165,7 @@ def parser() -> Parser:
     )
     add(
         "--local-node-names",
-        type=_pattern,
+        type=_parse_regex_flag,
         metavar="REGEX",
         help="names of the nodes on this machine: no bootstrap token gets a certificate for one, and no other node "
         "may name this machine's loopback as its address",
@@ -322,7 +322,7 @@ def _optional_apis(args: argparse.Namespace) -> tuple[tuple[str, str], ...]:
     return tuple(dict.fromkeys((*args.runtime_config, *of_gates)))
 
 
-def _pattern(text: str) -> re.Pattern[str]:
+def _parse_regex_flag(text: str) -> re.Pattern[str]:
     try:
         return re.compile(text)
     except re.error as error:

@@ -158,7 +158,7 @@ def authentication(args: argparse.Namespace) -> AuthenticationOptions:
         token_auth_file=args.token_auth_file,
         enable_bootstrap_token_auth=args.enable_bootstrap_token_auth,
         anonymous_auth=args.anonymous_auth,
-        oidc=_oidc(args),
+        oidc=_oidc_options(args),
         authentication_config_file=_authentication_config(args),
         token_webhook_config_file=args.authentication_token_webhook_config_file,
         token_webhook_version=args.authentication_token_webhook_version,
@@ -183,7 +183,7 @@ def _authentication_config(args: argparse.Namespace) -> Path | None:
     return path
 
 
-def _oidc(args: argparse.Namespace) -> OIDCOptions | None:
+def _oidc_options(args: argparse.Namespace) -> OIDCOptions | None:
     if not args.oidc_issuer_url and not args.oidc_client_id:
         return None
     if not args.oidc_issuer_url or not args.oidc_client_id:

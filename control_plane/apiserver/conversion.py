@@ -89,7 +89,7 @@ async def working_entries(resource: Resource, entries: Sequence[Entry]) -> Seque
     known = {id(entry): entry for entry in entries if not entry.raw.startswith(head)}
     if not known:
         return entries
-    foreign = [entry for entry in known.values() if _kept(entry, resource.api_version) is None]
+    foreign = [entry for entry in known.values() if _cached_conversion(entry, resource.api_version) is None]
     made: dict[int, Entry] = {}
     for start in range(0, len(foreign), CONVERTED_AT_ONCE):
         batch = foreign[start : start + CONVERTED_AT_ONCE]
@@ -98,12 +98,14 @@ async def working_entries(resource: Resource, entries: Sequence[Entry]) -> Seque
             if isinstance(entry, NormalizedEntry):
                 entry.keep(resource.api_version, converted)
     return [
-        made.get(id(entry)) or _kept(entry, resource.api_version) or entry if id(entry) in known else entry
+        made.get(id(entry)) or _cached_conversion(entry, resource.api_version) or entry
+        if id(entry) in known
+        else entry
         for entry in entries
     ]
 
 
-def _kept(entry: Entry, api_version: str) -> Entry | None:
+def _cached_conversion(entry: Entry, api_version: str) -> Entry | None:
     return entry.in_version(api_version) if isinstance(entry, NormalizedEntry) else None
 
 
@@ -140,10 +142,10 @@ def shows(registry: Registry, resource: Resource) -> Show:
         other = registry.by_api_version(api_version, resource.kind)
         if other is None or other.custom or other.storage_api_version != resource.storage_api_version:
             return None
-        return [_between(each, other) for each in objects], schema.lookup(*other.gvk)
+        return [_convert_via_storage(each, other) for each in objects], schema.lookup(*other.gvk)
 
     return show
 
 
-def _between(obj: Object, other: Resource) -> Object:
+def _convert_via_storage(obj: Object, other: Resource) -> Object:
     return convert(convert(obj, other.storage_api_version), other.api_version)

@@ -80,7 +80,7 @@ class Documents:
         parts = [part for part in request.path.split("/") if part]
         match parts:
             case ["api" | "apis" as root]:
-                return self._discover(request, core=root == "api")
+                return self._serve_discovery(request, core=root == "api")
             case ["api", "v1"]:
                 return _document(request, self._discovery.resources("", "v1"))
             case ["apis", group]:
@@ -88,7 +88,7 @@ class Documents:
             case ["apis", group, version]:
                 return _document(request, self._discovery.resources(group, version))
             case ["openapi", "v2"]:
-                return self._openapi_v2(request)
+                return self._serve_openapi_v2(request)
             case ["openapi", "v3"]:
                 return _document(request, self._openapi().v3_index())
             case ["openapi", "v3", *rest]:
@@ -106,7 +106,7 @@ class Documents:
             case ["metrics"]:
                 return Response(200, metrics.render(), metrics.CONTENT_TYPE)
             case []:
-                return Response(200, orjson.dumps({"paths": self._paths()}))
+                return Response(200, orjson.dumps({"paths": self._root_paths()}))
         made = self._issuer.get(request.path)
         if made is not None:
             jwks = request.path.endswith("jwks")
@@ -123,7 +123,7 @@ class Documents:
         local = request.connection.local
         return bool(self._own_address) and local != self._own_address and not local.startswith("127.")
 
-    def _discover(self, request: Request, core: bool) -> Response:
+    def _serve_discovery(self, request: Request, core: bool) -> Response:
         for clause in negotiation.parse_accept(request.headers.get("Accept", "")):
             if clause.media_type in (JSON, "*/*", "application/*") and not clause.get("as"):
                 break
@@ -134,7 +134,7 @@ class Documents:
                 return _document(request, rendered, _AGGREGATED % version)
         return _document(request, self._discovery.legacy_core() if core else self._discovery.legacy_groups())
 
-    def _openapi_v2(self, request: Request) -> Response:
+    def _serve_openapi_v2(self, request: Request) -> Response:
         accept = request.headers.get("Accept", "")
         protobuf = V2_PROTOBUF_TYPE in accept or V2_PROTOBUF_CONTENT_TYPE in accept
         content_type = V2_PROTOBUF_CONTENT_TYPE if protobuf else JSON
@@ -149,7 +149,7 @@ class Documents:
         answer.stream = partial(_send, served.pieces(), packer)
         return answer
 
-    def _paths(self) -> list[str]:
+    def _root_paths(self) -> list[str]:
         groups = orjson.loads(self._discovery.legacy_groups().body)["groups"]
         versions = [each["groupVersion"] for group in groups for each in group["versions"]]
         fixed = [

@@ -85,12 +85,14 @@ class ServiceResolver(AbstractResolver):
         if wanted is None:
             why = f"no service port {port} found for service {errors.quote(name)}"
             raise errors.service_unavailable(why)
-        found = preferred_endpoints(service, self._slices(namespace, name), str(wanted.get("name") or ""))
+        found = preferred_endpoints(
+            service, self._endpoint_slices_of(namespace, name), str(wanted.get("name") or "")
+        )
         if not found:
             raise errors.service_unavailable(f"no endpoints available for service {errors.quote(name)}")
         return self._random.choice(found)
 
-    def _slices(self, namespace: str, service: str) -> list[Object]:
+    def _endpoint_slices_of(self, namespace: str, service: str) -> list[Object]:
         return [
             each
             for each in self._reader.list("discovery.k8s.io", "endpointslices", namespace)

@@ -43,13 +43,13 @@ class Health:
                 raise errors.path_not_found()
             why = checks[name]()
             body = "ok" if why is None else f"internal server error: {why}\n"
-            return _text(200 if why is None else 500, body)
-        status, body = self._report(
+            return _text_response(200 if why is None else 500, body)
+        status, body = self._run_checks(
             endpoint, checks, request.query.get("exclude", []), "verbose" in request.query
         )
-        return _text(status, body)
+        return _text_response(status, body)
 
-    def _report(
+    def _run_checks(
         self, endpoint: str, checks: Mapping[str, Check], excluded: Sequence[str], verbose: bool
     ) -> tuple[int, str]:
         lines: list[str] = []
@@ -81,7 +81,7 @@ class Health:
         """Log a health endpoint's failing checks when they change, not on every probe."""
         now = tuple(failed)
         if now and now != self._failing.get(endpoint):
-            log.warning("a health check fails", endpoint=endpoint, **_named(failed))
+            log.warning("a health check fails", endpoint=endpoint, **_with_underscored_names(failed))
         self._failing[endpoint] = now
 
 
@@ -89,9 +89,9 @@ def slis() -> bytes:
     return generate_latest(SLIS)
 
 
-def _named(failed: Mapping[str, str]) -> dict[str, str]:
+def _with_underscored_names(failed: Mapping[str, str]) -> dict[str, str]:
     return {name.replace("/", "_").replace("-", "_"): why for name, why in failed.items()}
 
 
-def _text(status: int, body: str) -> Response:
+def _text_response(status: int, body: str) -> Response:
     return Response(status, body.encode(), TEXT, {"X-Content-Type-Options": "nosniff"})

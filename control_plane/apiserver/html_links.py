@@ -72,7 +72,7 @@ def _links(page: bytes) -> Iterator[_Link]:
     at = 0
     while (begun := _BEGIN.search(page, at)) is not None:
         if begun[1] is None:
-            at = _after(page, b"-->", begun.end())
+            at = _index_after(page, b"-->", begun.end())
             continue
         name = begun[1].decode("latin-1").lower()
         found: list[_Link] = []
@@ -109,6 +109,6 @@ def _read_attributes(page: bytes, at: int, wanted: set[str], found: list[_Link])
     return len(page)
 
 
-def _after(page: bytes, what: bytes, at: int) -> int:
+def _index_after(page: bytes, what: bytes, at: int) -> int:
     found = page.find(what, at)
     return found + len(what) if found >= 0 else len(page)

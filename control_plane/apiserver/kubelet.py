@@ -90,7 +90,7 @@ class KubeletClient:
 
         Raises StatusError.
         """
-        context = self._tls()
+        context = self._require_tls_context()
         url = urlsplit(self.base_url(node))
         try:
             async with asyncio.timeout(stretched(CONNECT_TIMEOUT_S)):
@@ -120,11 +120,11 @@ class KubeletClient:
 
         Use it only for kubelet APIs. Raises StatusError.
         """
-        context = self._tls()
+        context = self._require_tls_context()
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
             connector = aiohttp.TCPConnector(
-                ssl=context, limit=0, keepalive_timeout=15, socket_factory=self._socket
+                ssl=context, limit=0, keepalive_timeout=15, socket_factory=self._make_socket
             )
             self._session = aiohttp.ClientSession(
                 connector=connector,
@@ -140,7 +140,7 @@ class KubeletClient:
         for info in await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM):
             with ExitStack() as unless_connected:
                 try:
-                    made = unless_connected.enter_context(self._socket(info))
+                    made = unless_connected.enter_context(self._make_socket(info))
                     made.setblocking(False)
                     await loop.sock_connect(made, info[4])
                 except OSError as error:
@@ -150,12 +150,12 @@ class KubeletClient:
                 return made
         raise failure
 
-    def _socket(self, info: AddrInfo) -> socket.socket:
+    def _make_socket(self, info: AddrInfo) -> socket.socket:
         if self._namespace and not ip_address(info[4][0].partition("%")[0]).is_loopback:
             return socket_to(self._namespace, info)
         return socket.socket(*info[:3])
 
-    def _tls(self) -> ssl.SSLContext:
+    def _require_tls_context(self) -> ssl.SSLContext:
         if self._context is None:
             raise errors.internal(
                 "no client certificate for kubelets is configured (--kubelet-client-certificate)"

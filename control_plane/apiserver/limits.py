@@ -52,6 +52,7 @@ class InFlight:
             gauge.set_function(partial(self.count.__getitem__, kind))
 
     def enter(self, info: RequestInfo) -> str:
+        """Count a request as in flight, and return whether as `readOnly` or `mutating`."""
         kind = "readOnly" if info.verb in _READ_VERBS else "mutating"
         self.count[kind] += 1
         return kind

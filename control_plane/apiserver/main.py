@@ -66,7 +66,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         asyncio.create_task(server.core.feed.run()),
         asyncio.create_task(server.core.feed.keep_tidy()),
         asyncio.create_task(server.core.horizon.follow(server.client)),
-        asyncio.create_task(_bootstrap(server)),
+        asyncio.create_task(_run_hooks_then_loops(server)),
         asyncio.create_task(server.custom.run()),
         asyncio.create_task(server.aggregation.run()),
         *(asyncio.create_task(reloader.run()) for reloader in server.reloaders),
@@ -109,7 +109,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
             await asyncio.to_thread(server.tracing.close)
 
 
-async def _bootstrap(server: Server) -> None:
+async def _run_hooks_then_loops(server: Server) -> None:
     await server.hooks.run(server.core)
     log.info("ready")
     gc.freeze()
@@ -179,7 +179,7 @@ def _sockets(settings: Config) -> list[socket.socket]:
     """Return the inherited listening sockets, or else a new one on the configured address and port.
     Raises FatalError."""
     if settings.listen_fds:
-        return [_inherited(descriptor) for descriptor in settings.listen_fds]
+        return [_inherited_socket(descriptor) for descriptor in settings.listen_fds]
     try:
         return [socket.create_server((settings.bind_address, settings.secure_port), backlog=1024)]
     except OSError as error:
@@ -196,7 +196,7 @@ def _own_socket(settings: Config) -> Callable[[], socket.socket] | None:
     )
 
 
-def _inherited(descriptor: int) -> socket.socket:
+def _inherited_socket(descriptor: int) -> socket.socket:
     try:
         sock = socket.socket(fileno=descriptor)
     except OSError as error:

@@ -132,17 +132,17 @@ def parse_query(raw: str) -> Query:
 
     The result must not be modified: it is shared between equal queries, which clients repeat often.
     """
-    return _remembered(raw) if len(raw) <= MAX_REMEMBERED_QUERY_CHARS else _parsed(raw)
+    return _remembered(raw) if len(raw) <= MAX_REMEMBERED_QUERY_CHARS else _parse_query(raw)
 
 
-def _parsed(raw: str) -> Query:
+def _parse_query(raw: str) -> Query:
     query: dict[str, list[str]] = {}
     for name, value in parse_qsl(raw, keep_blank_values=True, max_num_fields=MAX_QUERY_FIELDS):
         query.setdefault(name, []).append(value)
     return query
 
 
-_remembered = lru_cache(REMEMBERED_QUERIES)(_parsed)
+_remembered = lru_cache(REMEMBERED_QUERIES)(_parse_query)
 
 
 def parse_flag(value: str) -> bool:

@@ -137,7 +137,7 @@ def observe(
 
     `known` says that its resource and subresource exist, since a made-up path must not create a series.
     """
-    kind = _kind(request, info, known)
+    kind = _labelled_request(request, info, known)
     labels = kind.codes.get(status)
     if labels is None:
         dry_run = "All" if "dryRun=" in request.raw_query else ""
@@ -166,7 +166,7 @@ def observe_user(name: str) -> None:
     USERS.add((name if name in _USERNAMES or name.startswith("system:kube-") else "other",))
 
 
-def _kind(request: Request, info: RequestInfo, known: bool) -> _Request:
+def _labelled_request(request: Request, info: RequestInfo, known: bool) -> _Request:
     dry = "dryRun=" in request.raw_query
     applies = info.verb == "patch" and request.headers.get("Content-Type", "").startswith(
         "application/apply-patch"
@@ -180,18 +180,18 @@ def _kind(request: Request, info: RequestInfo, known: bool) -> _Request:
         key = (info.verb if info.verb in _KNOWN_VERBS else "other", dry)
     found = _KINDS.get(key)
     if found is None:
-        labels = (COMPONENT, *_labels(info, known, applies))
+        labels = (COMPONENT, *_request_labels(info, known, applies))
         found = _KINDS[key] = _Request(labels, "All" if dry else "")
     return found
 
 
-def _labels(info: RequestInfo, known: bool, applies: bool) -> Labels:
+def _request_labels(info: RequestInfo, known: bool, applies: bool) -> Labels:
     if not known:
-        return (_verb(info) if info.verb in _KNOWN_VERBS else "other", "", "", "", "", "")
+        return (_verb_label(info) if info.verb in _KNOWN_VERBS else "other", "", "", "", "", "")
     scope = "namespace" if info.namespace else "cluster"
     if info.name or info.verb == "create":
         scope = "resource"
-    verb = "APPLY" if applies else _verb(info)
+    verb = "APPLY" if applies else _verb_label(info)
     return (verb, info.group, info.version, info.resource, info.subresource, scope)
 
 
@@ -204,7 +204,7 @@ _KNOWN_VERBS = frozenset(
 _CONNECTING = frozenset({"proxy", "exec", "attach", "portforward", "log"})
 
 
-def _verb(info: RequestInfo) -> str:
+def _verb_label(info: RequestInfo) -> str:
     if info.is_resource and info.subresource in _CONNECTING:
         return "GET" if info.subresource == "log" else "CONNECT"
     return {"create": "POST", "update": "PUT"}.get(info.verb, info.verb.upper())
@@ -249,12 +249,12 @@ class AvailabilityCollector(Collector):
 
 def note_build(version: Mapping[str, str]) -> None:
     names = ("major", "minor", "gitVersion", "gitCommit", "gitTreeState", "buildDate", "goVersion")
-    labels = [_snake(name) for name in (*names, "compiler", "platform")]
+    labels = [_snake_case(name) for name in (*names, "compiler", "platform")]
     build = Gauge("kubernetes_build_info", "What runs here.", labels)
     build.labels(*(version[name] for name in (*names, "compiler", "platform"))).set(1)
 
 
-def _snake(name: str) -> str:
+def _snake_case(name: str) -> str:
     return "".join(f"_{letter.lower()}" if letter.isupper() else letter for letter in name)
 
 

@@ -25,7 +25,7 @@ API_VERSION = f"{GROUP}/{VERSION}"
 Handler = Callable[[Context], Awaitable[Response]]
 
 
-def _resource(version: str, plural: str, kind: str, namespaced: bool) -> Resource:
+def _metrics_resource(version: str, plural: str, kind: str, namespaced: bool) -> Resource:
     return Resource(
         group=GROUP,
         version=version,
@@ -41,7 +41,7 @@ def _resource(version: str, plural: str, kind: str, namespaced: bool) -> Resourc
 
 
 RESOURCES = tuple(
-    _resource(version, *each)
+    _metrics_resource(version, *each)
     for version in ("v1", VERSION)
     for each in (("nodes", "NodeMetrics", False), ("pods", "PodMetrics", True))
 )
@@ -50,28 +50,28 @@ RESOURCES = tuple(
 def handler(resource: Resource) -> Handler | None:
     if resource.group != GROUP:
         return None
-    return _nodes if resource.resource == "nodes" else _pods
+    return _serve_node_metrics if resource.resource == "nodes" else _serve_pod_metrics
 
 
-async def _nodes(ctx: Context) -> Response:
+async def _serve_node_metrics(ctx: Context) -> Response:
     nodes = _selected(ctx, "nodes")
     if ctx.info.name and not nodes:
         raise errors.not_found(GROUP, "nodes", ctx.info.name)
-    usages = await _usages(ctx, nodes)
+    usages = await _fetch_usages(ctx, nodes)
     shown = [
         node_metrics(node, usages[meta.name_of(node)], _wall_offset_s(ctx))
         for node in nodes
         if meta.name_of(node) in usages
     ]
-    return _answer(ctx, shown)
+    return _respond_get_or_list(ctx, shown)
 
 
-async def _pods(ctx: Context) -> Response:
+async def _serve_pod_metrics(ctx: Context) -> Response:
     pods = _selected(ctx, "pods")
     if ctx.info.name and not pods:
         raise errors.not_found(GROUP, "pods", ctx.info.name)
     names = {meta.nested(pod, "spec", "nodeName", default="") for pod in pods}
-    usages = await _usages(
+    usages = await _fetch_usages(
         ctx, list(filter(None, map(ctx.core.feed.cache("", "nodes").object, sorted(names))))
     )
     found = {(pod.namespace, pod.name): (pod, usage) for usage in usages.values() for pod in usage.pods}
@@ -81,7 +81,7 @@ async def _pods(ctx: Context) -> Response:
         for pod in pods
         if (key := (meta.namespace_of(pod), meta.name_of(pod))) in found
     ]
-    return _answer(ctx, shown)
+    return _respond_get_or_list(ctx, shown)
 
 
 def _selected(ctx: Context, plural: str) -> list[Object]:
@@ -111,7 +111,7 @@ def _selected(ctx: Context, plural: str) -> list[Object]:
     ]
 
 
-async def _usages(ctx: Context, nodes: list[Object]) -> dict[str, NodeUsage]:
+async def _fetch_usages(ctx: Context, nodes: list[Object]) -> dict[str, NodeUsage]:
     core = ctx.core
     core.usages.keep(core.feed.cache("", "nodes"))
     return await core.usages.of(nodes, core.kubelet)
@@ -121,7 +121,7 @@ def _wall_offset_s(ctx: Context) -> float:
     return ctx.core.clock() - asyncio.get_running_loop().time()
 
 
-def _answer(ctx: Context, shown: list[Object]) -> Response:
+def _respond_get_or_list(ctx: Context, shown: list[Object]) -> Response:
     api_version = ctx.resource.api_version
     shown = [each | {"apiVersion": api_version} for each in shown]
     if ctx.info.verb == "get":
@@ -135,15 +135,17 @@ def _answer(ctx: Context, shown: list[Object]) -> Response:
 
 def node_metrics(node: Object, usage: NodeUsage, offset_s: float) -> Object:
     """Build a node's NodeMetrics. `offset_s` converts the readings' event loop time to wall time."""
-    return {**_head("NodeMetrics", node, usage, offset_s), "usage": _shown(usage.node)}
+    return {**_common_fields("NodeMetrics", node, usage, offset_s), "usage": _format_usage(usage.node)}
 
 
 def pod_metrics(pod: Object, usage: PodUsage, node: NodeUsage, offset_s: float) -> Object:
-    containers = [{"name": name, "usage": _shown(each)} for name, each in sorted(usage.containers.items())]
-    return {**_head("PodMetrics", pod, node, offset_s), "containers": containers}
+    containers = [
+        {"name": name, "usage": _format_usage(each)} for name, each in sorted(usage.containers.items())
+    ]
+    return {**_common_fields("PodMetrics", pod, node, offset_s), "containers": containers}
 
 
-def _head(kind: str, obj: Object, usage: NodeUsage, offset_s: float) -> Object:
+def _common_fields(kind: str, obj: Object, usage: NodeUsage, offset_s: float) -> Object:
     metadata: Object = {"name": meta.name_of(obj), "creationTimestamp": meta.rfc3339(usage.at_s + offset_s)}
     if namespace := meta.namespace_of(obj):
         metadata["namespace"] = namespace
@@ -158,5 +160,5 @@ def _head(kind: str, obj: Object, usage: NodeUsage, offset_s: float) -> Object:
     }
 
 
-def _shown(usage: Usage) -> Mapping[str, str]:
+def _format_usage(usage: Usage) -> Mapping[str, str]:
     return {"cpu": f"{usage.nano_cores}n", "memory": f"{usage.memory_bytes // 1024}Ki"}

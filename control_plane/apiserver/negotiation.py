@@ -53,18 +53,18 @@ class Clause:
 @lru_cache(maxsize=256)
 def parse_accept(header: str) -> tuple[Clause, ...]:
     """Return the clauses of an Accept header, best first."""
-    clauses = [_clause(text) for text in header.split(",") if text.strip()]
+    clauses = [_parse_clause(text) for text in header.split(",") if text.strip()]
     return tuple(sorted(clauses, key=lambda clause: -clause.quality))
 
 
-def _clause(text: str) -> Clause:
+def _parse_clause(text: str) -> Clause:
     media_type, *rest = (piece.strip() for piece in text.split(";"))
     pairs = [piece.partition("=")[::2] for piece in rest]
     parameters = tuple((key.strip(), value.strip().strip('"')) for key, value in pairs)
-    return Clause(media_type.lower(), parameters, _quality(dict(parameters).get("q", "1")))
+    return Clause(media_type.lower(), parameters, _parse_quality(dict(parameters).get("q", "1")))
 
 
-def _quality(text: str) -> float:
+def _parse_quality(text: str) -> float:
     try:
         return float(text)
     except ValueError:
@@ -77,13 +77,13 @@ def negotiate(header: str, offer_transforms: bool = True) -> Target:
     if not header:
         return Target()
     for clause in parse_accept(header):
-        target = _target(clause, offer_transforms)
+        target = _target_for_clause(clause, offer_transforms)
         if target is not None:
             return target
     raise not_acceptable(codecs.MEDIA_TYPES)
 
 
-def _target(clause: Clause, offer_transforms: bool) -> Target | None:
+def _target_for_clause(clause: Clause, offer_transforms: bool) -> Target | None:
     if (codec := codecs.BY_ACCEPT.get(clause.media_type)) is None:
         return None
     transform, version = clause.get("as"), clause.get("v")

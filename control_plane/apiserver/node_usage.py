@@ -25,7 +25,6 @@ FIRST_INTERVAL_S = 1.0
 _MAX_WINDOW_S = 60.0  # the longest window over which CPU time is averaged
 ANSWER_TIMEOUT_S = 5.0
 CONCURRENT_NODES = 32
-NS_PER_S = 1_000_000_000
 
 Key = tuple[str, ...]  # () for the node, or (pod UID, container)
 
@@ -63,21 +62,22 @@ class NodeUsage:
 def read(summary: Object, at_s: float) -> Reading:
     """Parse a kubelet's stats summary into the CPU time and memory of the node and each container.
     Raises KeyError or TypeError if it is malformed."""
-    used: dict[Key, tuple[int, int]] = {(): _numbers(summary["node"])}
+    used: dict[Key, tuple[int, int]] = {(): _cpu_and_memory(summary["node"])}
     pods = {}
     for pod in summary.get("pods") or ():
         reference = pod["podRef"]
         pods[reference["uid"]] = (reference["namespace"], reference["name"])
         for container in pod.get("containers") or ():
-            used[reference["uid"], container["name"]] = _numbers(container)
+            used[reference["uid"], container["name"]] = _cpu_and_memory(container)
     return Reading(at_s, used, pods)
 
 
-def _numbers(source: Object) -> tuple[int, int]:
+def _cpu_and_memory(source: Object) -> tuple[int, int]:
     return int(source["cpu"]["usageCoreNanoSeconds"]), int(source["memory"]["workingSetBytes"])
 
 
 def usage(before: Reading, after: Reading) -> NodeUsage:
+    """Compute a node's and its pods' CPU rates and memory from two readings."""
     window_s = after.at_s - before.at_s
     rates = {
         key: Usage(max(int((cpu_ns - before.used[key][0]) / window_s), 0), memory)
@@ -108,8 +108,9 @@ class NodeUsages:
         self._slots = asyncio.Semaphore(CONCURRENT_NODES)
 
     async def of(self, nodes: Sequence[Object], kubelet: KubeletClient) -> dict[str, NodeUsage]:
+        """Return the current usage of each node that has one, by name."""
         names = [node["metadata"]["name"] for node in nodes]
-        found = await asyncio.gather(*(self._of_one(node, kubelet) for node in nodes))
+        found = await asyncio.gather(*(self._fresh_usage_of(node, kubelet) for node in nodes))
         return {name: each for name, each in zip(names, found, strict=True) if each is not None}
 
     def keep(self, names: Container[str]) -> None:
@@ -117,7 +118,7 @@ class NodeUsages:
         for gone in [name for name in self._known if name not in names]:
             del self._known[gone]
 
-    async def _of_one(self, node: Object, kubelet: KubeletClient) -> NodeUsage | None:
+    async def _fresh_usage_of(self, node: Object, kubelet: KubeletClient) -> NodeUsage | None:
         if _is_out_of_reach(node):
             return None  # it would only hold up the answer until its timeout
         known = self._known.setdefault(node["metadata"]["name"], _Known())

@@ -136,19 +136,21 @@ class Pipeline:
                 await self._auditor.unauthenticated(request, info, answer)
             return answer
         if self._auditor is None and self._tracing is None:
-            return await self._admitted(request, info, user, None)
+            return await self._admit_and_handle(request, info, user, None)
         event = None
         if self._auditor is not None:
             event = await self._auditor.open(request, info, attributes_of(user, info))
         with self._tracing.request(request, info, user) if self._tracing else nullcontext():
             if event is None:
-                return await self._admitted(request, info, user, None)
-            return await self._audited(request, info, user, event)
+                return await self._admit_and_handle(request, info, user, None)
+            return await self._handle_audited(request, info, user, event)
 
-    async def _audited(self, request: Request, info: RequestInfo, user: UserInfo, event: Event) -> Response:
+    async def _handle_audited(
+        self, request: Request, info: RequestInfo, user: UserInfo, event: Event
+    ) -> Response:
         assert self._auditor is not None
         try:
-            response = await self._admitted(request, info, user, event)
+            response = await self._admit_and_handle(request, info, user, event)
         except ConnectionError:
             self._auditor.closed_early(event)
             raise
@@ -160,7 +162,7 @@ class Pipeline:
         await self._auditor.answered(event, request, response, info.is_long_running)
         return response
 
-    async def _admitted(
+    async def _admit_and_handle(
         self, request: Request, info: RequestInfo, user: UserInfo, event: Event | None
     ) -> Response:
         if (wanted := read_headers(request)) is not None:

@@ -36,18 +36,18 @@ class Profiling:
         """Serve a profiling page. Raises StatusError NotFound, BadRequest, TooManyRequests."""
         match request.path.removeprefix(PREFIX).strip("/"):
             case "":
-                return _text("profile\ngoroutine\nheap\ncmdline\n")
+                return _text_response("profile\ngoroutine\nheap\ncmdline\n")
             case "profile":
-                return _text(await self._profile(request))
+                return _text_response(await self._run_cpu_profile(request))
             case "goroutine":
-                return _text(_tasks())
+                return _text_response(_dump_tasks())
             case "heap":
-                return _text(_heap())
+                return _text_response(_dump_heap())
             case "cmdline":
-                return _text("\x00".join(sys.orig_argv))
+                return _text_response("\x00".join(sys.orig_argv))
         raise errors.path_not_found()
 
-    async def _profile(self, request: Request) -> str:
+    async def _run_cpu_profile(self, request: Request) -> str:
         import cProfile  # seldom needed, and every process would hold it
         import pstats
 
@@ -76,7 +76,7 @@ class Profiling:
         return output.getvalue()
 
 
-def _tasks() -> str:
+def _dump_tasks() -> str:
     output = io.StringIO()
     tasks = asyncio.all_tasks()
     output.write(f"{len(tasks)} tasks\n\n")
@@ -86,11 +86,11 @@ def _tasks() -> str:
     return output.getvalue()
 
 
-def _heap() -> str:
+def _dump_heap() -> str:
     counted = Counter(type(each).__qualname__ for each in gc.get_objects())
     lines = [f"{count:>10}  {name}" for name, count in counted.most_common(TOP)]
     return f"{sum(counted.values())} objects known to the collector\n" + "\n".join(lines) + "\n"
 
 
-def _text(body: str) -> Response:
+def _text_response(body: str) -> Response:
     return Response(200, body.encode(), TEXT, {"X-Content-Type-Options": "nosniff"})

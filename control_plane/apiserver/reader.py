@@ -37,13 +37,16 @@ class CacheReader:
         return self._feed.cache(group, resource).objects(namespace and keys.item_prefix(namespace))
 
     def pods_on(self, node: str, namespace: str) -> Iterable[Object]:
-        cache, fields_of = self._feed.cache("", "pods"), selection.fields_of(self._resource("", "pods"))
+        cache, fields_of = (
+            self._feed.cache("", "pods"),
+            selection.fields_of(self._stored_resource("", "pods")),
+        )
         entries = cache.entries_on(node, fields_of, namespace and keys.item_prefix(namespace), "")
         return filter(None, (cache.object(item) for item, _ in entries))
 
     async def get_live(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
         """Read an object from the store, bypassing the cache, or return None. Raises StoreError."""
-        stored = await self._objects.read(self._resource(group, resource), namespace, name)
+        stored = await self._objects.read(self._stored_resource(group, resource), namespace, name)
         return stored.object if stored else None
 
     async def catch_up(self) -> None:
@@ -58,7 +61,7 @@ class CacheReader:
         metadata = obj["metadata"]
         name, namespace = metadata["name"], metadata.get("namespace", "")
         expected = int(metadata["resourceVersion"])
-        described = self._resource(group, resource)
+        described = self._stored_resource(group, resource)
         if (cached := self.get(group, resource, namespace, name)) is not None:
             before, obj = {**obj, "status": cached.get("status", {})}, {**obj, "metadata": dict(metadata)}
             await track(before, obj, patch_schema.node_of(described), MANAGER, meta.now_rfc3339(), "status")
@@ -69,7 +72,7 @@ class CacheReader:
             raise errors.conflict(group, resource, name) from error
         return {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
 
-    def _resource(self, group: str, resource: str) -> Resource:
+    def _stored_resource(self, group: str, resource: str) -> Resource:
         found = self._registry.find(group, resource)
         assert found is not None, f"{resource}.{group} is not served"
         return self._registry.storage(found)

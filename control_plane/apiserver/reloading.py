@@ -73,14 +73,14 @@ class Reloading:
             self._apply(raw)
         except self._refusals as error:
             log.error("a configuration cannot be reloaded", file=self._path, reason=error)
-            self._count("failure")
+            self._count_reload("failure")
             return False
         log.info("a configuration was reloaded", file=self._path)
         self._publish_hash(raw)
-        self._count("success")
+        self._count_reload("success")
         return True
 
-    def _count(self, status: str) -> None:
+    def _count_reload(self, status: str) -> None:
         self._metrics.reloads.add((status,))
         self._metrics.last.set((status,), time.time())
 

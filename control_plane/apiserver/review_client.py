@@ -68,7 +68,7 @@ class ReviewClient:
                 why = describe(error)
                 continue
             if status in (200, 201):
-                return _review(answer)
+                return _parse_review(answer)
             why = f"the webhook answered {status}"
             if status < 500 and status != 429:
                 break
@@ -96,7 +96,7 @@ class ReviewClient:
             return response.status, await read_up_to(response.content, MAX_ANSWER_SIZE_BYTES)
 
 
-def _review(answer: bytes) -> Object:
+def _parse_review(answer: bytes) -> Object:
     try:
         review = orjson.loads(answer)
     except orjson.JSONDecodeError as error:

@@ -41,12 +41,12 @@ async def _read(ctx: Context) -> Object:
     return review
 
 
-def _answer(ctx: Context, review: Object, status: Object) -> Response:
+def _respond_with_status(ctx: Context, review: Object, status: Object) -> Response:
     review["status"] = status
     return respond.plain_object(ctx, review, 201)
 
 
-async def _access(ctx: Context, user: UserInfo, review: Object) -> Response:
+async def _review_access(ctx: Context, user: UserInfo, review: Object) -> Response:
     spec = review.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is not None and not feature_gates.is_switched_on("AuthorizeWithSelectors"):
@@ -66,7 +66,7 @@ async def _access(ctx: Context, user: UserInfo, review: Object) -> Response:
         status["reason"] = reason
     if ignored := reviews.ignored_selectors(resource or {}):
         status["evaluationError"] = ignored
-    return _answer(ctx, review, status)
+    return _respond_with_status(ctx, review, status)
 
 
 def _resource_attributes(user: UserInfo, given: Mapping[str, Any]) -> Attributes:
@@ -87,20 +87,20 @@ def _path_attributes(user: UserInfo, given: Mapping[str, Any]) -> Attributes:
 
 
 async def self_subject_access(ctx: Context) -> Response:
-    return await _access(ctx, ctx.user, await _read(ctx))
+    return await _review_access(ctx, ctx.user, await _read(ctx))
 
 
 async def subject_access(ctx: Context) -> Response:
     review = await _read(ctx)
-    return await _access(ctx, _subject(review.get("spec") or {}), review)
+    return await _review_access(ctx, _user_from_spec(review.get("spec") or {}), review)
 
 
 async def local_subject_access(ctx: Context) -> Response:
     review = await _read(ctx)
-    return await _access(ctx, _subject(review.get("spec") or {}), review)
+    return await _review_access(ctx, _user_from_spec(review.get("spec") or {}), review)
 
 
-def _subject(spec: Mapping[str, Any]) -> UserInfo:
+def _user_from_spec(spec: Mapping[str, Any]) -> UserInfo:
     extra = {key: tuple(values) for key, values in (spec.get("extra") or {}).items()}
     return UserInfo(spec.get("user", ""), spec.get("uid", ""), tuple(spec.get("groups") or ()), extra)
 
@@ -111,13 +111,13 @@ async def self_subject_rules(ctx: Context) -> Response:
     if not namespace:
         raise errors.bad_request("no namespace on request")
     review |= {"metadata": {}, "spec": {}}
-    return _answer(ctx, review, ctx.core.rules_of.status(ctx.user, namespace))
+    return _respond_with_status(ctx, review, ctx.core.rules_of.status(ctx.user, namespace))
 
 
 async def self_subject(ctx: Context) -> Response:
     review = await _read(ctx)
     review["metadata"] = {"creationTimestamp": meta.rfc3339(ctx.core.clock())}
-    return _answer(ctx, review, {"userInfo": ctx.user.as_object()})
+    return _respond_with_status(ctx, review, {"userInfo": ctx.user.as_object()})
 
 
 async def token_review(ctx: Context) -> Response:
@@ -134,15 +134,15 @@ async def token_review(ctx: Context) -> Response:
     try:
         found = await ctx.core.token_authenticator.authenticate_token(token, audiences)
     except Unauthenticated as error:
-        return _answer(ctx, review, status | {"error": f"[invalid bearer token, {error}]"})
+        return _respond_with_status(ctx, review, status | {"error": f"[invalid bearer token, {error}]"})
     if found is None:
-        return _answer(ctx, review, status | {"error": "invalid bearer token"})
+        return _respond_with_status(ctx, review, status | {"error": "invalid bearer token"})
     user = with_authenticated_group(found.user)
     status |= {"authenticated": True, "user": user.as_object()}
     status.pop("audiences", None)
     if found.audiences:
         status["audiences"] = list(found.audiences)
-    return _answer(ctx, review, status)
+    return _respond_with_status(ctx, review, status)
 
 
 async def pod_binding(ctx: Context) -> Response:

@@ -45,13 +45,13 @@ def resource_handler(ctx: Context) -> Handler:
         if info.subresource not in resource.subresources:
             raise errors.path_not_found()
         return subresources.handler(ctx)
-    handler = _VERBS.get(info.verb) if resource.persisted else _unstored(resource)
+    handler = _VERBS.get(info.verb) if resource.persisted else _handler_without_storage(resource)
     if handler is None or info.verb not in resource.verbs or bool(info.name) is not _names_one(info):
         raise errors.method_not_allowed()
     return handler
 
 
-def _unstored(resource: Resource) -> Handler | None:
+def _handler_without_storage(resource: Resource) -> Handler | None:
     return metrics_api.handler(resource) or reviews.handler(resource)
 
 

@@ -45,6 +45,7 @@ class RequestInfo(msgspec.Struct, frozen=True):
     label_selector: str = ""
 
     def but(self, **others: str) -> RequestInfo:
+        """Return a copy with the given fields replaced."""
         return msgspec.structs.replace(self, **others)
 
     @property

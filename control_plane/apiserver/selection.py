@@ -93,11 +93,13 @@ def selection(ctx: Context, label_selector: str, field_selector: str) -> Selecti
     named = fields.required_value("metadata.name") or ""
     single = prefix + named if named and (prefix or not resource.namespaced) else ""
     if single:
-        fields = FieldSelector(tuple(each for each in fields.requirements if each != _named(named)))
+        fields = FieldSelector(
+            tuple(each for each in fields.requirements if each != _name_requirement(named))
+        )
     return Selection(prefix, single, labels, fields, fields_of(ctx.stored_resource))
 
 
-def _named(name: str) -> FieldRequirement:
+def _name_requirement(name: str) -> FieldRequirement:
     return FieldRequirement("metadata.name", "=", name)
 
 

@@ -46,7 +46,7 @@ class HTTPServer:
         self._sweep = Alarm(self._close_forgotten)
 
     async def start(self) -> None:
-        await self._listen([*self._shared(), *self._own()])
+        await self._listen([*self._duplicate_sockets(), *self._bind_own_address()])
         self._sweep.set(asyncio.get_running_loop().time() + KEEPALIVE_TIMEOUT_S)
 
     async def stand_back(self, until: asyncio.Future[Any]) -> None:
@@ -63,16 +63,16 @@ class HTTPServer:
             await asyncio.wait([until], timeout=STAND_BACK_S)
             if self._has_parted:
                 return
-            await self._listen(self._shared())
+            await self._listen(self._duplicate_sockets())
             await asyncio.sleep(ACCEPT_S)
         self._serving.draining = self._is_ending
         if not self._has_parted:
-            await self._listen(self._own())
+            await self._listen(self._bind_own_address())
 
-    def _shared(self) -> list[socket.socket]:
+    def _duplicate_sockets(self) -> list[socket.socket]:
         return [each.dup() for each in self._sockets]
 
-    def _own(self) -> list[socket.socket]:
+    def _bind_own_address(self) -> list[socket.socket]:
         try:
             return [self._bind_own()] if self._bind_own is not None else []
         except OSError as error:

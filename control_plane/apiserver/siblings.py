@@ -79,11 +79,11 @@ class StoreMonitor:
             async with asyncio.TaskGroup() as group:
                 answers = group.create_task(self._until_store(answers=True))
                 while await self._until_sibling(True, answers):
-                    await self._stand_back(group.create_task(self._until_sibling(False, answers)))
+                    await self._yield_clients_until(group.create_task(self._until_sibling(False, answers)))
             self._on_store(True)
             log.info("the store answers again")
 
-    async def _stand_back(self, until: asyncio.Future[bool]) -> None:
+    async def _yield_clients_until(self, until: asyncio.Future[bool]) -> None:
         log.warning("leaving clients to another server, which reaches the store")
         await self._http.stand_back(until)
         await until  # `stand_back` returns at once if the server is shutting down
@@ -106,12 +106,12 @@ class StoreMonitor:
         in_a_row = 0
         while in_a_row < STORE_PROBES:
             if not in_a_row:
-                await (tick(STORE_PROBE_INTERVAL_S) if answers else self._until_look())
+                await (tick(STORE_PROBE_INTERVAL_S) if answers else self._wait_for_next_probe())
             has_answered = await self._probe_store()
             self._siblings.tell(has_answered)
             in_a_row = in_a_row + 1 if has_answered is answers else 0
 
-    async def _until_look(self) -> None:
+    async def _wait_for_next_probe(self) -> None:
         if self._troubled is not None:
             try:
                 async with asyncio.timeout(

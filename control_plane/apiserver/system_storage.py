@@ -29,7 +29,7 @@ class SystemStorage:
     async def get(self, group: str, resource: str, namespace: str, name: str) -> Object | None:
         """Read an object from the watch cache or else the store, and return a copy that the caller
         may modify, or None."""
-        described = self._resource(group, resource)
+        described = self._stored_resource(group, resource)
         cache, item = self._core.cache(described), keys.item(namespace, name)
         if (founding := self._core.founding) is not None:
             await founding.wait_for_founder(cache, item)
@@ -41,7 +41,7 @@ class SystemStorage:
         return stored.object if stored else None
 
     async def create(self, group: str, resource: str, obj: Object) -> Object:
-        core, described = self._core, self._resource(group, resource)
+        core, described = self._core, self._stored_resource(group, resource)
         metadata = obj["metadata"]
         name, namespace = metadata["name"], metadata.get("namespace", "")
         rules.default(described, obj)
@@ -68,7 +68,7 @@ class SystemStorage:
         expected = int(metadata["resourceVersion"])
         try:
             revision = await self._core.objects.swap(
-                self._resource(group, resource), namespace, name, expected, obj
+                self._stored_resource(group, resource), namespace, name, expected, obj
             )
         except Changed as error:
             await self._core.freshness.caught_up()
@@ -77,7 +77,7 @@ class SystemStorage:
         return obj
 
     async def delete(self, group: str, resource: str, namespace: str, name: str) -> None:
-        described = self._resource(group, resource)
+        described = self._stored_resource(group, resource)
         stored = await self._core.objects.read(described, namespace, name)
         if stored is None:
             raise errors.not_found(group, resource, name)
@@ -105,7 +105,7 @@ class SystemStorage:
             return False
         return True
 
-    def _resource(self, group: str, resource: str) -> Resource:
+    def _stored_resource(self, group: str, resource: str) -> Resource:
         found = self._core.registry.find(group, resource)
         assert found is not None, f"{resource}.{group} is not served"
         return self._core.registry.storage(found)

@@ -98,10 +98,10 @@ def _without_managed_fields(raw: bytes) -> tuple[Object, msgspec.Raw]:
     whole_metadata = parts.pop("metadata")
     metadata = _MEMBERS.decode(whole_metadata)
     metadata.pop("managedFields", None)
-    return {"metadata": _parsed(metadata), **_parsed(parts)}, whole_metadata
+    return {"metadata": _parse_members(metadata), **_parse_members(parts)}, whole_metadata
 
 
-def _parsed(members: dict[str, msgspec.Raw]) -> Object:
+def _parse_members(members: dict[str, msgspec.Raw]) -> Object:
     return {key: orjson.loads(memoryview(value)) for key, value in members.items()}
 
 

@@ -36,8 +36,10 @@ def answer(request: Request, produce: Callable[[Write], Awaitable[None]]) -> Res
 
     Raises StatusError BadRequest for an invalid handshake.
     """
-    protocol = _chosen(request)
-    return _upgraded(request, protocol, produce, lambda piece: frame(piece, in_text=protocol == _BASE64))
+    protocol = _choose_protocol(request)
+    return _upgrade_response(
+        request, protocol, produce, lambda piece: frame(piece, in_text=protocol == _BASE64)
+    )
 
 
 def answer_watch(request: Request, produce: Callable[[Write], Awaitable[None]], is_json: bool) -> Response:
@@ -46,26 +48,28 @@ def answer_watch(request: Request, produce: Callable[[Write], Awaitable[None]], 
     JSON is sent as text, and protobuf without its length prefix. As in Kubernetes, a single subprotocol is
     accepted whatever its name. Raises StatusError BadRequest.
     """
-    offers = _offers(request)
+    offers = _offered_protocols(request)
     if len(offers) > 1:
         raise errors.bad_request(f"a watch takes one subprotocol at most: {' '.join(offers)}")
-    return _upgraded(request, "".join(offers), produce, _text_events if is_json else _binary_events)
+    return _upgrade_response(
+        request, "".join(offers), produce, _as_text_frames if is_json else _as_binary_frames
+    )
 
 
-def _text_events(events: bytes) -> bytes:
-    return b"".join([_message(_FINAL_TEXT, line + b"\n") for line in events.split(b"\n")[:-1]])
+def _as_text_frames(events: bytes) -> bytes:
+    return b"".join([_encode_frame(_FINAL_TEXT, line + b"\n") for line in events.split(b"\n")[:-1]])
 
 
-def _binary_events(events: bytes) -> bytes:
+def _as_binary_frames(events: bytes) -> bytes:
     messages, start = [], 0
     while start < len(events):
         end = start + 4 + int.from_bytes(events[start : start + 4], "big")
-        messages.append(_message(_FINAL_BINARY, events[start + 4 : end]))
+        messages.append(_encode_frame(_FINAL_BINARY, events[start + 4 : end]))
         start = end
     return b"".join(messages)
 
 
-def _upgraded(
+def _upgrade_response(
     request: Request,
     protocol: str,
     produce: Callable[[Write], Awaitable[None]],
@@ -96,10 +100,10 @@ def _upgraded(
 
 
 def frame(piece: bytes, in_text: bool) -> bytes:
-    return _message(_FINAL_TEXT, b64encode(piece)) if in_text else _message(_FINAL_BINARY, piece)
+    return _encode_frame(_FINAL_TEXT, b64encode(piece)) if in_text else _encode_frame(_FINAL_BINARY, piece)
 
 
-def _message(first: int, content: bytes) -> bytes:
+def _encode_frame(first: int, content: bytes) -> bytes:
     size = len(content)
     if size < 126:
         return bytes((first, size)) + content
@@ -108,13 +112,13 @@ def _message(first: int, content: bytes) -> bytes:
     return bytes((first, 127)) + size.to_bytes(8, "big") + content
 
 
-def _offers(request: Request) -> list[str]:
+def _offered_protocols(request: Request) -> list[str]:
     words = offered([request.headers.get(WEBSOCKET_PROTOCOL, "")])
     return [each for each in words if not each.startswith(_BEARER_PREFIX)]
 
 
-def _chosen(request: Request) -> str:
-    offers = _offers(request)
+def _choose_protocol(request: Request) -> str:
+    offers = _offered_protocols(request)
     known = [each for each in offers if each in _PROTOCOLS]
     if offers and not known:
         raise errors.bad_request(f"none of the subprotocols is known: {' '.join(offers)}")
@@ -136,7 +140,7 @@ async def _ended(client: Duplex) -> None:
                 await client.write(_CLOSED_WELL)
                 return
             if opcode == _PING:
-                await client.write(_message(_FINAL_PONG, content))
+                await client.write(_encode_frame(_FINAL_PONG, content))
         if len(received) > _MAX_FRAME_BYTES:
             return
 

@@ -114,7 +114,7 @@ def build(config: Config) -> Server:
     """
     store_tls = _store_context(config)
     kubelet_tls = _kubelet_context(config)
-    encryption, client = _store(config, store_tls)
+    encryption, client = _build_store_client(config, store_tls)
     registry = Registry.builtin(config.runtime_config)
     registry.remove(*feature_gates.switched_off(registry))
     registry.add(*feature_gates.reduced(registry))
@@ -124,7 +124,7 @@ def build(config: Config) -> Server:
     stale = client.is_stale if isinstance(client, EncryptingClient) else None
     objects = Objects(client, EventLeases(client, int(config.event_ttl_s)), stale=stale)
     freshness = Freshness(client, feed)
-    recording = _recording(config, feed, freshness, encryption)
+    recording = _build_recording(config, feed, freshness, encryption)
     if recording is not None:
         objects.wrote = recording.authors.wrote
     reader = CacheReader(feed, objects, registry, freshness)
@@ -161,7 +161,7 @@ def build(config: Config) -> Server:
     egress = Egress(ServiceResolver(reader), config.egress_network_namespace)
     core.proxy = Proxy(egress)
     webhooks = WebhookClient(egress)
-    core.admission = _admission(config, core, reader, authorization.escalation, webhooks)
+    core.admission = _build_admission(config, core, reader, authorization.escalation, webhooks)
     kubernetes_service = KubernetesService(client, config.advertise_address, config.secure_port, new_uid())
     custom = custom_resources(core, webhooks)
     discovery = Discovery(registry, config.emulated_minor)
@@ -190,9 +190,9 @@ def build(config: Config) -> Server:
     documents = Documents(
         discovery, openapi, Health(live, ready), _issuer(authentication), debug, own_address
     )
-    audit = _audit(config)
+    audit = _build_audit_or_exit(config)
     auditor = audit.auditor if audit is not None else None
-    tracing = _tracing(config)
+    tracing = _build_tracing(config)
     pipeline = Pipeline(
         core, authentication.authenticator, authorizer, documents, limits, auditor, tracing, hooks.finished
     )
@@ -245,7 +245,9 @@ def _store_reloaders(config: Config, context: ssl.SSLContext | None) -> list[tls
     return [tls.Reloader(context, config.store_cert_file, config.store_key_file or config.store_cert_file)]
 
 
-def _store(config: Config, context: ssl.SSLContext | None) -> tuple[Encryption | None, StoreClient]:
+def _build_store_client(
+    config: Config, context: ssl.SSLContext | None
+) -> tuple[Encryption | None, StoreClient]:
     access: dict[str, Any] = {"renaming": prefix.renaming(config.store_prefix), "login": config.store_login}
     access |= {"named_writes": True, "fence_key": prefix.FORMAT_KEY}
     if config.encryption_config_file is None:
@@ -259,7 +261,7 @@ def _store(config: Config, context: ssl.SSLContext | None) -> tuple[Encryption |
     return encryption, EncryptingClient(config.store_endpoints, context, encryption.values, **access)
 
 
-def _recording(
+def _build_recording(
     config: Config, feed: Feed, freshness: Freshness, encryption: Encryption | None
 ) -> Recording | None:
     if config.journal is None:
@@ -274,7 +276,7 @@ def _recording(
         ) from error
 
 
-def _tracing(config: Config) -> Tracing | None:
+def _build_tracing(config: Config) -> Tracing | None:
     if config.tracing_config_file is None:
         return None
     try:
@@ -283,7 +285,7 @@ def _tracing(config: Config) -> Tracing | None:
         raise FatalError(str(error)) from error
 
 
-def _audit(config: Config) -> Audit | None:
+def _build_audit_or_exit(config: Config) -> Audit | None:
     try:
         return build_audit(config.audit)
     except (AuditError, OSError) as error:
@@ -370,7 +372,7 @@ class _NoTokens:
         raise errors.internal("this server has no key to sign service-account tokens with")
 
 
-def _admission(
+def _build_admission(
     config: Config,
     core: Core,
     reader: CacheReader,

@@ -25,19 +25,21 @@ def statusz(version: str, started_s: float, clock: Callable[[], float]) -> Calla
             f"Emulation version: {version}",
             "Paths: /flagz /healthz /livez /metrics /readyz /statusz /version",
         ]
-        return _page("statusz", lines)
+        return _text_page("statusz", lines)
 
     return serve
 
 
 def flagz(flags: Mapping[str, object]) -> Callable[[Request], Response]:
     def serve(request: Request) -> Response:
-        return _page("flagz", [f"{name}={_shown(value)}" for name, value in sorted(flags.items())])
+        return _text_page(
+            "flagz", [f"{name}={_format_flag_value(value)}" for name, value in sorted(flags.items())]
+        )
 
     return serve
 
 
-def _shown(value: object) -> str:
+def _format_flag_value(value: object) -> str:
     if value is None:
         return ""
     if isinstance(value, bool):
@@ -47,6 +49,6 @@ def _shown(value: object) -> str:
     return str(value)
 
 
-def _page(name: str, lines: list[str]) -> Response:
+def _text_page(name: str, lines: list[str]) -> Response:
     text = "\n".join(["", f"kube-apiserver {name}", _WARNING, "", *lines]) + "\n"
     return Response(200, text.encode(), TEXT, {"X-Content-Type-Options": "nosniff"})

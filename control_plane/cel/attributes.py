@@ -30,15 +30,17 @@ class Attribute:
     own: int = 1  # what it costs besides its steps
 
     def then(self, step: Step) -> Attribute:
+        """Return this attribute with one more selection or index."""
         return replace(self, steps=(*self.steps, step))
 
     def code(self, own: int | None = None) -> Code:
+        """Compile the attribute to a function that evaluates it."""
         own = self.own if own is None else own
         if isinstance(self.root, str) and all(
             isinstance(each.key, str) and not each.optional for each in self.steps
         ):
             return _path(self.root, self.steps, own)
-        return _walk(self.root, self.steps, own)
+        return _compile_steps(self.root, self.steps, own)
 
     def presence(self, step: Step) -> Code:
         """Compile `has()` for a field. The test costs as much as reading the field."""
@@ -67,7 +69,7 @@ def _path(name: str, steps: tuple[Step, ...], own: int) -> Code:
     """
     keys = [each.key for each in steps]
     cost = own + len(keys)
-    general = _walk(name, steps, own)
+    general = _compile_steps(name, steps, own)
 
     def code(frame: Frame) -> Any:
         try:
@@ -84,11 +86,11 @@ def _path(name: str, steps: tuple[Step, ...], own: int) -> Code:
     return code
 
 
-def _walk(root: str | Code, steps: tuple[Step, ...], own: int) -> Code:
+def _compile_steps(root: str | Code, steps: tuple[Step, ...], own: int) -> Code:
     def code(frame: Frame) -> Any:
         budget = frame.budget
         budget.left -= own
-        value = _variable(frame, root) if isinstance(root, str) else root(frame)
+        value = _read_variable(frame, root) if isinstance(root, str) else root(frame)
         is_optional = False
         if steps and isinstance(value, Optional):
             if not value.present:
@@ -112,7 +114,7 @@ def _walk(root: str | Code, steps: tuple[Step, ...], own: int) -> Code:
     return code
 
 
-def _variable(frame: Frame, name: str) -> Any:
+def _read_variable(frame: Frame, name: str) -> Any:
     try:
         value = frame.values[name]
     except KeyError:

@@ -44,10 +44,11 @@ def size_of(value: Any) -> int:
 
 
 def text(size: float) -> int:
+    """Return the cost of traversing a string of this size."""
     return ceil(size * TEXT_FACTOR)
 
 
-def _traversing(times: int = 1, argument: int = 0) -> Cost:
+def _traversal_cost(times: int = 1, argument: int = 0) -> Cost:
     return lambda *given: text(size_of(given[argument]) * times)
 
 
@@ -61,58 +62,59 @@ def _weight(value: Any) -> int:
     return sum(_weight(key) + _weight(held) for key, held in value.items()) if isinstance(value, dict) else 1
 
 
-def _going_through(held: Any, *more: Any) -> int:
+def _traversal_weight(held: Any, *more: Any) -> int:
     return _weight(held)
 
 
 def matching(subject: Any, pattern: Any, *more: Any) -> int:
+    """Return the cost of matching a string against a regular expression."""
     return text(size_of(subject) + 1) * ceil(size_of(pattern) * PATTERN_FACTOR)
 
 
-def _joining(items: Any, separator: Any = "") -> int:
+def _join_cost(items: Any, separator: Any = "") -> int:
     if not isinstance(items, list) or not isinstance(separator, str):
         return 1
     return text(2 * (sum(map(size_of, items)) + size_of(separator) * max(len(items) - 1, 0)))
 
 
-def _containing(subject: Any, part: Any) -> int:
+def _contains_cost(subject: Any, part: Any) -> int:
     return text(size_of(subject)) * text(size_of(part))
 
 
-def _equating(one: Any, other: Any) -> int:
-    return 1 if hasattr(one, "cel_size") else _smaller(one, other)
+def _equality_cost(one: Any, other: Any) -> int:
+    return 1 if hasattr(one, "cel_size") else _cost_of_smaller(one, other)
 
 
-def _smaller(one: Any, other: Any) -> int:
+def _cost_of_smaller(one: Any, other: Any) -> int:
     return text(min(size_of(one), size_of(other)))
 
 
-def _both(one: Any, other: Any) -> int:
+def _cost_of_both(one: Any, other: Any) -> int:
     return text(size_of(one) + size_of(other))
 
 
-def _containing_address(network: Any, address: Any) -> int:
-    return text(2 * size_of(network)) + _parsing(address)
+def _contains_ip_cost(network: Any, address: Any) -> int:
+    return text(2 * size_of(network)) + _parse_cost(address)
 
 
-def _containing_network(network: Any, other: Any) -> int:
-    return text(2 * size_of(network)) + text(size_of(network)) + 1 + _parsing(other)
+def _contains_cidr_cost(network: Any, other: Any) -> int:
+    return text(2 * size_of(network)) + text(size_of(network)) + 1 + _parse_cost(other)
 
 
-def _parsing(value: Any) -> int:
+def _parse_cost(value: Any) -> int:
     return text(size_of(value)) if isinstance(value, str) else 0
 
 
-def _validating(named_format: Any, subject: Any) -> int:
+def _format_check_cost(named_format: Any, subject: Any) -> int:
     return text(size_of(subject) + 1) * ceil(getattr(named_format, "pattern_size", 1) * PATTERN_FACTOR)
 
 
-def _selecting(check: Any, selector: Any) -> int:
+def _selector_cost(check: Any, selector: Any) -> int:
     size = size_of(selector)
     return ALLOCATION + text(size) + ceil(size * _REQUIREMENT_FACTOR) * _REQUIREMENT
 
 
-def _allocating(size: float) -> int:
+def _allocation_cost(size: float) -> int:
     return 1 + ALLOCATION + int(size)
 
 
@@ -122,31 +124,31 @@ def _ordering(*given: Any) -> int:
     if not isinstance(keys, list):
         return 1
     factor = 2 + (TEXT_FACTOR if keys and isinstance(keys[0], str | bytes) else 0)
-    return _allocating(len(keys) ** 2 * factor)
+    return _allocation_cost(len(keys) ** 2 * factor)
 
 
-def _product(times: int) -> Cost:
+def _quadratic_cost(times: int) -> Cost:
     return lambda one, other: 1 + times * size_of(one) * size_of(other)
 
 
-def _slicing(items: Any, start: Any, end: Any) -> int:
+def _slice_cost(items: Any, start: Any, end: Any) -> int:
     is_known = isinstance(start, int) and isinstance(end, int)
-    return _allocating(end - start if is_known and 0 <= start <= end <= size_of(items) else 1)
+    return _allocation_cost(end - start if is_known and 0 <= start <= end <= size_of(items) else 1)
 
 
-def _ranging(count: Any) -> int:
-    return _allocating(max(count, 0) if isinstance(count, int) else 1)
+def _range_cost(count: Any) -> int:
+    return _allocation_cost(max(count, 0) if isinstance(count, int) else 1)
 
 
-def _each(names: Iterable[str], cost: Cost) -> dict[str, Cost]:
+def _same_cost_for(names: Iterable[str], cost: Cost) -> dict[str, Cost]:
     return dict.fromkeys(names, cost)
 
 
 BY_NAME: Mapping[str, Cost | int] = {
     "check": CHECK_COST,
-    **_each(("fieldSelector", "labelSelector"), _selecting),
-    **_each(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _going_through),
-    **_each(
+    **_same_cost_for(("fieldSelector", "labelSelector"), _selector_cost),
+    **_same_cost_for(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _traversal_weight),
+    **_same_cost_for(
         (
             "url",
             "lowerAscii",
@@ -158,16 +160,16 @@ BY_NAME: Mapping[str, Cost | int] = {
             "isIP",
             "isCIDR",
         ),
-        _traversing(),
+        _traversal_cost(),
     ),
-    **_each(("quantity", "isQuantity", "semver", "isSemver"), _traversing()),
-    **_each(("replace", "split", "ip.isCanonical"), _traversing(2)),
-    **_each(("find", "findAll"), matching),
+    **_same_cost_for(("quantity", "isQuantity", "semver", "isSemver"), _traversal_cost()),
+    **_same_cost_for(("replace", "split", "ip.isCanonical"), _traversal_cost(2)),
+    **_same_cost_for(("find", "findAll"), matching),
     "ip": lambda value: text(len(value)) if isinstance(value, str) else 1,
-    "join": _joining,
-    "containsIP": _containing_address,
-    "containsCIDR": _containing_network,
-    "validate": _validating,
+    "join": _join_cost,
+    "containsIP": _contains_ip_cost,
+    "containsCIDR": _contains_cidr_cost,
+    "validate": _format_check_cost,
 }
 _SORTED = (
     "int",
@@ -187,24 +189,24 @@ COMPARING = tuple(
     f"{name}({type_}, {type_})" for name in ("_<_", "_>_", "_<=_", "_>=_") for type_ in ("string", "bytes")
 )
 BY_OVERLOAD: Mapping[str, Cost] = {
-    **_each((".startsWith(string, string)", ".endsWith(string, string)"), _traversing()),
-    **_each(("bytes(string)", "string(bytes)", "strings.quote(string)"), _traversing()),
-    ".format(string, list(dyn))": _traversing(),
+    **_same_cost_for((".startsWith(string, string)", ".endsWith(string, string)"), _traversal_cost()),
+    **_same_cost_for(("bytes(string)", "string(bytes)", "strings.quote(string)"), _traversal_cost()),
+    ".format(string, list(dyn))": _traversal_cost(),
     "@in(<A>, list(<A>))": lambda item, items: size_of(items),
-    **_each(COMPARING, _smaller),
-    "_==_(<A>, <A>)": _equating,
-    "_!=_(<A>, <A>)": _smaller,
-    **_each(("_+_(string, string)", "_+_(bytes, bytes)"), _both),
+    **_same_cost_for(COMPARING, _cost_of_smaller),
+    "_==_(<A>, <A>)": _equality_cost,
+    "_!=_(<A>, <A>)": _cost_of_smaller,
+    **_same_cost_for(("_+_(string, string)", "_+_(bytes, bytes)"), _cost_of_both),
     ".matches(string, string)": matching,
-    ".contains(string, string)": _containing,
-    **_each(SORTING, _ordering),
+    ".contains(string, string)": _contains_cost,
+    **_same_cost_for(SORTING, _ordering),
     ".distinct(list(<A>))": _ordering,
-    ".reverse(list(<A>))": lambda items: _allocating(size_of(items)),
-    ".slice(list(<A>), int, int)": _slicing,
-    ".flatten(list(list(<A>)))": lambda items: _allocating(size_of(items)),
-    ".flatten(list(dyn), int)": lambda items, depth: _allocating(size_of(items) * max(depth, 0)),
-    "lists.range(int)": _ranging,
-    "sets.contains(list(<A>), list(<A>))": _product(1),
-    "sets.intersects(list(<A>), list(<A>))": _product(1),
-    "sets.equivalent(list(<A>), list(<A>))": _product(2),
+    ".reverse(list(<A>))": lambda items: _allocation_cost(size_of(items)),
+    ".slice(list(<A>), int, int)": _slice_cost,
+    ".flatten(list(list(<A>)))": lambda items: _allocation_cost(size_of(items)),
+    ".flatten(list(dyn), int)": lambda items, depth: _allocation_cost(size_of(items) * max(depth, 0)),
+    "lists.range(int)": _range_cost,
+    "sets.contains(list(<A>), list(<A>))": _quadratic_cost(1),
+    "sets.intersects(list(<A>), list(<A>))": _quadratic_cost(1),
+    "sets.equivalent(list(<A>), list(<A>))": _quadratic_cost(2),
 }

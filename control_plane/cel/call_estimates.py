@@ -44,6 +44,7 @@ class Argument:
 
     @property
     def number(self) -> int | None:
+        """Return the argument's value, at least 0, if it is written as a constant."""
         return None if self.written is None else max(self.written, 0)
 
 
@@ -64,16 +65,16 @@ def estimate(overload: Overload, arguments: Arguments) -> Estimate | None:
     return found(arguments) if found is not None else None
 
 
-def _text(size: Range, times: float = 1) -> Range:
+def _text_cost(size: Range, times: float = 1) -> Range:
     return size.scaled(times * TEXT_FACTOR)
 
 
-def _traversing(times: int = 1, keeps_size: bool = False) -> Estimator:
-    return lambda given: Estimate(_text(given[0].size, times), given[0].size if keeps_size else None)
+def _traversal_estimator(times: int = 1, keeps_size: bool = False) -> Estimator:
+    return lambda given: Estimate(_text_cost(given[0].size, times), given[0].size if keeps_size else None)
 
 
-def _of_last(given: Arguments) -> Estimate:
-    return Estimate(_text(given[-1].size))
+def _estimate_by_last_argument(given: Arguments) -> Estimate:
+    return Estimate(_text_cost(given[-1].size))
 
 
 def _going_through(given: Arguments) -> Estimate:
@@ -81,23 +82,23 @@ def _going_through(given: Arguments) -> Estimate:
     each string or bytes."""
     held = given[0]
     if not held.type.parameters:
-        return Estimate(_text(held.size))
+        return Estimate(_text_cost(held.size))
     each = ONE
     if held.type.parameters[0].name in ("string", "bytes"):
-        each = each.plus(_text(held.element_size))
+        each = each.plus(_text_cost(held.element_size))
     return Estimate(held.size.times(each))
 
 
-def _matching(given: Arguments) -> Range:
-    return _text(given[0].size.plus(ONE)).times(given[1].size.scaled(PATTERN_FACTOR))
+def _match_cost(given: Arguments) -> Range:
+    return _text_cost(given[0].size.plus(ONE)).times(given[1].size.scaled(PATTERN_FACTOR))
 
 
-def _finding(given: Arguments) -> Estimate:
-    return Estimate(_matching(given), Range(0, given[0].size.high))
+def _estimate_find(given: Arguments) -> Estimate:
+    return Estimate(_match_cost(given), Range(0, given[0].size.high))
 
 
-def _containing(given: Arguments) -> Estimate:
-    return Estimate(_text(given[0].size).times(_text(given[1].size)))
+def _estimate_contains(given: Arguments) -> Estimate:
+    return Estimate(_text_cost(given[0].size).times(_text_cost(given[1].size)))
 
 
 def _replacing(given: Arguments) -> Estimate:
@@ -109,7 +110,7 @@ def _replacing(given: Arguments) -> Estimate:
     high = _replaced(text.high, old.low, shrinks=new.high <= old.low)
     low = _replaced(text.low, old.high, shrinks=old.high <= new.low)
     count, kept = Range(low[0], high[0]), Range(low[1], high[1])
-    return Estimate(_text(text, 2), count.times(new).plus(kept))
+    return Estimate(_text_cost(text, 2), count.times(new).plus(kept))
 
 
 def _replaced(size: int, old: int, shrinks: bool) -> tuple[int, int]:
@@ -120,146 +121,148 @@ def _replaced(size: int, old: int, shrinks: bool) -> tuple[int, int]:
     return (0, size) if shrinks else (ceil(float(size) / float(old)), 0)
 
 
-def _splitting(given: Arguments) -> Estimate:
+def _estimate_split(given: Arguments) -> Estimate:
     count = given[2].written if len(given) > 2 else None
     return Estimate(
-        _text(given[0].size, 2), Range(0, given[0].size.high if count is None else count % (MAX + 1))
+        _text_cost(given[0].size, 2), Range(0, given[0].size.high if count is None else count % (MAX + 1))
     )
 
 
-def _joining(given: Arguments) -> Estimate:
+def _estimate_join(given: Arguments) -> Estimate:
     items = given[0]
     size = items.size.times(items.element_size) if items.type.parameters else NOTHING
     if len(given) > 1:
         between = Range(max(items.size.low - 1, 0), max(items.size.high - 1, 0))
         size = size.plus(given[1].size.times(between))
-    return Estimate(_text(size), size)
+    return Estimate(_text_cost(size), size)
 
 
-def _comparing_addresses(more: Range, parsed: str) -> Estimator:
+def _address_estimator(more: Range, parsed: str) -> Estimator:
     def estimator(given: Arguments) -> Estimate:
-        cost = _text(_ADDRESS.plus(_ADDRESS)).plus(more)
-        return Estimate(cost.plus(_text(given[1].size)) if given[1].type.name == parsed else cost)
+        cost = _text_cost(_ADDRESS.plus(_ADDRESS)).plus(more)
+        return Estimate(cost.plus(_text_cost(given[1].size)) if given[1].type.name == parsed else cost)
 
     return estimator
 
 
-def _validating(given: Arguments) -> Estimate:
-    return Estimate(_text(given[1].size).scaled(_NAMED_PATTERN * PATTERN_FACTOR))
+def _estimate_format_check(given: Arguments) -> Estimate:
+    return Estimate(_text_cost(given[1].size).scaled(_NAMED_PATTERN * PATTERN_FACTOR))
 
 
-def _selecting(given: Arguments) -> Estimate:
+def _estimate_selector(given: Arguments) -> Estimate:
     size = given[1].size
-    return Estimate(Range.exactly(ALLOCATION).plus(_text(size)).plus(size.scaled(0.5).scaled(50)))
+    return Estimate(Range.exactly(ALLOCATION).plus(_text_cost(size)).plus(size.scaled(0.5).scaled(50)))
 
 
 def _comparing(given: Arguments) -> Estimate:
     """Estimate the cost of a comparison, which reads only as far as the shorter value."""
     size = min(given[0].size.high, given[1].size.high)
-    return Estimate(_text(Range(min(size, 1), size)))
+    return Estimate(_text_cost(Range(min(size, 1), size)))
 
 
-def _equating(given: Arguments) -> Estimate:
+def _estimate_equality(given: Arguments) -> Estimate:
     one, other = given[0].type, given[1].type
     if one == other and one.name in _ALIKE_AT_ONCE:
         return Estimate(ONE)
     if one == other and one.name == "kubernetes.NamedFormat":
-        return Estimate(_text(Range(1, 64)))
+        return Estimate(_text_cost(Range(1, 64)))
     if one == other and one.name == "kubernetes.URL":
         known = given[1].size if given[1].size != UNKNOWN else ONE
-        return Estimate(_text(Range(1, known.high)))
+        return Estimate(_text_cost(Range(1, known.high)))
     return _comparing(given)
 
 
 _ALIKE_AT_ONCE = ("net.IP", "net.CIDR", "kubernetes.Quantity", "kubernetes.Semver")
 
 
-def _allocating(size: Range, factor: float = 1) -> Estimate:
+def _estimate_allocation(size: Range, factor: float = 1) -> Estimate:
     return Estimate(size.scaled(factor).plus(_ALLOCATING), size)
 
 
 def _ordering(type_: str) -> Estimator:
     """Return a cost estimator for a call that compares each list element or sort key with every other."""
     factor = 2 + (TEXT_FACTOR if type_ in ("string", "bytes") else 0)
-    return lambda given: _allocating(given[-1].size.times(given[-1].size), factor)
+    return lambda given: _estimate_allocation(given[-1].size.times(given[-1].size), factor)
 
 
-def _distinct(given: Arguments) -> Estimate:
-    return _allocating(given[0].size.times(given[0].size), 2)
+def _estimate_distinct(given: Arguments) -> Estimate:
+    return _estimate_allocation(given[0].size.times(given[0].size), 2)
 
 
-def _slicing(given: Arguments) -> Estimate:
+def _estimate_slice(given: Arguments) -> Estimate:
     end = given[2].number
     size = (given[0].size.high if end is None else end) - (given[1].number or 0)
-    return _allocating(Range.exactly(size % (MAX + 1)))
+    return _estimate_allocation(Range.exactly(size % (MAX + 1)))
 
 
-def _flattening(given: Arguments) -> Estimate:
+def _estimate_flatten(given: Arguments) -> Estimate:
     depth = given[1].number if len(given) > 1 else 1
-    return _allocating(given[0].size, MAX if depth is None else depth)
+    return _estimate_allocation(given[0].size, MAX if depth is None else depth)
 
 
-def _range(given: Arguments) -> Estimate:
+def _estimate_range(given: Arguments) -> Estimate:
     count = given[0].number
-    return _allocating(Range.exactly(MAX if count is None else count))
+    return _estimate_allocation(Range.exactly(MAX if count is None else count))
 
 
-def _product(times: int) -> Estimator:
+def _quadratic_estimator(times: int) -> Estimator:
     return lambda given: Estimate(given[0].size.times(given[1].size).scaled(times).plus(ONE))
 
 
 _BY_NAME: Mapping[str, Estimator] = {
     "check": lambda given: Estimate(Range.exactly(CHECK_COST)),
-    **dict.fromkeys(("fieldSelector", "labelSelector"), _selecting),
+    **dict.fromkeys(("fieldSelector", "labelSelector"), _estimate_selector),
     **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _going_through),
-    **dict.fromkeys(("url", "jsonpatch.escapeKey"), _traversing(keeps_size=True)),
-    **dict.fromkeys(("lowerAscii", "upperAscii", "substring", "trim"), _traversing(keeps_size=True)),
+    **dict.fromkeys(("url", "jsonpatch.escapeKey"), _traversal_estimator(keeps_size=True)),
+    **dict.fromkeys(("lowerAscii", "upperAscii", "substring", "trim"), _traversal_estimator(keeps_size=True)),
     "replace": _replacing,
-    "split": _splitting,
-    "join": _joining,
-    **dict.fromkeys(("find", "findAll"), _finding),
+    "split": _estimate_split,
+    "join": _estimate_join,
+    **dict.fromkeys(("find", "findAll"), _estimate_find),
     **dict.fromkeys(
-        ("cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver"), _traversing()
+        ("cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver"), _traversal_estimator()
     ),
-    "ip": lambda given: Estimate(ONE if given[0].type.name == "net.CIDR" else _text(given[0].size)),
-    "ip.isCanonical": _traversing(2),
-    "containsIP": _comparing_addresses(Range(0, 0), "string"),
-    "containsCIDR": _comparing_addresses(_text(_ADDRESS).plus(ONE), "string"),
-    "validate": _validating,
+    "ip": lambda given: Estimate(ONE if given[0].type.name == "net.CIDR" else _text_cost(given[0].size)),
+    "ip.isCanonical": _traversal_estimator(2),
+    "containsIP": _address_estimator(Range(0, 0), "string"),
+    "containsCIDR": _address_estimator(_text_cost(_ADDRESS).plus(ONE), "string"),
+    "validate": _estimate_format_check,
     "includes": lambda given: Estimate(Range(0, MAX_ATTRIBUTE_VALUES)),
 }
 
 
-def _resized(change: Callable[[Range], Range]) -> Estimator:
-    return lambda given: Estimate(_text(given[0].size), change(given[0].size))
+def _resizing_estimator(change: Callable[[Range], Range]) -> Estimator:
+    return lambda given: Estimate(_text_cost(given[0].size), change(given[0].size))
 
 
-def _both(given: Arguments) -> Estimate:
+def _estimate_concatenation(given: Arguments) -> Estimate:
     size = given[0].size.plus(given[1].size)
-    return Estimate(_text(size), size)
+    return Estimate(_text_cost(size), size)
 
 
 _BY_OVERLOAD: Mapping[str, Estimator] = {
-    ".format(string, list(dyn))": _traversing(),
-    "bytes(string)": _resized(lambda size: Range(size.low, size.high * 4 % (MAX + 1))),
-    "string(bytes)": _resized(lambda size: Range(size.low // 4, size.high)),
-    "strings.quote(string)": _resized(lambda size: Range(size.low + 2, (size.high * 2 + 2) % (MAX + 1))),
-    **dict.fromkeys((".startsWith(string, string)", ".endsWith(string, string)"), _of_last),
+    ".format(string, list(dyn))": _traversal_estimator(),
+    "bytes(string)": _resizing_estimator(lambda size: Range(size.low, size.high * 4 % (MAX + 1))),
+    "string(bytes)": _resizing_estimator(lambda size: Range(size.low // 4, size.high)),
+    "strings.quote(string)": _resizing_estimator(
+        lambda size: Range(size.low + 2, (size.high * 2 + 2) % (MAX + 1))
+    ),
+    **dict.fromkeys((".startsWith(string, string)", ".endsWith(string, string)"), _estimate_by_last_argument),
     "@in(<A>, list(<A>))": lambda given: Estimate(given[1].size),
-    ".matches(string, string)": lambda given: Estimate(_matching(given)),
-    ".contains(string, string)": _containing,
-    **dict.fromkeys(("_+_(string, string)", "_+_(bytes, bytes)"), _both),
+    ".matches(string, string)": lambda given: Estimate(_match_cost(given)),
+    ".contains(string, string)": _estimate_contains,
+    **dict.fromkeys(("_+_(string, string)", "_+_(bytes, bytes)"), _estimate_concatenation),
     "_+_(list(<A>), list(<A>))": lambda given: Estimate(ONE, given[0].size.plus(given[1].size)),
     **dict.fromkeys(COMPARING, _comparing),
-    "_==_(<A>, <A>)": _equating,
+    "_==_(<A>, <A>)": _estimate_equality,
     "_!=_(<A>, <A>)": _comparing,
-    ".slice(list(<A>), int, int)": _slicing,
-    **dict.fromkeys((".flatten(list(list(<A>)))", ".flatten(list(dyn), int)"), _flattening),
-    "lists.range(int)": _range,
-    ".reverse(list(<A>))": lambda given: _allocating(given[0].size),
+    ".slice(list(<A>), int, int)": _estimate_slice,
+    **dict.fromkeys((".flatten(list(list(<A>)))", ".flatten(list(dyn), int)"), _estimate_flatten),
+    "lists.range(int)": _estimate_range,
+    ".reverse(list(<A>))": lambda given: _estimate_allocation(given[0].size),
     **{id_: _ordering(type_) for id_, type_ in SORTING.items()},
-    ".distinct(list(<A>))": _distinct,
-    "sets.contains(list(<A>), list(<A>))": _product(1),
-    "sets.intersects(list(<A>), list(<A>))": _product(1),
-    "sets.equivalent(list(<A>), list(<A>))": _product(2),
+    ".distinct(list(<A>))": _estimate_distinct,
+    "sets.contains(list(<A>), list(<A>))": _quadratic_estimator(1),
+    "sets.intersects(list(<A>), list(<A>))": _quadratic_estimator(1),
+    "sets.equivalent(list(<A>), list(<A>))": _quadratic_estimator(2),
 }

@@ -36,8 +36,8 @@ def calling(call: Resolved, codes: Sequence[Code], types: Sequence[Type], has_pa
     function = _function(call, types)
     is_expensive = call.name in _EXPENSIVE and not all(_is_plain(each) for each in types)
     if len(codes) == 2 and not has_pattern:
-        return _binary(codes, function, cost, is_expensive)
-    return _any(codes, function, cost)
+        return _compile_binary_call(codes, function, cost, is_expensive)
+    return _compile_call(codes, function, cost)
 
 
 def _tolerant(cost: call_costs.Cost) -> call_costs.Cost:
@@ -97,7 +97,7 @@ def _dispatch(name: str, overloads: Sequence[Overload]) -> Callable[..., Any]:
     return function
 
 
-def _binary(
+def _compile_binary_call(
     codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.Cost | int, is_expensive: bool
 ) -> Code:
     left, right = codes
@@ -117,13 +117,13 @@ def _binary(
         else:
             frame.budget.charge(cost(one, other))  # type: ignore[operator]
         if is_expensive:
-            frame.budget.charge_work(_elements(one) + _elements(other))
+            frame.budget.charge_work(_container_weight(one) + _container_weight(other))
         return function(one, other)
 
     return code
 
 
-def _any(codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.Cost | int) -> Code:
+def _compile_call(codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.Cost | int) -> Code:
     def code(frame: Frame) -> Any:
         arguments: list[Any] = []
         try:
@@ -141,7 +141,7 @@ def _any(codes: Sequence[Code], function: Callable[..., Any], cost: call_costs.C
     return code
 
 
-def _elements(value: Any) -> int:
+def _container_weight(value: Any) -> int:
     return operators.weight(value) if isinstance(value, list | dict) else 0
 
 
@@ -181,7 +181,7 @@ def either(left: Code, right: Code, decides: bool) -> Code:
         except BudgetExceeded:
             raise
         except EvaluationError:
-            if _is(right, frame, decides):
+            if _evaluates_to(right, frame, decides):
                 return decides
             raise
         return operators.boolean(right(frame))
@@ -189,7 +189,7 @@ def either(left: Code, right: Code, decides: bool) -> Code:
     return code
 
 
-def _is(code: Code, frame: Frame, wanted: bool) -> bool:
+def _evaluates_to(code: Code, frame: Frame, wanted: bool) -> bool:
     try:
         return code(frame) is wanted
     except BudgetExceeded:

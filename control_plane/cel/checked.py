@@ -20,6 +20,7 @@ class Resolved:
 
     @property
     def only(self) -> Overload | None:
+        """Return the call's overload if exactly one fits."""
         return self.overloads[0] if len(self.overloads) == 1 else None
 
 

@@ -92,19 +92,19 @@ class _Checker:
             case Literal():
                 type_ = operators.type_of(node.value)
             case Ident():
-                type_ = self._ident(node)
+                type_ = self._check_ident(node)
             case Select():
-                type_ = self._select(node)
+                type_ = self._check_select(node)
             case Call():
-                type_ = self._call(node)
+                type_ = self._check_call(node)
             case ListOf():
                 type_ = self._list(node)
             case MapOf():
-                type_ = self._map(node)
+                type_ = self._check_map(node)
             case Struct():
-                type_ = self._struct(node)
+                type_ = self._check_struct(node)
             case Fold():
-                type_ = self._fold(node)
+                type_ = self._check_fold(node)
             case _:
                 raise AssertionError(node)
         self.found.types[node] = type_
@@ -116,13 +116,13 @@ class _Checker:
         self.issues.append(Issue(node.at, message))
         return ERROR
 
-    def _undeclared(self, node: Node, name: str) -> Type:
+    def _report_undeclared(self, node: Node, name: str) -> Type:
         return self._report_issue(node, f"undeclared reference to '{name}' (in container '')")
 
-    def _mismatch(self, node: Node, wanted: Type, given: Type) -> Type:
+    def _report_mismatch(self, node: Node, wanted: Type, given: Type) -> Type:
         return self._report_issue(node, f"expected type '{wanted.shown()}' but found '{given.shown()}'")
 
-    def _fresh(self) -> Type:
+    def _new_type_variable(self) -> Type:
         self._unknown += 1
         return variable(f"var{self._unknown}")
 
@@ -131,8 +131,8 @@ class _Checker:
 
     # --- names and fields
 
-    def _ident(self, node: Ident) -> Type:
-        return self._lookup(node, node.name) or self._undeclared(node, node.name)
+    def _check_ident(self, node: Ident) -> Type:
+        return self._lookup(node, node.name) or self._report_undeclared(node, node.name)
 
     def _lookup(self, node: Node, name: str) -> Type | None:
         """Resolve a name as a variable or a type, and return its type, or None if it is unknown."""
@@ -146,19 +146,19 @@ class _Checker:
             return type_of_type(named)
         return None
 
-    def _select(self, node: Select) -> Type:
+    def _check_select(self, node: Select) -> Type:
         if not node.test and (name := dotted_name(node)) and (found := self._lookup(node, name)):
             return found
-        type_ = self._field(node, node.operand, node.field)
+        type_ = self._check_field(node, node.operand, node.field)
         return BOOL if node.test else self._resolved(type_)
 
-    def _field(self, node: Node, operand: Node, name: str, optional: bool = False) -> Type:
+    def _check_field(self, node: Node, operand: Node, name: str, optional: bool = False) -> Type:
         holder = self._resolved(self.check(operand))
         inner = holder.parameters[0] if holder.is_optional else holder
-        found = self._field_of(node, inner, name)
+        found = self._field_type(node, inner, name)
         return optional_of(found) if holder.is_optional or optional else found
 
-    def _field_of(self, node: Node, holder: Type, name: str) -> Type:
+    def _field_type(self, node: Node, holder: Type, name: str) -> Type:
         if holder.fields_of is not None:
             fields = holder.fields_of()
             found = fields.get(name) or fields.get(escaping.escape_word(name))
@@ -173,27 +173,29 @@ class _Checker:
 
     # --- calls
 
-    def _call(self, node: Call) -> Type:
+    def _check_call(self, node: Call) -> Type:
         if node.function == "_?._":
             operand, name = node.arguments
             assert isinstance(name, Literal)
-            return self._resolved(self._field(node, operand, name.value, optional=True))
+            return self._resolved(self._check_field(node, operand, name.value, optional=True))
         types = [self.check(each) for each in node.arguments]
         if node.target is None:
-            return self._called(node, node.function, node.arguments, types)
+            return self._resolve_overloads(node, node.function, node.arguments, types)
         prefix = dotted_name(node.target)
         if prefix and self._library.knows(f"{prefix}.{node.function}"):
-            return self._called(node, f"{prefix}.{node.function}", node.arguments, types)
+            return self._resolve_overloads(node, f"{prefix}.{node.function}", node.arguments, types)
         types.insert(0, self.check(node.target))
-        return self._called(node, node.function, (node.target, *node.arguments), types, is_member=True)
+        return self._resolve_overloads(
+            node, node.function, (node.target, *node.arguments), types, is_member=True
+        )
 
-    def _called(
+    def _resolve_overloads(
         self, node: Call, name: str, arguments: Sequence[Node], types: list[Type], is_member: bool = False
     ) -> Type:
         if not self._library.knows(name) and name not in _ELSEWHERE:
-            return self._undeclared(node, name)
+            return self._report_undeclared(node, name)
         if name in ("_&&_", "_||_"):
-            return self._booleans(node, name, arguments, types)
+            return self._check_logical(node, name, arguments, types)
         fitting: list[Overload] = []
         result: Type | None = None
         for each in self._library.named(name, is_member):
@@ -206,15 +208,15 @@ class _Checker:
             elif result != DYN and found != result:
                 result = DYN
         if result is None:
-            return self._no_overload(node, name, types, is_member)
+            return self._report_no_overload(node, name, types, is_member)
         self.found.calls[node] = Resolved(name, tuple(arguments), tuple(fitting), is_member)
         return result
 
-    def _booleans(self, node: Call, name: str, arguments: Sequence[Node], types: list[Type]) -> Type:
+    def _check_logical(self, node: Call, name: str, arguments: Sequence[Node], types: list[Type]) -> Type:
         fits = True
         for argument, type_ in zip(arguments, types, strict=True):
             if not self.bound.assignable(type_, BOOL):
-                self._mismatch(argument, BOOL, type_)
+                self._report_mismatch(argument, BOOL, type_)
                 fits = False
         overloads = tuple(self._library.named(name, is_member=False))
         self.found.calls[node] = Resolved(name, tuple(arguments), overloads)
@@ -226,12 +228,12 @@ class _Checker:
         if len(parameters) != len(types):
             return None
         if overload.letters:
-            fresh = {letter: self._fresh() for letter in overload.letters}
-            parameters = tuple(_replaced(each, fresh) for each in parameters)
-            result = _replaced(result, fresh)
+            fresh = {letter: self._new_type_variable() for letter in overload.letters}
+            parameters = tuple(_substitute(each, fresh) for each in parameters)
+            result = _substitute(result, fresh)
         return self._resolved(result) if self.bound.all_assignable(types, parameters) else None
 
-    def _no_overload(self, node: Node, name: str, types: Sequence[Type], is_member: bool) -> Type:
+    def _report_no_overload(self, node: Node, name: str, types: Sequence[Type], is_member: bool) -> Type:
         shown = [self.bound.resolved(each, DYN).shown() for each in types]
         target = f"{shown.pop(0)}." if is_member else ""
         applied = f"{target}({', '.join(shown)})"
@@ -244,15 +246,15 @@ class _Checker:
         for index, item in enumerate(node.items):
             type_ = self._held(item, self.check(item), index in node.optional)
             element = self._joined(item, element, type_)
-        return list_of(element or self._fresh())
+        return list_of(element or self._new_type_variable())
 
-    def _map(self, node: MapOf) -> Type:
+    def _check_map(self, node: MapOf) -> Type:
         keys: Type | None = None
         values: Type | None = None
         for key, value, is_optional in node.entries:
             keys = self._joined(key, keys, self.check(key))
             values = self._joined(value, values, self._held(value, self.check(value), is_optional))
-        return map_of(keys or self._fresh(), values or self._fresh())
+        return map_of(keys or self._new_type_variable(), values or self._new_type_variable())
 
     def _held(self, node: Node, type_: Type, is_optional: bool) -> Type:
         """Return the type of a list or map literal's element: the type inside the optional if it
@@ -262,7 +264,7 @@ class _Checker:
         if type_.is_optional:
             return type_.parameters[0]
         if type_ != DYN:
-            self._mismatch(node, optional_of(type_), type_)
+            self._report_mismatch(node, optional_of(type_), type_)
         return type_
 
     def _joined(self, node: Node, before: Type | None, type_: Type) -> Type:
@@ -274,13 +276,13 @@ class _Checker:
             return most_general(before, type_)
         return DYN
 
-    def _struct(self, node: Struct) -> Type:
+    def _check_struct(self, node: Struct) -> Type:
         made = self._messages(node.name) if self._messages is not None else None
         if made is None:
-            return self._undeclared(node, node.name)
+            return self._report_undeclared(node, node.name)
         for each in node.fields:
             type_ = self._held(each.value, self.check(each.value), each.optional)
-            wanted = self._field_of(each, made, each.name)
+            wanted = self._field_type(each, made, each.name)
             if not self.bound.assignable(wanted, type_):
                 given = f"'{wanted.shown()}' but provided type is '{type_.shown()}'"
                 self._report_issue(each, f"expected type of field '{each.name}' is {given}")
@@ -288,7 +290,7 @@ class _Checker:
 
     # --- folds
 
-    def _fold(self, node: Fold) -> Type:
+    def _check_fold(self, node: Fold) -> Type:
         range_type = self._resolved(self.check(node.range))
         accumulated = self.check(node.initial)
         types = self._variable_types(node, range_type)
@@ -296,17 +298,17 @@ class _Checker:
         self._variables = {**outer, node.accumulator: accumulated}
         inner = self._variables
         self._variables = {**inner, **dict(zip(node.variables, types, strict=True))}
-        self._demand(node.condition, BOOL)
-        self._demand(node.step, accumulated)
+        self._expect_type(node.condition, BOOL)
+        self._expect_type(node.step, accumulated)
         self._variables = inner
         result = self.check(node.result)
         self._variables = outer
         return self._resolved(result)
 
-    def _demand(self, node: Node, wanted: Type) -> None:
+    def _expect_type(self, node: Node, wanted: Type) -> None:
         given = self.check(node)
         if not self.bound.assignable(wanted, given):
-            self._mismatch(node, wanted, given)
+            self._report_mismatch(node, wanted, given)
 
     def _variable_types(self, node: Fold, range_type: Type) -> tuple[Type, ...]:
         count = len(node.variables)
@@ -323,9 +325,9 @@ class _Checker:
         return (DYN,) * count
 
 
-def _replaced(type_: Type, letters: Mapping[str, Type]) -> Type:
+def _substitute(type_: Type, letters: Mapping[str, Type]) -> Type:
     if is_variable(type_):
         return letters[type_.name]
     if not type_.parameters:
         return type_
-    return Type(type_.name, tuple([_replaced(each, letters) for each in type_.parameters]))
+    return Type(type_.name, tuple([_substitute(each, letters) for each in type_.parameters]))

@@ -129,9 +129,10 @@ class _Compiler:
 
     def code(self, node: Node) -> Code:
         """Compile a syntax tree node into a closure that evaluates it and charges its whole cost."""
-        return _whole(self.part(node))
+        return _as_code(self.part(node))
 
     def part(self, node: Node) -> Part:
+        """Compile a node to a constant, an attribute or code."""
         if node in self._checked.constants:
             return Constant(TypeValue(self._checked.constants[node].name))
         if node in self._checked.variables:
@@ -140,54 +141,54 @@ class _Compiler:
             case Literal():
                 return Constant(node.value)
             case Select():
-                return self._select(node)
+                return self._compile_select(node)
             case ListOf():
                 return self._list(node)
             case MapOf():
-                return self._map(
+                return self._compile_map(
                     [(self.part(key), self.part(value), opt) for key, value, opt in node.entries]
                 )
             case Struct():
                 entries = [
                     (Constant(each.name), self.part(each.value), each.optional) for each in node.fields
                 ]
-                return _entries(entries, MESSAGE_COST)
+                return _compile_entries(entries, MESSAGE_COST)
             case Fold():
                 return folds.compiled(node, self.code, self.part)
             case Call():
-                return self._call(node)
+                return self._compile_call(node)
         raise AssertionError(node)
 
     # --- attributes
 
-    def _select(self, node: Select) -> Part:
-        step = Step(self._key(node.operand, node.field))
-        attribute = self._attribute(node.operand)
+    def _compile_select(self, node: Select) -> Part:
+        step = Step(self._field_key(node.operand, node.field))
+        attribute = self._as_attribute(node.operand)
         return attribute.presence(step) if node.test else attribute.then(step)
 
-    def _key(self, operand: Node, name: str) -> str:
+    def _field_key(self, operand: Node, name: str) -> str:
         holder = self._checked.types[operand]
         inner = holder.parameters[0] if holder.is_optional else holder
         return unescape(name) if inner.is_object else name
 
-    def _attribute(self, node: Node) -> Attribute:
+    def _as_attribute(self, node: Node) -> Attribute:
         part = self.part(node)
-        return part if isinstance(part, Attribute) else Attribute(_whole(part))
+        return part if isinstance(part, Attribute) else Attribute(_as_code(part))
 
-    def _index(self, call: Resolved, optional: bool) -> Part:
+    def _compile_index(self, call: Resolved, optional: bool) -> Part:
         holder, key = call.arguments
         part = self.part(key)
         if not isinstance(part, Constant):
-            return self._attribute(holder).then(Step(_bare(part), optional, is_constant=False))
+            return self._as_attribute(holder).then(Step(_bare(part), optional, is_constant=False))
         if not isinstance(part.value, str | int | float):
             raise ProgramError(f"invalid qualifier type: types.{operators.go_name(part.value)}")
-        return self._attribute(holder).then(Step(part.value, optional))
+        return self._as_attribute(holder).then(Step(part.value, optional))
 
     # --- list and map literals
 
     def _list(self, node: ListOf) -> Part:
         parts = [self.part(each) for each in node.items]
-        codes = [_whole(each) for each in parts]
+        codes = [_as_code(each) for each in parts]
         optional = node.optional
 
         def code(frame: Frame) -> Any:
@@ -199,42 +200,42 @@ class _Compiler:
                 value = each(frame)
                 if index not in optional:
                     made.append(value)
-                elif _optional(value).present:
+                elif _require_optional(value).present:
                     made.append(value.value)
             return made
 
         return _folded(code) if all(isinstance(each, Constant) for each in parts) else code
 
-    def _map(self, entries: Sequence[tuple[Part, Part, bool]]) -> Part:
-        code = _entries(entries, MAP_COST)
+    def _compile_map(self, entries: Sequence[tuple[Part, Part, bool]]) -> Part:
+        code = _compile_entries(entries, MAP_COST)
         parts = [each for key, value, _ in entries for each in (key, value)]
         return _folded(code) if all(isinstance(each, Constant) for each in parts) else code
 
     # --- calls
 
-    def _call(self, node: Call) -> Part:
+    def _compile_call(self, node: Call) -> Part:
         if node.function == "_?._":
             operand, name = node.arguments
             assert isinstance(name, Literal)
-            return self._attribute(operand).then(Step(self._key(operand, name.value), optional=True))
+            return self._as_attribute(operand).then(Step(self._field_key(operand, name.value), optional=True))
         call = self._checked.calls[node]
         special: dict[str, Callable[[Resolved], Part]] = {
-            "_&&_": lambda each: calls.either(*self._pair(each), decides=False),
-            "_||_": lambda each: calls.either(*self._pair(each), decides=True),
-            "_?_:_": self._conditional,
-            "_[_]": lambda each: self._index(each, optional=False),
-            "_[?_]": lambda each: self._index(each, optional=True),
+            "_&&_": lambda each: calls.either(*self._compile_operands(each), decides=False),
+            "_||_": lambda each: calls.either(*self._compile_operands(each), decides=True),
+            "_?_:_": self._compile_conditional,
+            "_[_]": lambda each: self._compile_index(each, optional=False),
+            "_[?_]": lambda each: self._compile_index(each, optional=True),
             "@in": self._membership,
-            "or": lambda each: calls.or_else(*self._pair(each), unwrap=False),
-            "orValue": lambda each: calls.or_else(*self._pair(each), unwrap=True),
+            "or": lambda each: calls.or_else(*self._compile_operands(each), unwrap=False),
+            "orValue": lambda each: calls.or_else(*self._compile_operands(each), unwrap=True),
         }
-        return special.get(call.name, self._function)(call)
+        return special.get(call.name, self._compile_function)(call)
 
-    def _pair(self, call: Resolved) -> tuple[Code, Code]:
+    def _compile_operands(self, call: Resolved) -> tuple[Code, Code]:
         left, right = call.arguments
         return self.code(left), self.code(right)
 
-    def _conditional(self, call: Resolved) -> Part:
+    def _compile_conditional(self, call: Resolved) -> Part:
         condition, then, otherwise = call.arguments
         code = calls.conditional(self.code(condition), _bare(self.part(then)), _bare(self.part(otherwise)))
         return Attribute(code, own=0)
@@ -246,28 +247,28 @@ class _Compiler:
             if not holder.value:
                 return Constant(False)
             if all(isinstance(each, str | int | float) for each in holder.value):
-                return calls.member_of(_whole(item), holder.value)
-        return self._function(call)
+                return calls.member_of(_as_code(item), holder.value)
+        return self._compile_function(call)
 
-    def _function(self, call: Resolved) -> Part:
+    def _compile_function(self, call: Resolved) -> Part:
         parts = [self.part(each) for each in call.arguments]
         types = [self._checked.types[each] for each in call.arguments]
         constants = [each.value if isinstance(each, Constant) else None for each in parts]
         has_pattern = calls.has_pattern(call.name, constants)
-        code = calls.calling(call, [_whole(each) for each in parts], types, has_pattern)
+        code = calls.calling(call, [_as_code(each) for each in parts], types, has_pattern)
         if call.name in _CONVERSIONS and len(parts) == 1 and isinstance(parts[0], Constant):
             return _folded(code)
         return code
 
 
-def _whole(part: Part) -> Code:
+def _as_code(part: Part) -> Code:
     return part.code() if isinstance(part, Constant | Attribute) else part
 
 
 def _bare(part: Part) -> Code:
     """Return the closure of a compiled subexpression, without the base cost that reading a variable
     or field has."""
-    return part.code(0) if isinstance(part, Attribute) else _whole(part)
+    return part.code(0) if isinstance(part, Attribute) else _as_code(part)
 
 
 def _folded(code: Code) -> Constant:
@@ -278,8 +279,8 @@ def _folded(code: Code) -> Constant:
         raise ProgramError(str(error)) from None
 
 
-def _entries(entries: Sequence[tuple[Part, Part, bool]], cost: int) -> Code:
-    codes = [(_whole(key), _whole(value), opt) for key, value, opt in entries]
+def _compile_entries(entries: Sequence[tuple[Part, Part, bool]], cost: int) -> Code:
+    codes = [(_as_code(key), _as_code(value), opt) for key, value, opt in entries]
 
     def code(frame: Frame) -> Any:
         frame.budget.left -= cost
@@ -290,14 +291,14 @@ def _entries(entries: Sequence[tuple[Part, Part, bool]], cost: int) -> Code:
                 raise EvaluationError(f"unsupported key type: {operators.type_of(at)}")
             if not opt:
                 made[at] = held
-            elif _optional(held).present:
+            elif _require_optional(held).present:
                 made[at] = held.value
         return made
 
     return code
 
 
-def _optional(value: Any) -> Optional:
+def _require_optional(value: Any) -> Optional:
     if not isinstance(value, Optional):
         raise operators.no_overload()
     return value

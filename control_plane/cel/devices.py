@@ -57,10 +57,10 @@ def compile_selector(expression: str) -> cel.Program | str:
 
 
 def is_too_complex(program: cel.Program) -> bool:
-    return program.most(_size_at) > MAX_COST
+    return program.most(_max_size_at) > MAX_COST
 
 
-def _size_at(path: tuple[str, ...]) -> int | None:
+def _max_size_at(path: tuple[str, ...]) -> int | None:
     match path[1:]:
         case ("driver",) | (_, "@keys"):
             return _MAX_DOMAIN

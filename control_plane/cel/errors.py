@@ -34,7 +34,7 @@ class CompileError(CELError):
 
     def __init__(self, text: str, issues: Sequence[Issue]) -> None:
         self.issues = tuple(sorted(issues, key=lambda issue: issue.at))
-        shown = [_show(text, issue) for issue in self.issues[:MAX_ISSUES]]
+        shown = [_format_issue(text, issue) for issue in self.issues[:MAX_ISSUES]]
         if len(self.issues) > MAX_ISSUES:
             shown.append(f"{len(self.issues) - MAX_ISSUES} more errors were truncated")
         super().__init__("\n".join(shown))
@@ -48,7 +48,7 @@ class ProgramError(CompileError):
         CELError.__init__(self, message)
 
 
-def _show(text: str, issue: Issue) -> str:
+def _format_issue(text: str, issue: Issue) -> str:
     if issue.at == NOWHERE:
         return f"ERROR: <input>:-1:0: {issue.message}"
     at = min(issue.at, len(text))

@@ -62,20 +62,20 @@ class _Estimator:
             return ONE
         match node:
             case Select():
-                return self._select(node)
+                return self._select_cost(node)
             case Call():
-                return self._call(node)
+                return self._call_cost(node)
             case ListOf():
                 return self._list(node)
             case MapOf():
-                return self._map(node)
+                return self._map_cost(node)
             case Struct():
-                return self._sum(each.value for each in node.fields).plus(_MESSAGE)
+                return self._total_cost(each.value for each in node.fields).plus(_MESSAGE)
             case Fold():
-                return self._binding(node) if node.binds else self._fold(node)
+                return self._binding_cost(node) if node.binds else self._fold_cost(node)
         return NOTHING
 
-    def _sum(self, nodes: Iterable[Node]) -> Range:
+    def _total_cost(self, nodes: Iterable[Node]) -> Range:
         total = NOTHING
         for node in nodes:
             total = total.plus(self.cost(node))
@@ -83,16 +83,16 @@ class _Estimator:
 
     # --- what is known of a node
 
-    def _path(self, node: Node) -> Path:
+    def _path_of(self, node: Node) -> Path:
         if isinstance(node, Ident) and (local := self.locals.get(node.name)):
             return local.path
         return self.paths.get(node, ())
 
-    def _size(self, node: Node) -> Range | None:
+    def _size_of(self, node: Node) -> Range | None:
         known = self.sizes.get(node) or _written(node)
         if known is not None:
             return known
-        path = self._path(node)
+        path = self._path_of(node)
         declared = self.size_at(path) if path else None
         if declared is not None:
             self.sizes[node] = Range(0, declared)
@@ -103,16 +103,16 @@ class _Estimator:
         return local.size if local is not None else None
 
     def _size_or_unknown(self, node: Node) -> Range:
-        size = self._size(node)
+        size = self._size_of(node)
         return UNKNOWN if size is None else size
 
-    def _entries(self, node: Node) -> Entries | None:
+    def _entry_sizes(self, node: Node) -> Entries | None:
         known = self.entries.get(node)
         if known is None and isinstance(node, Ident) and node.name in self.locals:
             return self.locals[node.name].entries
         return known
 
-    def _keep(self, node: Node, size: Range | None, entries: Entries | None) -> None:
+    def _record_sizes(self, node: Node, size: Range | None, entries: Entries | None) -> None:
         if size is not None:
             self.sizes[node] = size
         if entries is not None:
@@ -120,11 +120,11 @@ class _Estimator:
 
     # --- nodes
 
-    def _select(self, node: Select) -> Range:
+    def _select_cost(self, node: Select) -> Range:
         cost = self.cost(node.operand)
         if node.test:
             return cost
-        self.paths[node] = (*self._path(node.operand), node.field)
+        self.paths[node] = (*self._path_of(node.operand), node.field)
         holder = self.checked.types[node.operand]
         return cost.plus(ONE) if holder.is_object or holder.name == "map" else cost
 
@@ -136,7 +136,7 @@ class _Estimator:
         self.entries[node] = Entries(True, ONE, size)
         return cost
 
-    def _map(self, node: MapOf) -> Range:
+    def _map_cost(self, node: MapOf) -> Range:
         cost = _MAP
         key_size = value_size = EMPTY if node.entries else NOTHING
         for key, value, _ in node.entries:
@@ -146,37 +146,37 @@ class _Estimator:
         self.entries[node] = Entries(False, key_size, value_size)
         return cost
 
-    def _fold(self, node: Fold) -> Range:
+    def _fold_cost(self, node: Fold) -> Range:
         cost = self.cost(node.range).plus(self.cost(node.initial))
         outer = dict(self.locals)
-        self.locals[node.accumulator] = self._local(node.initial)
+        self.locals[node.accumulator] = self._as_local(node.initial)
         accumulating = dict(self.locals)
-        self.locals.update(self._variables(node))
+        self.locals.update(self._loop_variables(node))
         each = self.cost(node.condition).plus(self.cost(node.step))
         self.locals = accumulating
         cost = cost.plus(self.cost(node.result))
         self.locals = outer
         count = self._size_or_unknown(node.range)
         if isinstance(node.initial, Literal):
-            self._keep(node, self._size(node.initial), None)
+            self._record_sizes(node, self._size_of(node.initial), None)
         elif isinstance(node.initial, ListOf | MapOf):
-            self._keep(node, count, self._entries(node.step))
+            self._record_sizes(node, count, self._entry_sizes(node.step))
         return cost.plus(count.times(each))
 
-    def _binding(self, node: Fold) -> Range:
+    def _binding_cost(self, node: Fold) -> Range:
         cost = self.cost(node.range).plus(self.cost(node.initial))
         outer = dict(self.locals)
-        self.locals[node.accumulator] = self._local(node.initial)
+        self.locals[node.accumulator] = self._as_local(node.initial)
         cost = cost.plus(self.cost(node.result))
         self.locals = outer
-        self._keep(node, self._size(node.result), self._entries(node.result))
+        self._record_sizes(node, self._size_of(node.result), self._entry_sizes(node.result))
         return cost
 
-    def _local(self, node: Node) -> _Local:
-        return _Local(self._path(node), self._size(node), self._entries(node))
+    def _as_local(self, node: Node) -> _Local:
+        return _Local(self._path_of(node), self._size_of(node), self._entry_sizes(node))
 
-    def _variables(self, node: Fold) -> dict[str, _Local]:
-        held, path = self._entries(node.range), self._path(node.range)
+    def _loop_variables(self, node: Fold) -> dict[str, _Local]:
+        held, path = self._entry_sizes(node.range), self._path_of(node.range)
         is_list = held.is_list if held is not None else self.checked.types[node.range].name == "list"
         key = _Local((*path, "@indices" if is_list else "@keys"), held.key if held is not None else None)
         value = _Local((*path, "@items" if is_list else "@values"), held.value if held is not None else None)
@@ -186,14 +186,14 @@ class _Estimator:
 
     # --- calls
 
-    def _call(self, node: Call) -> Range:
+    def _call_cost(self, node: Call) -> Range:
         call = self.checked.calls.get(node)
         if call is None:  # operand.?field
-            return self._sum(node.arguments).plus(ONE)
+            return self._total_cost(node.arguments).plus(ONE)
         if call.name == "dyn":
             argument = call.arguments[0]
             cost = self.cost(argument).plus(ONE)
-            self._keep(node, self._size(argument), self._entries(argument))
+            self._record_sizes(node, self._size_of(argument), self._entry_sizes(argument))
             return cost
         costs = [self.cost(each) for each in call.arguments]
         total = NOTHING
@@ -202,19 +202,19 @@ class _Estimator:
         if call.name in ("_&&_", "_||_"):
             return Range(costs[0].low, total.high)  # the left side may decide
         if call.name == "_?_:_":
-            return self._conditional(node, call, costs)
+            return self._conditional_cost(node, call, costs)
         return total.plus(self._called(node, call))
 
-    def _conditional(self, node: Node, call: Resolved, costs: Sequence[Range]) -> Range:
+    def _conditional_cost(self, node: Node, call: Resolved, costs: Sequence[Range]) -> Range:
         _, then, otherwise = call.arguments
         size = self._size_or_unknown(then).union(self._size_or_unknown(otherwise))
-        self._keep(node, size, _united(self._entries(then), self._entries(otherwise)))
+        self._record_sizes(node, size, _union(self._entry_sizes(then), self._entry_sizes(otherwise)))
         return costs[0].plus(costs[1].union(costs[2]))
 
     def _called(self, node: Node, call: Resolved) -> Range:
         """Return the range of a call's own cost over all overloads that may be meant, and record
         its result's size."""
-        arguments = [self._argument(each) for each in call.arguments]
+        arguments = [self._as_argument(each) for each in call.arguments]
         cost, size = EMPTY, None
         for overload in call.overloads:
             found = call_estimates.estimate(overload, arguments) or Estimate(ONE)
@@ -223,8 +223,8 @@ class _Estimator:
                 size = found.size if size is None else size.union(found.size)
             size = self._pointing(node, call, overload, size)
             if size is None:
-                size = self._size(node)
-        self._keep(node, size, None)
+                size = self._size_of(node)
+        self._record_sizes(node, size, None)
         return cost
 
     def _pointing(self, node: Node, call: Resolved, overload: Overload, size: Range | None) -> Range | None:
@@ -236,21 +236,23 @@ class _Estimator:
         below = _INDEXED.get(overload.id)
         holder = call.arguments[0] if call.arguments else node
         if below is not None:
-            self.paths[node] = (*self._path(holder), below)
-            held = self._entries(holder)
+            self.paths[node] = (*self._path_of(holder), below)
+            held = self._entry_sizes(holder)
             return held.value if held is not None else None
         if overload.id in _ADDED:
-            self._keep(node, None, _united(self._entries(holder), self._entries(call.arguments[1])))
+            self._record_sizes(
+                node, None, _union(self._entry_sizes(holder), self._entry_sizes(call.arguments[1]))
+            )
         return size
 
-    def _argument(self, node: Node) -> Argument:
-        path = self._path(node)
+    def _as_argument(self, node: Node) -> Argument:
+        path = self._path_of(node)
         element = self.size_at((*path, "@items")) if path else None
         size = UNKNOWN if element is None else Range(0, element)
         return Argument(self.checked.types[node], self._size_or_unknown(node), size, node)
 
 
-def _united(one: Entries | None, other: Entries | None) -> Entries | None:
+def _union(one: Entries | None, other: Entries | None) -> Entries | None:
     if one is None or other is None:
         return None
     return Entries(one.is_list, one.key.union(other.key), one.value.union(other.value))

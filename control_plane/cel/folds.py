@@ -29,7 +29,7 @@ Compile = Callable[[Node], Code]
 
 def compiled(node: Fold, code: Compile, part: Callable[[Node], Any]) -> Code:
     if node.form == BINDING:
-        return _binding(node.accumulator, code(node.initial), code(node.result))
+        return _compile_binding(node.accumulator, code(node.initial), code(node.result))
     each = _each(code(node.range), node.variables)
     step, predicate = node.step, None
     assert isinstance(step, Call)
@@ -40,12 +40,12 @@ def compiled(node: Fold, code: Compile, part: Callable[[Node], Any]) -> Code:
         assert isinstance(step, Call)
     if node.form == "exists_one":
         assert predicate is not None
-        return _one(each, predicate)
+        return _compile_exists_one(each, predicate)
     if node.form == "map":
         result = step.arguments[1]
         assert isinstance(result, ListOf)
         item = part(result.items[0])
-        return _map(each, predicate, code(result.items[0]), 2 if isinstance(item, Constant) else 12)
+        return _compile_map(each, predicate, code(result.items[0]), 2 if isinstance(item, Constant) else 12)
     return _transform(each, predicate, [code(each_) for each_ in step.arguments[1:]])
 
 
@@ -53,7 +53,7 @@ def _each(range_code: Code, names: tuple[str, ...]) -> Each:
     """Return a generator function that sets a comprehension's loop variables for each element, and restores
     shadowed variables afterwards."""
     if len(names) == 1:
-        return _each_alone(range_code, names[0])
+        return _single_variable_loop(range_code, names[0])
 
     def each(frame: Frame) -> Iterator[Any]:
         held = range_code(frame)
@@ -76,7 +76,7 @@ def _each(range_code: Code, names: tuple[str, ...]) -> Each:
     return each
 
 
-def _each_alone(range_code: Code, name: str) -> Each:
+def _single_variable_loop(range_code: Code, name: str) -> Each:
     def each(frame: Frame) -> Iterator[Any]:
         held = range_code(frame)
         if not isinstance(held, list | dict):
@@ -123,7 +123,7 @@ def _decided(each: Each, predicate: Code, by: bool) -> Code:
     return code
 
 
-def _one(each: Each, predicate: Code) -> Code:
+def _compile_exists_one(each: Each, predicate: Code) -> Code:
     def code(frame: Frame) -> Any:
         count, failures = 0, _Failures()
         for _ in each(frame):
@@ -138,7 +138,7 @@ def _one(each: Each, predicate: Code) -> Code:
     return code
 
 
-def _map(each: Each, predicate: Code | None, result: Code, cost: int) -> Code:
+def _compile_map(each: Each, predicate: Code | None, result: Code, cost: int) -> Code:
     def code(frame: Frame) -> Any:
         found: list[Any] = []
         failure: EvaluationError | None = None
@@ -197,11 +197,12 @@ class _Failures:
         return True
 
     def tell(self) -> None:
+        """Raise the first error that the loop's body has raised, if any."""
         if self._first is not None:
             raise self._first
 
 
-def _binding(name: str, value: Code, body: Code) -> Code:
+def _compile_binding(name: str, value: Code, body: Code) -> Code:
     def code(frame: Frame) -> Any:
         values = frame.values
         outer = Frame(dict(values), frame.budget)

@@ -56,14 +56,14 @@ def pieces(template: str, clauses_left: Callable[[], int]) -> Iterator[str | tup
             raise EvaluationError("unexpected end of string")
         places = _DEFAULT_PLACES
         if precision := _PRECISION.match(template, at):
-            places, at = _places(precision[1], template, precision.end()), precision.end()
+            places, at = _parse_precision(precision[1], template, precision.end()), precision.end()
         if template[at] not in _CLAUSES:
             raise EvaluationError(f'{_UNPARSED}: unrecognized formatting clause "{template[at]}"')
         yield template[at], places
         at += 1
 
 
-def _places(digits: str, template: str, end: int) -> int:
+def _parse_precision(digits: str, template: str, end: int) -> int:
     wrong = f"{_UNPARSED}: error while parsing precision"
     if end == len(template):
         raise EvaluationError(f"{wrong}: could not find end of precision specifier")
@@ -84,8 +84,8 @@ def formatted(template: str, values: Sequence[Any]) -> str:
         letter, places = piece
         value = values[used.count - 1]
         clause = _CLAUSES[letter]
-        if not _suits(value, clause, letter):
-            raise EvaluationError(_refusal(clause, operators.type_of(value).name))
+        if not _clause_accepts(value, clause, letter):
+            raise EvaluationError(_wrong_type_message(clause, operators.type_of(value).name))
         out.append(clause.show(value, places))
     return "".join(out)
 
@@ -102,13 +102,13 @@ class _Used:
         return self.count
 
 
-def _suits(value: Any, clause: Clause, letter: str) -> bool:
+def _clause_accepts(value: Any, clause: Clause, letter: str) -> bool:
     if letter in "fe" and isinstance(value, str):
         return value in _INFINITE
     return operators.type_of(value).name in clause.takes
 
 
-def _refusal(clause: Clause, given: str) -> str:
+def _wrong_type_message(clause: Clause, given: str) -> str:
     return f"error during formatting: {clause.wrong}, was given {given}"
 
 
@@ -129,7 +129,7 @@ def check(node: Call, types: Mapping[Node, Type]) -> Iterator[Issue]:
             if not isinstance(piece, str):
                 wrong = _unsuitable(values.items[used.count - 1], _CLAUSES[piece[0]], types)
                 if wrong is not None:
-                    yield Issue(wrong.at, _refusal(_CLAUSES[piece[0]], types[wrong].name))
+                    yield Issue(wrong.at, _wrong_type_message(_CLAUSES[piece[0]], types[wrong].name))
                     return
     except EvaluationError as error:
         yield Issue(node.at, str(error))
@@ -218,31 +218,31 @@ def _inside(value: Any) -> str:
     return shown(value)
 
 
-def _fixed(value: Any, places: int) -> str:
+def _format_fixed(value: Any, places: int) -> str:
     if isinstance(value, str) or not math.isfinite(value):
-        return _endless(value)
+        return _format_non_finite(value)
     return f"{value:,.{places}f}"
 
 
 def _scientific(value: Any, places: int) -> str:
     """Format a number for %e. The number of places is fixed, since Kubernetes treats the precision as a width."""
     if isinstance(value, str) or not math.isfinite(value):
-        return _endless(value).rjust(places)
+        return _format_non_finite(value).rjust(places)
     mantissa, _, exponent = f"{value:.{_DEFAULT_PLACES}e}".partition("e")
-    return f"{mantissa}×10{_raised(int(exponent))}".rjust(places)
+    return f"{mantissa}×10{_superscript(int(exponent))}".rjust(places)
 
 
-def _raised(exponent: int) -> str:
+def _superscript(exponent: int) -> str:
     return f"{'-' if exponent < 0 else ''}{abs(exponent):02d}".translate(_RAISED)
 
 
-def _endless(value: Any) -> str:
+def _format_non_finite(value: Any) -> str:
     if isinstance(value, str):
         return _INFINITE[value]
     return "NaN" if math.isnan(value) else f"{'-' if value < 0 else ''}∞"
 
 
-def _hexadecimal(value: Any, places: int) -> str:
+def _format_hex(value: Any, places: int) -> str:
     if isinstance(value, str | bytes):
         return (value.encode() if isinstance(value, str) else value).hex()
     return f"{int(value):x}"
@@ -262,7 +262,7 @@ _CLAUSES: Mapping[str, Clause] = {
         "decimal clause can only be used on integers",
         lambda value, _: str(int(value)),
     ),
-    "f": Clause(frozenset(["double"]), "fixed-point clause can only be used on doubles", _fixed),
+    "f": Clause(frozenset(["double"]), "fixed-point clause can only be used on doubles", _format_fixed),
     "e": Clause(frozenset(["double"]), "scientific clause can only be used on doubles", _scientific),
     "b": Clause(
         frozenset(["int", "uint", "bool"]),
@@ -274,6 +274,6 @@ _CLAUSES: Mapping[str, Clause] = {
         "octal clause can only be used on integers",
         lambda value, _: f"{int(value):o}",
     ),
-    "x": Clause(_HEXADECIMAL, _NO_HEXADECIMAL, _hexadecimal),
-    "X": Clause(_HEXADECIMAL, _NO_HEXADECIMAL, lambda value, places: _hexadecimal(value, places).upper()),
+    "x": Clause(_HEXADECIMAL, _NO_HEXADECIMAL, _format_hex),
+    "X": Clause(_HEXADECIMAL, _NO_HEXADECIMAL, lambda value, places: _format_hex(value, places).upper()),
 }

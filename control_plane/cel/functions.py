@@ -116,18 +116,20 @@ def overload(signature: str, function: Callable[..., Any], cost: Cost | None = N
     """Build an overload from a signature, which gives its kind, name, parameter types and result type as text."""
     found = _SIGNATURE.fullmatch(signature)
     assert found is not None, signature
-    parameters = tuple(map(_type, _split(found[3])))
+    parameters = tuple(map(_parse_type, _split(found[3])))
     letters = tuple(dict.fromkeys(re.findall(r"<\w+>", signature)))
-    return Overload(found[2], found[1] == "method", parameters, _type(found[4]), function, cost, letters)
+    return Overload(
+        found[2], found[1] == "method", parameters, _parse_type(found[4]), function, cost, letters
+    )
 
 
-def _type(text: str) -> Type:
+def _parse_type(text: str) -> Type:
     text = text.strip()
     if text.startswith("<"):
         return types.variable(text[1:-1])
     name, opened, rest = text.partition("(")
     if opened:
-        return Type(_LONG.get(name, name), tuple(map(_type, _split(rest[:-1]))))
+        return Type(_LONG.get(name, name), tuple(map(_parse_type, _split(rest[:-1]))))
     return _SCALARS.get(text) or _opaque[text]
 
 

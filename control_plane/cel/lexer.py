@@ -53,7 +53,7 @@ def tokens(text: str, tell: Told) -> list[Token]:
         if match is None:
             match = _UNFINISHED.match(text, at)
             assert match is not None, "anything is a start"
-            tell(at, f"Syntax error: token recognition error at: '{_shown(match[0])}'")
+            tell(at, f"Syntax error: token recognition error at: '{_escape_whitespace(match[0])}'")
         elif match.lastgroup != "space":
             kind = "op" if match[0] in _WORDS else str(match.lastgroup)
             found.append(Token(kind, match[0], at))
@@ -61,5 +61,5 @@ def tokens(text: str, tell: Told) -> list[Token]:
     return [*found, Token("end", "<EOF>", len(text))]
 
 
-def _shown(text: str) -> str:
+def _escape_whitespace(text: str) -> str:
     return text.replace("\n", "\\n").replace("\r", "\\r").replace("\t", "\\t")

@@ -28,10 +28,10 @@ _WRITTEN_OUT: Mapping[str, Callable[[Any], Any]] = {
 
 
 def check(checked: Checked) -> list[Issue]:
-    return list(_walk(checked.tree, checked.types, mixed=False))
+    return list(_find_issues(checked.tree, checked.types, mixed=False))
 
 
-def _walk(node: Node, types: Mapping[Node, Type], mixed: bool) -> Iterator[Issue]:
+def _find_issues(node: Node, types: Mapping[Node, Type], mixed: bool) -> Iterator[Issue]:
     if isinstance(node, Call):
         mixed = mixed or node.function == _FORMAT
         yield from _argument(node)
@@ -45,7 +45,7 @@ def _walk(node: Node, types: Mapping[Node, Type], mixed: bool) -> Iterator[Issue
         yield from _alike([key for key, _, _ in node.entries], [False] * len(node.entries), types)
         yield from _alike([value for _, value, _ in node.entries], [opt for _, _, opt in node.entries], types)
     for child in children(node):
-        yield from _walk(child, types, mixed)
+        yield from _find_issues(child, types, mixed)
 
 
 def _alike(

@@ -24,9 +24,9 @@ def value_of(token: Token, sign: str = "") -> Any:
     """Return the value of a literal token. Raises BadLiteral."""
     match token.kind:
         case "int":
-            return _whole(sign, token.text, INT_MIN, INT_MAX, "int")
+            return _parse_integer(sign, token.text, INT_MIN, INT_MAX, "int")
         case "uint":
-            return Uint(_whole("", token.text[:-1], 0, UINT_MAX, "uint"))
+            return Uint(_parse_integer("", token.text[:-1], 0, UINT_MAX, "uint"))
         case "double":
             value = float(sign + token.text)
             if math.isinf(value):
@@ -34,10 +34,10 @@ def value_of(token: Token, sign: str = "") -> Any:
             return value
         case "bytes":
             return _bytes(token.text[1:])
-    return _string(token.text)
+    return _unquote_string(token.text)
 
 
-def _whole(sign: str, text: str, least: int, most: int, kind: str) -> int:
+def _parse_integer(sign: str, text: str, least: int, most: int, kind: str) -> int:
     wrong = BadLiteral(f"invalid {kind} literal")
     try:
         value = int(f"{sign}{text}", 16 if text.startswith("0x") else 10)
@@ -57,7 +57,7 @@ def _inner(text: str) -> tuple[str, bool]:
     return quoted[width:-width], is_raw
 
 
-def _string(text: str) -> str:
+def _unquote_string(text: str) -> str:
     def one(found: re.Match[str]) -> str:
         if found[5]:
             return _SIMPLE.get(found[5], found[5])

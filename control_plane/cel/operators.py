@@ -192,7 +192,7 @@ def missing(holder: Any, key: Any) -> EvaluationError:
 def add(one: Any, other: Any) -> Any:
     kind = type(one)
     if isinstance(one, list) and isinstance(other, list):
-        return _joined(one, other)
+        return _concatenate(one, other)
     if kind is Timestamp and type(other) is Duration:
         return _timestamp(one.nanos + other.nanos, one)
     if kind is Duration and type(other) is Timestamp:
@@ -207,11 +207,11 @@ def add(one: Any, other: Any) -> Any:
         case float() | str() | bytes():
             return one + other
         case Duration():
-            return _duration(one.nanos + other.nanos)
+            return _checked_duration(one.nanos + other.nanos)
     raise no_overload()
 
 
-def _joined(one: list[Any], other: list[Any]) -> list[Any]:
+def _concatenate(one: list[Any], other: list[Any]) -> list[Any]:
     if isinstance(one, SetList):
         union = SetList(one)
         for item in other:
@@ -229,7 +229,7 @@ def subtract(one: Any, other: Any) -> Any:
     kind = type(one)
     if kind is Timestamp:
         if type(other) is Timestamp:
-            return _duration(one.nanos - other.nanos)
+            return _checked_duration(one.nanos - other.nanos)
         if type(other) is Duration:
             return _timestamp(one.nanos - other.nanos, one)
     if kind is not type(other) or kind is bool:
@@ -240,17 +240,17 @@ def subtract(one: Any, other: Any) -> Any:
         case float():
             return one - other
         case Duration():
-            return _duration(one.nanos - other.nanos)
+            return _checked_duration(one.nanos - other.nanos)
     raise no_overload()
 
 
 def multiply(one: Any, other: Any) -> Any:
-    kind = _same_number(one, other)
+    kind = _common_numeric_type(one, other)
     return one * other if kind is float else integer(one * other, kind)
 
 
 def divide(one: Any, other: Any) -> Any:
-    kind = _same_number(one, other)
+    kind = _common_numeric_type(one, other)
     if kind is float:
         if other == 0:
             return (
@@ -266,7 +266,7 @@ def divide(one: Any, other: Any) -> Any:
 
 
 def modulo(one: Any, other: Any) -> Any:
-    kind = _same_number(one, other)
+    kind = _common_numeric_type(one, other)
     if kind is float:
         raise no_overload()
     if other == 0:
@@ -309,7 +309,7 @@ def is_zero(value: Any) -> bool:
     return value.nanos == _TIMES.start if isinstance(value, Timestamp) else not value
 
 
-def _same_number(one: Any, other: Any) -> type:
+def _common_numeric_type(one: Any, other: Any) -> type:
     kind = type(one)
     if kind is not type(other) or kind not in _NUMBERS:
         raise no_overload()
@@ -326,7 +326,7 @@ def integer(value: int, kind: type) -> int:
     return value
 
 
-def _duration(nanos: int) -> Duration:
+def _checked_duration(nanos: int) -> Duration:
     if abs(nanos) > MAX_NS:
         raise EvaluationError("integer overflow")
     return Duration(nanos)

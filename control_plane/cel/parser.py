@@ -78,7 +78,7 @@ class _Parser(Reader):
         self._bindings = bindings
 
     def parse(self) -> Node:
-        node = self._expression()
+        node = self._parse_expression()
         token = self.peek()
         if token.kind != "end":
             self.wrong(token, self.after().kind == "end", "<EOF>")
@@ -86,21 +86,21 @@ class _Parser(Reader):
 
     # --- grammar, loosest first
 
-    def _expression(self) -> Node:
+    def _parse_expression(self) -> Node:
         self._depth += 1
         if self._depth > MAX_DEPTH:
             raise _TooDeep(f"expression recursion limit exceeded: {MAX_DEPTH}")
-        condition = self._logical("||")
+        condition = self._parse_logical("||")
         if question := self.accept("?"):
-            then = self.within((":",), lambda: self._logical("||"))
+            then = self.within((":",), lambda: self._parse_logical("||"))
             self.expect(":")
-            condition = Call(question.at, "_?_:_", (condition, then, self._expression()))
+            condition = Call(question.at, "_?_:_", (condition, then, self._parse_expression()))
         self._depth -= 1
         return condition
 
-    def _logical(self, operator: str) -> Node:
+    def _parse_logical(self, operator: str) -> Node:
         def term() -> Node:
-            return self._logical("&&") if operator == "||" else self._binary(0)
+            return self._parse_logical("&&") if operator == "||" else self._parse_binary(0)
 
         terms, at = [term()], []
         while token := self.accept(operator):
@@ -108,14 +108,14 @@ class _Parser(Reader):
             terms.append(term())
         return _balanced(f"_{operator}_", terms, at)
 
-    def _binary(self, level: int) -> Node:
+    def _parse_binary(self, level: int) -> Node:
         node = self._unary()
         length = 1
         while (found := self._level(level)) is not None:
             length = _longer(length)
             token = self.take()
             name = "@in" if token.text == "in" else f"_{token.text}_"
-            node = Call(token.at, name, (node, self._binary(found + 1)))
+            node = Call(token.at, name, (node, self._parse_binary(found + 1)))
         return node
 
     def _level(self, least: int) -> int | None:
@@ -129,39 +129,39 @@ class _Parser(Reader):
         """Parse a unary expression. A single minus before a number belongs to the number."""
         first = self.peek()
         if first.text not in ("!", "-") or first.kind != "op" or self._is_negative_number():
-            return self._member()
+            return self._parse_member()
         count = 0
         while self.accept(first.text):
             count += 1
-        operand = self._member()
+        operand = self._parse_member()
         return operand if count % 2 == 0 else Call(first.at, f"{first.text}_", (operand,))
 
     def _is_negative_number(self) -> bool:
         token = self.peek()
         return token.kind == "op" and token.text == "-" and self.after().kind in NUMBERS
 
-    def _member(self) -> Node:
-        return self.or_skip(self._way, has_steps=False)
+    def _parse_member(self) -> Node:
+        return self.or_skip(self._parse_postfix, has_steps=False)
 
-    def _way(self) -> Node:
-        node = self.or_skip(self._primary, has_steps=True)
+    def _parse_postfix(self) -> Node:
+        node = self.or_skip(self._parse_primary, has_steps=True)
         length = 0
         while True:
             length = _longer(length)
             if self.peek().kind == "op" and self.peek().text == ".":
                 self._check_name(is_member=True)
-                node = self._selected(node, self.take())
+                node = self._parse_selection(node, self.take())
             elif bracket := self.accept("["):
                 name = "_[?_]" if self.accept("?") else "_[_]"
                 if not is_start(self.peek()):
                     self.no_operand(self.peek(), "?" if name == "_[_]" else "")
-                index = self.within(("]",), self._expression)
+                index = self.within(("]",), self._parse_expression)
                 self.expect("]")
                 node = Call(bracket.at, name, (node, index))
             else:
                 return node
 
-    def _selected(self, node: Node, dot: Token) -> Node:
+    def _parse_selection(self, node: Node, dot: Token) -> Node:
         is_optional = self.accept("?") is not None
         if is_optional and self.peek().kind not in _NAMES:
             is_extra = self.after().kind in _NAMES
@@ -175,11 +175,11 @@ class _Parser(Reader):
         if is_optional:
             return Call(dot.at, "_?._", (node, Literal(name.at, name.text)))
         if parenthesis := self.accept("("):
-            return self._called(name.text, parenthesis.at, node, self._arguments())
+            return self._call_or_macro(name.text, parenthesis.at, node, self._parse_arguments())
         found = Select(dot.at, node, name.text)
         dotted = dotted_name(found)
         if dotted and self.peek().text == "{":
-            return self._struct(dotted)
+            return self._parse_struct(dotted)
         return found
 
     def _check_name(self, is_member: bool) -> None:
@@ -195,7 +195,7 @@ class _Parser(Reader):
             self.syntax(name.at, f"no viable alternative at input '.{met}'")
         raise Stop
 
-    def _called(self, name: str, at: int, target: Node | None, arguments: list[Node]) -> Node:
+    def _call_or_macro(self, name: str, at: int, target: Node | None, arguments: list[Node]) -> Node:
         try:
             unfolded = macros.unfold(name, at, target, arguments, self._bindings)
         except macros.MacroError as error:
@@ -203,7 +203,7 @@ class _Parser(Reader):
             return Literal(at, None)
         return unfolded or Call(at, name, tuple(arguments), target)
 
-    def _arguments(self) -> list[Node]:
+    def _parse_arguments(self) -> list[Node]:
         found: list[Node] = []
         if self.accept(")"):
             return found
@@ -211,39 +211,39 @@ class _Parser(Reader):
             self.no_operand(self.peek(), ")")
             if self.accept(")"):
                 return found
-        found.append(self.within((")", ","), self._expression))
+        found.append(self.within((")", ","), self._parse_expression))
         while self.accept(","):
-            found.append(self.within((")", ","), self._expression))
+            found.append(self.within((")", ","), self._parse_expression))
         self.expect(")")
         return found
 
-    def _primary(self) -> Node:
+    def _parse_primary(self) -> Node:
         if self._is_negative_number():
             sign = self.take()
-            return self._literal(self.take(), sign)
+            return self._parse_literal(self.take(), sign)
         if not is_start(self.peek()):
             self.no_operand(self.peek())
         if self.peek().kind == "op" and self.peek().text == ".":
             self._check_name(is_member=False)
         token = self.take()
         if token.kind in LITERALS:
-            return self._literal(token)
+            return self._parse_literal(token)
         if token.kind == "name":
-            return self._named(token)
+            return self._parse_name(token)
         if token.text in _LITERALS:
             return Literal(token.at, _LITERALS[token.text])
         opened: dict[str, Callable[[Token], Node]] = {
-            "(": self._parenthesized,
+            "(": self._parse_parenthesized,
             "[": self._list,
-            "{": self._map,
-            ".": self._absolute,
+            "{": self._parse_map,
+            ".": self._parse_leading_dot,
         }
         if token.text not in opened:
             self.no_operand(token)
-            return self._primary()
+            return self._parse_primary()
         return opened[token.text](token)
 
-    def _literal(self, token: Token, sign: Token | None = None) -> Node:
+    def _parse_literal(self, token: Token, sign: Token | None = None) -> Node:
         at = sign.at if sign is not None else token.at
         try:
             return Literal(at, literals.value_of(token, "-" if sign is not None else ""))
@@ -251,24 +251,24 @@ class _Parser(Reader):
             self.tell(at, str(error))
             return Literal(at, None)
 
-    def _parenthesized(self, opening: Token) -> Node:
-        node = self.within((")",), self._expression)
+    def _parse_parenthesized(self, opening: Token) -> Node:
+        node = self.within((")",), self._parse_expression)
         self.expect(")")
         return node
 
-    def _absolute(self, dot: Token) -> Node:
-        return self._named(self.take())
+    def _parse_leading_dot(self, dot: Token) -> Node:
+        return self._parse_name(self.take())
 
-    def _named(self, token: Token) -> Node:
+    def _parse_name(self, token: Token) -> Node:
         if token.text in RESERVED:
             self.tell(token.at, f"reserved identifier: {token.text}")
             if self.accept("("):
-                self._arguments()
+                self._parse_arguments()
             return Literal(token.at, None)
         if parenthesis := self.accept("("):
-            return self._called(token.text, parenthesis.at, None, self._arguments())
+            return self._call_or_macro(token.text, parenthesis.at, None, self._parse_arguments())
         if self.peek().text == "{" and self.peek().kind == "op":
-            return self._struct(token.text)
+            return self._parse_struct(token.text)
         return Ident(token.at, token.text)
 
     def _list(self, opening: Token) -> Node:
@@ -278,19 +278,19 @@ class _Parser(Reader):
         def item() -> None:
             if self.accept("?"):
                 optional.add(len(items))
-            items.append(self.within(("]", ","), self._expression))
+            items.append(self.within(("]", ","), self._parse_expression))
 
         self._items("]", item)
         return ListOf(opening.at, tuple(items), frozenset(optional))
 
-    def _map(self, opening: Token) -> Node:
+    def _parse_map(self, opening: Token) -> Node:
         entries: list[tuple[Node, Node, bool]] = []
 
         def entry() -> None:
             optional = self.accept("?") is not None
-            key = self.within((":",), self._expression)
+            key = self.within((":",), self._parse_expression)
             self.expect(":")
-            entries.append((key, self.within(("}", ","), self._expression), optional))
+            entries.append((key, self.within(("}", ","), self._parse_expression), optional))
 
         self._items("}", entry)
         return MapOf(opening.at, tuple(entries))
@@ -310,7 +310,7 @@ class _Parser(Reader):
     def _is_item(self) -> bool:
         return is_start(self.peek()) or (self.peek().kind == "op" and self.peek().text == "?")
 
-    def _struct(self, name: str) -> Node:
+    def _parse_struct(self, name: str) -> Node:
         opening = self.take()
         fields: list[Field] = []
         while self.peek().text != "}" or self.peek().kind != "op":
@@ -323,7 +323,7 @@ class _Parser(Reader):
                 self.tell(field.at, "unsupported syntax: '`'")
             at = self.peek().at
             self.expect(":")
-            value = self.within(("}", ","), self._expression)
+            value = self.within(("}", ","), self._parse_expression)
             fields.append(Field(at, field.text, value, optional))
             if not self.accept(","):
                 break

@@ -24,13 +24,13 @@ class Range(NamedTuple):
 
     def scaled(self, factor: float) -> Range:
         """Return the range multiplied by a factor, rounded up."""
-        return Range(_scaled(self.low, factor), _scaled(self.high, factor))
+        return Range(_saturating_multiply(self.low, factor), _saturating_multiply(self.high, factor))
 
     def union(self, other: Range) -> Range:
         return Range(min(self.low, other.low), max(self.high, other.high))
 
 
-def _scaled(value: int, factor: float) -> int:
+def _saturating_multiply(value: int, factor: float) -> int:
     return min(ceil(float(value) * factor), MAX)
 
 

@@ -39,6 +39,7 @@ class Reader:
         return self._tokens[self._next]
 
     def after(self) -> Token:
+        """Return the token after the next one, without consuming any."""
         return self._tokens[min(self._next + 1, len(self._tokens) - 1)]
 
     def take(self) -> Token:
@@ -107,14 +108,17 @@ class Reader:
     # --- errors
 
     def tell(self, at: int, message: str) -> None:
+        """Record an issue at a position of the expression."""
         self._issues.append(Issue(at, message))
 
     def syntax(self, at: int, message: str) -> None:
+        """Record a syntax error, unless the parser is still recovering from the previous one."""
         if not self._is_lost:
             self.tell(at, f"Syntax error: {message}")
         self._is_lost = True
 
     def wrong(self, token: Token, is_extra: bool, expected: str) -> None:
+        """Record a syntax error for an unexpected token, in ANTLR's words."""
         word = "extraneous" if is_extra else "mismatched"
         self.syntax(token.at, f"{word} input '{token.text}' expecting {expected}")
 

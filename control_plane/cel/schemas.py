@@ -71,13 +71,13 @@ def type_of(
                 value = type_of(additional, False, resolve, f"{name}.@elem")
                 return map_of(STRING, value) if value is not None else None
             has_meta = is_root or bool(schema.get(EMBEDDED))
-            return object_of(name, cache(lambda: _fields(schema, has_meta, resolve, name)))
+            return object_of(name, cache(lambda: _field_types(schema, has_meta, resolve, name)))
         case "string":
             return _FORMATS.get(schema.get("format", ""), STRING)
     return _SCALARS.get(str(schema.get("type")))
 
 
-def _fields(schema: Schema, has_meta: bool, resolve: Resolve | None, name: str) -> dict[str, Type]:
+def _field_types(schema: Schema, has_meta: bool, resolve: Resolve | None, name: str) -> dict[str, Type]:
     fields: dict[str, Type] = {}
     properties = schema.get("properties") or {}
     for key, child in {**properties, **META_SCHEMAS}.items() if has_meta else properties.items():
@@ -102,7 +102,7 @@ def value_of(value: Any, schema: Schema) -> Any:
         case "array" if isinstance(value, list) and isinstance(schema.get("items"), Mapping):
             return _list(value, schema)
         case "string" if isinstance(value, str) and "format" in schema:
-            return _formatted(value, schema["format"])
+            return _parse_by_format(value, schema["format"])
         case "number" if isinstance(value, int) and not isinstance(value, bool):
             return float(value)
         case "integer" if isinstance(value, float):
@@ -129,7 +129,7 @@ def _list(value: list[Any], schema: Schema) -> list[Any]:
     return items
 
 
-def _formatted(text: str, name: str) -> Any:
+def _parse_by_format(text: str, name: str) -> Any:
     try:
         match _FORMATS.get(name):
             case type_ if type_ == TIMESTAMP:

@@ -24,7 +24,7 @@ class Bindings:
 
     def all_assignable(self, ones: Sequence[Type], others: Sequence[Type]) -> bool:
         self._undo.clear()
-        if self._fit_all(ones, others):
+        if self._unify_all(ones, others):
             return True
         for name, before in reversed(self._undo):
             if before is None:
@@ -47,7 +47,7 @@ class Bindings:
         self._undo.append((name, self._bound.get(name)))
         self._bound[name] = type_
 
-    def _fit(self, one: Type, other: Type) -> bool:
+    def _unify(self, one: Type, other: Type) -> bool:
         if is_variable(other):
             fits, is_bound = self._stands_for(other, one)
             if fits or is_bound:
@@ -60,10 +60,10 @@ class Bindings:
             return (one == NULL and is_nullable(other)) or (other == NULL and is_nullable(one))
         if one.name == "type":
             return True
-        return self._fit_all(one.parameters, other.parameters)
+        return self._unify_all(one.parameters, other.parameters)
 
-    def _fit_all(self, ones: Sequence[Type], others: Sequence[Type]) -> bool:
-        return len(ones) == len(others) and all(map(self._fit, ones, others))
+    def _unify_all(self, ones: Sequence[Type], others: Sequence[Type]) -> bool:
+        return len(ones) == len(others) and all(map(self._unify, ones, others))
 
     def _stands_for(self, unknown: Type, type_: Type) -> tuple[bool, bool]:
         """Try to bind the type variable `unknown` to a type, or to unify its existing binding with that type.
@@ -74,26 +74,26 @@ class Bindings:
             return True, True
         known = self._bound.get(unknown.name)
         if known is None:
-            if self._occurs(unknown, type_):
+            if self._occurs_in(unknown, type_):
                 return False, False
             self._bind(unknown.name, type_)
             return True, False
         if known == type_:
             return True, True
-        if not self._fit(type_, known):
+        if not self._unify(type_, known):
             return False, True
         more = most_general(type_, known)
-        if not self._occurs(unknown, more):
+        if not self._occurs_in(unknown, more):
             self._bind(unknown.name, more)
         return True, True
 
-    def _occurs(self, unknown: Type, type_: Type) -> bool:
+    def _occurs_in(self, unknown: Type, type_: Type) -> bool:
         if unknown == type_:
             return True
         if is_variable(type_):
             known = self._bound.get(type_.name)
-            return known is not None and self._occurs(unknown, known)
-        return any(self._occurs(unknown, each) for each in type_.parameters)
+            return known is not None and self._occurs_in(unknown, known)
+        return any(self._occurs_in(unknown, each) for each in type_.parameters)
 
 
 def most_general(one: Type, other: Type) -> Type:

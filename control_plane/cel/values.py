@@ -80,9 +80,9 @@ class Timestamp:
         rest = self.nanos % NANOS
         fraction = f".{rest:09d}".rstrip("0") if rest else ""
         local = self.moment() + timedelta(seconds=self.offset_s)
-        return f"{local.replace(tzinfo=None).isoformat(timespec='seconds')}{fraction}{self._zone()}"
+        return f"{local.replace(tzinfo=None).isoformat(timespec='seconds')}{fraction}{self._zone_suffix()}"
 
-    def _zone(self) -> str:
+    def _zone_suffix(self) -> str:
         if not self.offset_s:
             return "Z"
         hours, minutes = divmod(abs(self.offset_s) // 60, 60)

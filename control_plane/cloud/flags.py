@@ -34,7 +34,7 @@ def parser() -> Parser:
     add("--kubeconfig", required=True, metavar="FILE", help="kubeconfig file for the API server")
     add(
         "--load-balancer-range",
-        type=_range,
+        type=_parse_local_range,
         required=True,
         metavar="CIDR",
         help="addresses of 127.0.0.0/8 for load balancers, which no other cluster uses",
@@ -54,7 +54,7 @@ def parser() -> Parser:
     )
     add(
         "--zones",
-        type=_zones,
+        type=_parse_zones,
         default=",".join(ZONES),
         metavar="NAME,...",
         help="zones of the nodes, which get them in turn",
@@ -82,7 +82,7 @@ def parser() -> Parser:
 def _add_network_flags(parser: Parser) -> None:
     parser.add_argument(
         "--cluster-cidr",
-        type=_networks,
+        type=_parse_networks,
         default=(),
         metavar="CIDR,...",
         help="address ranges of all pods of the cluster",
@@ -107,7 +107,7 @@ def _add_period_flags(parser: Parser) -> None:
         parser.add_argument(flag, type=parse_duration, default=default, metavar="DURATION", help=text)
 
 
-def _range(text: str) -> IPv4Network:
+def _parse_local_range(text: str) -> IPv4Network:
     try:
         network = IPv4Network(text)
     except ValueError as error:
@@ -121,14 +121,14 @@ def _range(text: str) -> IPv4Network:
     return network
 
 
-def _networks(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
+def _parse_networks(text: str) -> tuple[IPv4Network | IPv6Network, ...]:
     try:
         return tuple(ip_network(each) for each in text.split(",") if each)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
 
 
-def _zones(text: str) -> tuple[str, ...]:
+def _parse_zones(text: str) -> tuple[str, ...]:
     zones = tuple(each.strip() for each in text.split(",") if each.strip())
     if wrong := [each for each in zones if names.label_value(each)] or ([] if zones else [text]):
         raise argparse.ArgumentTypeError(f"{wrong[0]!r} cannot be the value of a label")

@@ -47,7 +47,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         raise FatalError(str(error)) from error
     may_mount = bool(args.disk_directory) and mounts.separate()
     async with Client(config, user_agent=COMPONENT) as client:
-        wanted = _wanted(args, client, may_mount)
+        wanted = _enabled_controllers(args, client, may_mount)
         await serve(
             args,
             lifecycle,
@@ -56,7 +56,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
         )
 
 
-def _wanted(
+def _enabled_controllers(
     args: argparse.Namespace, client: Client, may_mount: bool
 ) -> Sequence[Callable[[Context], Controller]]:
     of = _LocalCloud(args, client, may_mount)
@@ -105,16 +105,16 @@ class _LocalCloud:
         )
 
     def volume(self, context: Context) -> Controller:
-        return VolumeController(context, self._driver(context))
+        return VolumeController(context, self._driver_client(context))
 
     def volume_attachment(self, context: Context) -> Controller:
-        return VolumeAttachmentController(context, self._driver(context))
+        return VolumeAttachmentController(context, self._driver_client(context))
 
     def local_clone(self, context: Context) -> Controller:
         nodes = self._args.node_directory or Path()
         return LocalCloneController(context, nodes, self._disks.disks.drafts, self._instances.owns)
 
-    def _driver(self, context: Context) -> DriverClient:
+    def _driver_client(self, context: Context) -> DriverClient:
         nodes = context.informers.informer(NODES)
         return DriverClient(
             self._disks, lambda: [meta.name_of(each) for each in nodes.list() if self._instances.owns(each)]

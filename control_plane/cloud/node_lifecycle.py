@@ -88,7 +88,7 @@ class CloudNodeLifecycleController(Controller):
                     return self._period_s
             except CloudError:
                 return self._period_s
-            await self._end_pods(name)
+            await self._end_pods_on_node(name)
         self._departed.pop(name, None)
         return None
 
@@ -99,9 +99,9 @@ class CloudNodeLifecycleController(Controller):
             self.record(node, NORMAL, "DeletingNode", text)
             with missing_is_fine():
                 await self.client.delete(NODES, name, uid=meta.uid_of(node))
-        await self._end_pods(name)  # after the Node, or a DaemonSet would replace its own
+        await self._end_pods_on_node(name)  # after the Node, or a DaemonSet would replace its own
 
-    async def _end_pods(self, name: str) -> None:
+    async def _end_pods_on_node(self, name: str) -> None:
         left = await self.client.list(PODS, field_selector=f"spec.nodeName={name}")
         for pod in left.items:
             with missing_is_fine():

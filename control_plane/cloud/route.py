@@ -73,7 +73,7 @@ class RouteController(Controller):
         self._period_s = period_s
         self._stray_since: dict[Route, float] = {}
         self.nodes = self.informer(NODES)
-        self.nodes.add_handler(self._seen, self._changed, self._seen)
+        self.nodes.add_handler(self._seen, self._on_node_update, self._seen)
         self.queue.add(ALL)
 
     async def reconcile(self, _: str) -> float:
@@ -89,8 +89,8 @@ class RouteController(Controller):
                     (each.destination, each.node) in known or await self._create(node, each)
                     for each in ranges
                 ]
-                await self._report(node, all(made))
-        await self._clear([each for each in there if not each.node and self._is_ours(each)])
+                await self._patch_route_condition(node, all(made))
+        await self._delete_old_strays([each for each in there if not each.node and self._is_ours(each)])
         return self._period_s
 
     async def _create(self, node: Object, route: Route) -> bool:
@@ -102,12 +102,12 @@ class RouteController(Controller):
             return False
         return True
 
-    async def _report(self, node: Object, is_routed: bool) -> None:
+    async def _patch_route_condition(self, node: Object, is_routed: bool) -> None:
         if reported := condition(node, is_routed, self.context.now()):
             patch = {"metadata": {"uid": meta.uid_of(node)}, "status": {"conditions": [reported]}}
             await self.client.patch(NODES, meta.name_of(node), patch, "", "strategic", "status")
 
-    async def _clear(self, strays: Sequence[Route]) -> None:
+    async def _delete_old_strays(self, strays: Sequence[Route]) -> None:
         now_s = self.context.attention.awake_s()
         self._stray_since = {each: self._stray_since.get(each, now_s) for each in strays}
         for route, since_s in self._stray_since.items():
@@ -129,6 +129,6 @@ class RouteController(Controller):
         if self._instances.owns(node):
             self.queue.add(ALL)
 
-    def _changed(self, old: Object, new: Object) -> None:
+    def _on_node_update(self, old: Object, new: Object) -> None:
         if wanted(old) != wanted(new) or not self._instances.owns(old):
             self._seen(new)

@@ -54,7 +54,7 @@ class ServiceController(Controller):
             if service["spec"].get("type") != "LoadBalancer" or meta.is_deleting(service):
                 await self._remove(key, service)
                 return None
-            return await self._ensure(key, service)
+            return await self._ensure_balancer(key, service)
         except NotYet as error:
             return error.look_again_s
         except CloudError as error:
@@ -62,7 +62,7 @@ class ServiceController(Controller):
             self.record(service, WARNING, "SyncLoadBalancerFailed", text)
             return RETRY_S
 
-    async def _ensure(self, key: str, service: Object) -> RequeueAfter:
+    async def _ensure_balancer(self, key: str, service: Object) -> RequeueAfter:
         before, desired = self._ensured.get(key), _desired_state(service)
         is_new = before is None or before.desired != desired
         has = load_balancers.ingress(service)

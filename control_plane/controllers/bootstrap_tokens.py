@@ -69,7 +69,7 @@ def signed(config_map: Object, tokens: Iterable[Object], now: float) -> Object:
     return config_map if kept == data else {**config_map, "data": kept}
 
 
-def _tokens(context: Context) -> Informer:
+def _token_informer(context: Context) -> Informer:
     selector = f"type={TOKEN_TYPE}"
     return context.informers.informer(SECRETS, namespace="kube-system", field_selector=selector)
 
@@ -80,7 +80,7 @@ class BootstrapSigner(Controller):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.tokens = _tokens(context)
+        self.tokens = _token_informer(context)
         self.info = context.informers.informer(CONFIGMAPS, INFO_NAMESPACE, f"metadata.name={INFO}")
         self.informers += [self.tokens, self.info]
         self.reconcile_each(self.info)
@@ -103,7 +103,7 @@ class TokenCleaner(Controller):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.tokens = _tokens(context)
+        self.tokens = _token_informer(context)
         self.informers.append(self.tokens)
         self.reconcile_each(self.tokens)
 

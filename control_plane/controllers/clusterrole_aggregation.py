@@ -37,7 +37,9 @@ class ClusterRoleAggregationController(Controller):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.roles = self.informer(CLUSTER_ROLES)
-        self.roles.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
+        self.roles.add_handler(
+            self._enqueue_aggregated, lambda _, new: self._enqueue_aggregated(new), self._enqueue_aggregated
+        )
 
     async def reconcile(self, key: str) -> None:
         role = named(self.roles, key)
@@ -45,7 +47,7 @@ class ClusterRoleAggregationController(Controller):
         if role is not None and rules is not None and rules != (role.get("rules") or []):
             await apply_fields(self.client, CLUSTER_ROLES, role, {"rules": rules}, self.account)
 
-    def _changed(self, _: Object) -> None:
+    def _enqueue_aggregated(self, _: Object) -> None:
         for role in self.roles.list():
             if role.get("aggregationRule"):
                 self.enqueue(role)

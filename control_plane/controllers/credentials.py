@@ -37,7 +37,7 @@ class AccountToken:
         """Return the token, renewed when it is due. Raises StatusError, ConnectionFailed."""
         async with self._asking:
             if not self._token or self._client.clock.wall() >= self._renew_at_s:
-                await self._ask()
+                await self._renew_token()
         return self._token
 
     def refused(self, token: str) -> None:
@@ -47,20 +47,20 @@ class AccountToken:
         if token == self._token:
             self._token = ""
 
-    async def _ask(self) -> None:
+    async def _renew_token(self) -> None:
         try:
-            answer = await self._request()
+            answer = await self._request_token()
         except StatusError as error:
             if not is_not_found(error):
                 raise
             await self._create_account()
-            answer = await self._request()
+            answer = await self._request_token()
         now = self._client.clock.wall()
         expires = meta.parse_time(answer["status"].get("expirationTimestamp")) or now
         self._token = answer["status"]["token"]
         self._renew_at_s = now + (expires - now) * RENEW_AT
 
-    async def _request(self) -> dict[str, dict[str, str]]:
+    async def _request_token(self) -> dict[str, dict[str, str]]:
         body = {
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenRequest",
@@ -89,12 +89,12 @@ class AccountTransport:
         self, method: str, target: str, headers: Mapping[str, str], body: bytes | None, timeout_s: float
     ) -> Response:
         token = await self._token.get()
-        response = await self._inner.request(method, target, _with(headers, token), body, timeout_s)
+        response = await self._inner.request(method, target, _with_bearer(headers, token), body, timeout_s)
         if response.status != 401:
             return response
         self._token.refused(token)
         token = await self._token.get()
-        return await self._inner.request(method, target, _with(headers, token), body, timeout_s)
+        return await self._inner.request(method, target, _with_bearer(headers, token), body, timeout_s)
 
     def stream(
         self, method: str, target: str, headers: Mapping[str, str], idle_timeout_s: float
@@ -106,7 +106,7 @@ class AccountTransport:
         self, method: str, target: str, headers: Mapping[str, str], idle_timeout_s: float
     ) -> AsyncIterator[Stream]:
         token = await self._token.get()
-        async with self._inner.stream(method, target, _with(headers, token), idle_timeout_s) as stream:
+        async with self._inner.stream(method, target, _with_bearer(headers, token), idle_timeout_s) as stream:
             if stream.status == 401:
                 self._token.refused(token)
             yield stream
@@ -115,7 +115,7 @@ class AccountTransport:
         """Do nothing: the connections are shared, and their owner closes them."""
 
 
-def _with(headers: Mapping[str, str], token: str) -> dict[str, str]:
+def _with_bearer(headers: Mapping[str, str], token: str) -> dict[str, str]:
     return {**headers, "Authorization": f"Bearer {token}"}
 
 

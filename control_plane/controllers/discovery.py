@@ -43,13 +43,13 @@ class Catalog:
 
     async def by_kind(self, group: str, kind: str) -> Served | None:
         """Find the resource of a kind. Raises StatusError, ConnectionFailed."""
-        return await self._find((group, kind, ""))
+        return await self._lookup_refreshing((group, kind, ""))
 
     async def by_resource(self, group: str, resource: str) -> Served | None:
         """Find a resource by its plural. Raises StatusError, ConnectionFailed."""
-        return await self._find((group, "", resource))
+        return await self._lookup_refreshing((group, "", resource))
 
-    async def _find(self, key: tuple[str, str, str]) -> Served | None:
+    async def _lookup_refreshing(self, key: tuple[str, str, str]) -> Served | None:
         max_age_s = self._max_age_s if key in self._served else _MAX_AGE_OF_A_MISS_S
         if not 0 <= self._now() - self._read_at <= max_age_s:
             found = await served_resources(self._client)
@@ -61,50 +61,50 @@ class Catalog:
 
 async def served_resources(client: Client) -> list[Served]:
     """List every resource once per group, without subresources. Raises StatusError or ConnectionFailed."""
-    return _resources(_groups(await _documents(client)))
+    return _distinct_resources(_parse_groups(await _fetch_discovery(client)))
 
 
 async def served_and_stale(client: Client) -> tuple[list[Served], list[str]]:
     """Discover the served API resources. Return them, and the group versions whose server does not answer."""
-    served, stale = _reachable_and_stale(await _documents(client))
+    served, stale = _reachable_and_stale(await _fetch_discovery(client))
     return list(served), list(stale)
 
 
 @lru_cache(maxsize=1)  # the kinds are read at each check of a terminating namespace, and seldom change
 def _reachable_and_stale(documents: tuple[bytes, ...]) -> tuple[list[Served], list[str]]:
-    groups, stale = _groups(documents), []
+    groups, stale = _parse_groups(documents), []
     for group in groups:
         name = group["metadata"].get("name", "")
         versions = group["versions"]
         stale += [meta.api_version(name, each["version"]) for each in versions if _is_stale(each)]
         group["versions"] = [each for each in versions if not _is_stale(each)]
-    return _resources(groups), sorted(stale)
+    return _distinct_resources(groups), sorted(stale)
 
 
 def _is_stale(version: Object) -> bool:
     return version.get("freshness") == "Stale"
 
 
-async def _documents(client: Client) -> tuple[bytes, ...]:
+async def _fetch_discovery(client: Client) -> tuple[bytes, ...]:
     answers = await asyncio.gather(
         *(client.request("GET", path, headers={"Accept": ACCEPT}) for path in ("/api", "/apis"))
     )
     return tuple(each.body for each in answers)
 
 
-def _groups(documents: tuple[bytes, ...]) -> list[Object]:
+def _parse_groups(documents: tuple[bytes, ...]) -> list[Object]:
     return [group for document in documents for group in orjson.loads(document).get("items", [])]
 
 
-def _resources(groups: list[Object]) -> list[Served]:
+def _distinct_resources(groups: list[Object]) -> list[Served]:
     found: dict[tuple[str, str], Served] = {}
     for group in groups:
-        for served in _of_group(group):
+        for served in _served_in_group(group):
             found.setdefault((served.gvr.group, served.gvr.resource), served)
     return list(found.values())
 
 
-def _of_group(group: dict[str, object]) -> list[Served]:
+def _served_in_group(group: dict[str, object]) -> list[Served]:
     name = group["metadata"].get("name", "")  # type: ignore[attr-defined]
     return [
         Served(

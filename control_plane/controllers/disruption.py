@@ -86,7 +86,7 @@ def status(budget: Object, matching: Sequence[Object], wanted: Expected, now: fl
         "expectedPods": wanted.pods,
         "disruptionsAllowed": allowed,
         "observedGeneration": generation,
-        "conditions": _conditions(
+        "conditions": _with_disruption_allowed(
             old, "SufficientPods" if allowed else "InsufficientPods", "", generation, now
         ),
     }
@@ -105,11 +105,13 @@ def _still_waited_for(disrupted: Mapping[str, str], matching: Sequence[Object], 
 def _failed_status(budget: Object, why: str, now: float) -> dict[str, Any]:
     """Return a PodDisruptionBudget's status after a failed sync: its last counts, with no disruptions allowed."""
     old = budget.get("status") or {}
-    conditions = _conditions(old, "SyncFailed", why, old.get("observedGeneration", 0), now)
+    conditions = _with_disruption_allowed(old, "SyncFailed", why, old.get("observedGeneration", 0), now)
     return {**old, "disruptionsAllowed": 0, "conditions": conditions}
 
 
-def _conditions(old: Object, reason: str, message: str, generation: int, now: float) -> list[Object]:
+def _with_disruption_allowed(
+    old: Object, reason: str, message: str, generation: int, now: float
+) -> list[Object]:
     before = old.get("conditions") or []
     value = str(reason == "SufficientPods")
     current = next((each for each in before if each["type"] == "DisruptionAllowed"), None)
@@ -155,15 +157,15 @@ class DisruptionController(Controller):
         ownership.index_by_owner(self.pods)
         ownership.index_by_owner(self.scaled["ReplicaSet"])
         self.reconcile_each(self.budgets)
-        self.pods.add_handler(self._pod_seen, self._pod_changed, self._enqueue)
+        self.pods.add_handler(self._enqueue_budgets_of_pod, self._pod_changed, self._enqueue)
         for kind, informer in self.scaled.items():
             # The replica sets of a deleted Deployment follow at once. Their scales must not count meanwhile.
-            on_delete = None if kind == "Deployment" else self._owner_seen
-            informer.add_handler(self._owner_seen, self._owner_changed, on_delete)
+            on_delete = None if kind == "Deployment" else self._enqueue_budgets_of_owner
+            informer.add_handler(self._enqueue_budgets_of_owner, self._owner_changed, on_delete)
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if key.startswith(_POD):
-            return await self._unmark(named(self.pods, key.removeprefix(_POD)))
+            return await self._clear_stale_disruption(named(self.pods, key.removeprefix(_POD)))
         budget = named(self.budgets, key)
         if budget is None:
             return None
@@ -173,7 +175,7 @@ class DisruptionController(Controller):
             return unsure_s
         matching = self._labelled.matching(meta.namespace_of(budget), of_label_selector(budget))
         try:
-            wanted = await self._expected(budget, matching)
+            wanted = await self._expected_pod_counts(budget, matching)
         except (ValueError, StatusError) as error:
             text = f"Failed to calculate the number of expected pods: {error}"
             self.record(budget, WARNING, "CalculateExpectedPodCountFailed", text)
@@ -187,7 +189,7 @@ class DisruptionController(Controller):
         since = [meta.parse_time(each) or now for each in waited_for.values()]
         return min(since) + EVICTION_TIMEOUT_S - now if since else None
 
-    async def _expected(self, budget: Object, matching: Sequence[Object]) -> Expected:
+    async def _expected_pod_counts(self, budget: Object, matching: Sequence[Object]) -> Expected:
         spec = budget["spec"]
         if not matching:
             self.record(budget, NORMAL, "NoPods", "No matching pods found")
@@ -212,7 +214,7 @@ class DisruptionController(Controller):
                 text = f"Pod was expected by PDB {meta.key_of(budget)} to be deleted but it wasn't"
                 self.record(pod, WARNING, "NotDeleted", text)
 
-    async def _unmark(self, pod: Object | None) -> RequeueAfter:
+    async def _clear_stale_disruption(self, pod: Object | None) -> RequeueAfter:
         if pod is None or (marked_at := _marked_at(pod)) is None:
             return None
         now = self.context.now()
@@ -229,7 +231,7 @@ class DisruptionController(Controller):
             )
         return None
 
-    def _pod_seen(self, pod: Object) -> None:
+    def _enqueue_budgets_of_pod(self, pod: Object) -> None:
         budgets = list(self._selecting.selecting(meta.namespace_of(pod), meta.labels(pod)))
         for budget in budgets:
             self.enqueue(budget)
@@ -245,7 +247,7 @@ class DisruptionController(Controller):
     def _pod_changed(self, old: Object, new: Object) -> None:
         if meta.labels(old) != meta.labels(new):
             self._enqueue(old)
-        self._pod_seen(new)
+        self._enqueue_budgets_of_pod(new)
 
     def _enqueue(self, *states: Object) -> None:
         for pod in states:
@@ -255,9 +257,9 @@ class DisruptionController(Controller):
     def _owner_changed(self, old: Object, new: Object) -> None:
         """Enqueue the budgets that an updated workload affects, if its scale or its own owner changed."""
         if _scale_facts(old) != _scale_facts(new):
-            self._owner_seen(new)
+            self._enqueue_budgets_of_owner(new)
 
-    def _owner_seen(self, owner: Object) -> None:
+    def _enqueue_budgets_of_owner(self, owner: Object) -> None:
         if len(self.budgets):
             owners = [owner, *ownership.children(self.scaled["ReplicaSet"], owner)]
             self._enqueue(*(pod for each in owners for pod in ownership.children(self.pods, each)))

@@ -62,25 +62,25 @@ def subsets(backends: Iterable[Backend], bare: bool = False) -> list[Object]:
     if bare and () in offered:
         by_offers[frozenset({()})] = []
     return [
-        _subset(
+        _endpoint_subset(
             tuple(ports), members if offers == offered else [each for each in members if each.ports in offers]
         )
         for offers, ports in by_offers.items()
     ]
 
 
-def _subset(ports: tuple[Port, ...], backends: Sequence[Backend]) -> Object:
+def _endpoint_subset(ports: tuple[Port, ...], backends: Sequence[Backend]) -> Object:
     subset: Object = {}
-    if ready := [_address(backend) for backend in backends if backend.ready]:
+    if ready := [_endpoint_address(backend) for backend in backends if backend.ready]:
         subset["addresses"] = ready
-    if unready := [_address(backend) for backend in backends if not backend.ready]:
+    if unready := [_endpoint_address(backend) for backend in backends if not backend.ready]:
         subset["notReadyAddresses"] = unready
     if ports:
-        subset["ports"] = [_port(port) for port in ports]
+        subset["ports"] = [_endpoint_port(port) for port in ports]
     return subset
 
 
-def _port(port: Port) -> Object:
+def _endpoint_port(port: Port) -> Object:
     shown: Object = {"port": port.port, "protocol": port.protocol}
     if port.name:
         shown["name"] = port.name
@@ -89,7 +89,7 @@ def _port(port: Port) -> Object:
     return shown
 
 
-def _address(backend: Backend) -> Object:
+def _endpoint_address(backend: Backend) -> Object:
     pod = backend.pod
     address: Object = {
         "ip": backend.address,

@@ -184,11 +184,11 @@ def _slice(service: Object, ports: Ports, endpoints: list[Object], current: Obje
         "metadata": metadata,
         "addressType": current["addressType"],
         "endpoints": endpoints,
-        "ports": [_port(port) for port in ports],
+        "ports": [_endpoint_port(port) for port in ports],
     }
 
 
-def _port(port: Port) -> Object:
+def _endpoint_port(port: Port) -> Object:
     shown: Object = {"name": port.name, "protocol": port.protocol, "port": port.port}
     return {**shown, "appProtocol": port.app_protocol} if port.app_protocol else shown
 
@@ -233,7 +233,9 @@ class EndpointSliceController(ServiceFollower):
         self._part_of: dict[str, tuple[str, int]] = {}  # each node's key in `_parts`
         self.services.add_index(_AUTO, lambda each: [_AUTO] if topology_hints.is_auto(each) else [])
         index_by_node(self.pods)
-        self.nodes.add_handler(self._node_added, self._node_changed, lambda node: self._weigh(node, None))
+        self.nodes.add_handler(
+            self._node_added, self._node_changed, lambda node: self._update_zone_weights(node, None)
+        )
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if key == ZONES:
@@ -272,18 +274,18 @@ class EndpointSliceController(ServiceFollower):
         )
         if meta.is_deleting(service):
             planned.create.clear()  # The garbage collector would delete them again each time.
-        self._note_served(key, backends)
+        self._track_has_ready(key, backends)
         changed_at = self.changes.observe(key, service, pods)
         for each in (*planned.create, *planned.update):
             trigger_times.annotate(each, changed_at)
         with self._reporting(
             service, "FailedToUpdateEndpointSlices", "Error updating Endpoint Slices for Service"
         ):
-            await self._carry_out(key, planned)
+            await self._apply_plan(key, planned)
         self._report_hints(service, backends, zones)
         return None if backends == found else NODES_RECHECK_S
 
-    def _note_served(self, key: str, backends: Mapping[str, Sequence[Backend]]) -> None:
+    def _track_has_ready(self, key: str, backends: Mapping[str, Sequence[Backend]]) -> None:
         if any(each.ready for members in backends.values() for each in members):
             self._served.add(key)
         else:
@@ -315,7 +317,7 @@ class EndpointSliceController(ServiceFollower):
                 text = "Topology Aware Hints has been enabled" + suffix
                 self.record(service, NORMAL, "TopologyAwareHintsEnabled", text)
 
-    async def _carry_out(self, key: str, planned: Plan) -> None:
+    async def _apply_plan(self, key: str, planned: Plan) -> None:
         async def noted(write: Awaitable[Object]) -> None:
             self.expectations.wrote(key, await write)
 
@@ -342,7 +344,7 @@ class EndpointSliceController(ServiceFollower):
             self._pod_seen(pod)
 
     def _node_seen(self, node: Object) -> None:
-        self._weigh(node, topology_hints.part(node))
+        self._update_zone_weights(node, topology_hints.part(node))
 
     def _node_changed(self, old: Object, new: Object) -> None:
         self._node_seen(new)
@@ -350,7 +352,7 @@ class EndpointSliceController(ServiceFollower):
             for pod in self.pods.by_index(BY_NODE, meta.name_of(new)):
                 self._pod_seen(pod)
 
-    def _weigh(self, node: Object, part: tuple[str, int] | None) -> None:
+    def _update_zone_weights(self, node: Object, part: tuple[str, int] | None) -> None:
         before = self._part_of.pop(meta.name_of(node), None)
         if part is not None:
             self._part_of[meta.name_of(node)] = part

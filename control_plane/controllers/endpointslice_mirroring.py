@@ -64,7 +64,7 @@ def plan(
             tried = itertools.chain([first], (f"{first}-{number}" for number in itertools.count(1)))
             wanted["metadata"]["name"] = next(name for name in tried if not (name in taken or is_taken(name)))
             planned.create.append(wanted)
-        elif _differs(known, wanted):
+        elif _needs_update(known, wanted):
             metadata = {**known["metadata"], "annotations": {}, **wanted["metadata"]}
             planned.update.append({**wanted, "metadata": {**metadata, "name": meta.name_of(known)}})
     planned.delete += left
@@ -82,14 +82,14 @@ def _take(left: list[Object], wanted: Object, *fields: str) -> Object | None:
 def slices(endpoints: Object) -> Iterator[Object]:
     for subset in _merged(endpoints):
         ports = [_port(each) for each in subset.get("ports") or ()]
-        for family, members in _by_family(subset).items():
+        for family, members in _endpoints_by_family(subset).items():
             # The first slice keeps the name that earlier releases gave it.
             group = {
                 "family": family,
                 "ports": ports,
                 "start": 0,
             }
-            yield _slice(endpoints, family, ports, members, group)
+            yield _mirrored_slice(endpoints, family, ports, members, group)
 
 
 def _merged(endpoints: Object) -> list[Object]:
@@ -123,7 +123,7 @@ def _addresses(subsets: list[Object], which: str) -> dict[tuple[str, str], Objec
     return {(each["ip"], meta.nested(each, "targetRef", "uid", default="")): each for each in found}
 
 
-def _by_family(subset: Object) -> dict[str, list[Object]]:
+def _endpoints_by_family(subset: Object) -> dict[str, list[Object]]:
     families: dict[str, list[Object]] = {}
     ready = [(each, True) for each in subset.get("addresses") or ()]
     unready = [(each, False) for each in subset.get("notReadyAddresses") or ()]
@@ -146,7 +146,7 @@ def _port(port: Object) -> Object:
     return {**made, "appProtocol": port["appProtocol"]} if port.get("appProtocol") else made
 
 
-def _slice(
+def _mirrored_slice(
     endpoints: Object, family: str, ports: list[Object], members: list[Object], group: Mapping[str, object]
 ) -> Object:
     name = meta.name_of(endpoints)
@@ -174,7 +174,7 @@ def _slice(
     }
 
 
-def _differs(known: Object, wanted: Object) -> bool:
+def _needs_update(known: Object, wanted: Object) -> bool:
     (owner,) = meta.owner_references(wanted)
     return (
         any((known.get(key) or []) != wanted[key] for key in ("endpoints", "ports"))

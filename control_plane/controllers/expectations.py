@@ -51,14 +51,16 @@ class Expectations:
         return True
 
     def wrote(self, key: str, obj: Object) -> None:
-        entry = self._entry(key)
+        """Expect the cache to reach the resourceVersion of an object that was just written."""
+        entry = self._get_or_create(key)
         entry.version = max(entry.version, int(meta.resource_version_of(obj) or 0))
 
     def deleted(self, key: str, uid: str) -> None:
-        self._entry(key).deleted.add(uid)
+        """Expect the cache to show the deletion of an object."""
+        self._get_or_create(key).deleted.add(uid)
 
     def forget(self, key: str) -> None:
         self._by_key.pop(key, None)
 
-    def _entry(self, key: str) -> _Expected:
+    def _get_or_create(self, key: str) -> _Expected:
         return self._by_key.setdefault(key, _Expected())

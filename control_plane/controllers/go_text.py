@@ -10,13 +10,13 @@ def label_selector(selector: Object | None) -> str:
     if selector is None:
         return "nil"
     labels = "".join(f"{key}: {value}," for key, value in sorted((selector.get("matchLabels") or {}).items()))
-    terms = "".join(map(_requirement, selector.get("matchExpressions") or ()))
+    terms = "".join(map(_format_requirement, selector.get("matchExpressions") or ()))
     return (
         f"&LabelSelector{{MatchLabels:map[string]string{{{labels}}},"
         f"MatchExpressions:[]LabelSelectorRequirement{{{terms}}},}}"
     )
 
 
-def _requirement(term: Object) -> str:
+def _format_requirement(term: Object) -> str:
     values = " ".join(term.get("values") or ())
     return f"LabelSelectorRequirement{{Key:{term['key']},Operator:{term['operator']},Values:[{values}],}},"

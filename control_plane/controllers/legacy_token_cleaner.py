@@ -43,6 +43,7 @@ def is_made_by_kubernetes(secret: Object, account: Object | None) -> bool:
 def fate(
     secret: Object, account: Object | None, mounted: bool, since: str, now: float, period_s: float
 ) -> Fate:
+    """Decide whether an unused legacy token is kept, marked as invalid or deleted."""
     tracked = day_s(since)
     if tracked is None:
         return Fate.KEEP  # without tracking, a token in use looks like an unused one

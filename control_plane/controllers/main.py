@@ -192,7 +192,7 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     feature_gates.choose(args.feature_gates, releases.MINORS.get(args.emulated_version, releases.NEWEST))
     try:
         config = KubeConfig.load(args.kubeconfig)
-        options = _options(args)
+        options = _options_from_flags(args)
         wanted = registry.enabled(args.controllers)
     except (CertsError, OSError, ValueError) as error:
         raise FatalError(str(error)) from error
@@ -221,7 +221,7 @@ def needs_lease(wanted: Sequence[type[Controller]]) -> bool:
     return not all(each.only_ours for each in wanted)
 
 
-def _options(args: argparse.Namespace) -> Options:
+def _options_from_flags(args: argparse.Namespace) -> Options:
     key_file = args.service_account_private_key_file
     return Options(
         root_ca_pem=Path(args.root_ca_file).read_text() if args.root_ca_file else "",

@@ -101,8 +101,8 @@ class Manager:
         """
         self._unfenced = client.through(bare) if bare is not None else client
         self._apart: list[Transport] = []
-        self._client = client.through(FencedTransport(client.transport, may_write, self._written))
-        self._bare = FencedTransport(bare, may_write, self._written) if bare is not None else None
+        self._client = client.through(FencedTransport(client.transport, may_write, self._notify_skipper))
+        self._bare = FencedTransport(bare, may_write, self._notify_skipper) if bare is not None else None
         self._may_write = may_write
         self._wanted = wanted
         self._options = options
@@ -117,7 +117,7 @@ class Manager:
             self._client,
             self._client_for,
             informers,
-            self._recorder,
+            self._new_recorder,
             now,
             attention,
             self._options,
@@ -164,7 +164,7 @@ class Manager:
                 log.exception("loop failed", controller=controller.name)
             await asyncio.sleep(CRASH_DELAY_S)
 
-    def _written(self, target: str) -> None:
+    def _notify_skipper(self, target: str) -> None:
         if self._skipper is not None:
             self._skipper.written(target)
 
@@ -175,14 +175,14 @@ class Manager:
         transport = self._unfenced.apart().transport
         if transport is not self._unfenced.transport:
             self._apart.append(transport)
-        fenced = FencedTransport(transport, self._may_write, self._written)
+        fenced = FencedTransport(transport, self._may_write, self._notify_skipper)
         return (
             credentials.client_for(self._client, fenced, account)
             if self._bare
             else self._client.through(fenced)
         )
 
-    def _recorder(self, client: Client, component: str) -> RecordEvent:
+    def _new_recorder(self, client: Client, component: str) -> RecordEvent:
         recorder = EventRecorder(client, component)
         self._recorders.append(recorder)
         return recorder.event

@@ -73,7 +73,7 @@ class NamespaceController(Controller):
         if namespace is None:
             self._counted.pop(key, None)
             return None
-        remaining = await self._empty(meta.name_of(namespace))
+        remaining = await self._delete_all_content(meta.name_of(namespace))
         if remaining.empty:
             self._counted.pop(key, None)
             if meta.finalizers(namespace) or set(meta.nested(namespace, "spec", "finalizers", default=())) - {
@@ -81,7 +81,7 @@ class NamespaceController(Controller):
             }:
                 # The namespace stays, because another finalizer holds it.
                 namespace = await self._report(namespace, remaining)
-            await self._finalize(namespace)
+            await self._remove_finalizer(namespace)
             return None
         self._counted[key] = remaining.counts
         await self._report(namespace, remaining)
@@ -109,7 +109,7 @@ class NamespaceController(Controller):
         is_due = live is not None and meta.is_deleting(live) and meta.nested(live, "spec", "finalizers")
         return live if is_due else None
 
-    async def _empty(self, namespace: str) -> Remaining:
+    async def _delete_all_content(self, namespace: str) -> Remaining:
         remaining = Remaining()
         try:
             resources, remaining.stale_apis = await served_and_stale(self.client)
@@ -129,11 +129,11 @@ class NamespaceController(Controller):
     async def _empty_of_each(self, namespace: str, kinds: Iterator[Served], remaining: Remaining) -> None:
         for served in kinds:
             try:
-                await self._empty_of(namespace, served, remaining)
+                await self._delete_content_of_kind(namespace, served, remaining)
             except (StatusError, ConnectionFailed) as error:
                 remaining.deletion_failures.append(str(error))
 
-    async def _empty_of(self, namespace: str, served: Served, remaining: Remaining) -> None:
+    async def _delete_content_of_kind(self, namespace: str, served: Served, remaining: Remaining) -> None:
         client = self.client.metadata_only()
         in_one_request = "deletecollection" in served.verbs
         try:
@@ -196,7 +196,7 @@ class NamespaceController(Controller):
             return False
         return True
 
-    async def _finalize(self, namespace: Object) -> None:
+    async def _remove_finalizer(self, namespace: Object) -> None:
         left = [
             each for each in meta.nested(namespace, "spec", "finalizers", default=[]) if each != FINALIZER
         ]

@@ -41,21 +41,21 @@ class Ranges:
         self._taken: Counter[Network] = Counter()  # no entry is smaller than a node's range
         self._prefix_lengths: set[int] = set()
         self._next: Network | None  # all ranges before it are taken, or among the released ones
-        self._search_again()
+        self._restart_search()
 
     def take(self, network: Network) -> None:
-        if (covered := self._covered(network)) is not None:
+        if (covered := self._covering_block(network)) is not None:
             self._taken[covered] += 1
             self._prefix_lengths.add(covered.prefixlen)
 
     def release(self, network: Network) -> None:
-        if (covered := self._covered(network)) is None:
+        if (covered := self._covering_block(network)) is None:
             return
         self._taken[covered] -= 1
         if not self._taken[covered]:
             del self._taken[covered]
             if covered.prefixlen < self._mask_size:
-                self._search_again()
+                self._restart_search()
             elif self._next is None or int(covered[0]) < int(self._next[0]):
                 heapq.heappush(self._released, (int(covered[0]), covered))
 
@@ -67,12 +67,12 @@ class Ranges:
             self._next = next(self._later, None)
         return self._released[0][1] if self._released else self._next
 
-    def _search_again(self) -> None:
-        self._later = _candidates(self._cluster, self._mask_size)
+    def _restart_search(self) -> None:
+        self._later = _subnets(self._cluster, self._mask_size)
         self._next = next(self._later, None)
         self._released: list[tuple[int, Network]] = []
 
-    def _covered(self, network: Network) -> Network | None:
+    def _covering_block(self, network: Network) -> Network | None:
         if network.version != self._cluster.version or not network.overlaps(self._cluster):
             return None
         return network.supernet(new_prefix=min(network.prefixlen, self._mask_size))
@@ -81,7 +81,7 @@ class Ranges:
         return any(candidate.supernet(new_prefix=each) in self._taken for each in self._prefix_lengths)
 
 
-def _candidates(cluster: Network, mask_size: int) -> Iterator[Network]:
+def _subnets(cluster: Network, mask_size: int) -> Iterator[Network]:
     yield from cluster.subnets(new_prefix=mask_size)
 
 
@@ -105,7 +105,9 @@ class NodeIpamController(Controller):
             for services in filter(None, options.service_cidr.split(",")):
                 ranges.take(ipaddress.ip_network(services.strip(), strict=False))
         if self._ranges:
-            self.nodes.add_handler(self._seen, lambda _, new: self._seen(new), self._gone)
+            self.nodes.add_handler(
+                self._on_node_seen, lambda _, new: self._on_node_seen(new), self._on_node_deleted
+            )
 
     async def reconcile(self, key: str) -> RequeueAfter:
         node = named(self.nodes, key)
@@ -114,35 +116,37 @@ class NodeIpamController(Controller):
             return None
         chosen = self._held.get(key) or [free for each in self._ranges if (free := each.first_free())]
         if len(chosen) < len(self._ranges):
-            self._report(node, "CIDRNotAvailable")
+            self._record_status_event(node, "CIDRNotAvailable")
             self._waiting[key] = None
             return RETRY_S
-        self._hold(key, chosen)
+        self._set_held_ranges(key, chosen)
         names = [str(each) for each in chosen]
         patch = {"metadata": {"uid": meta.uid_of(node)}, "spec": {"podCIDR": names[0], "podCIDRs": names}}
         try:
             await self.client.patch(NODES, key, patch)
         except StatusError:
-            self._report(node, "CIDRAssignmentFailed")
+            self._record_status_event(node, "CIDRAssignmentFailed")
             raise
         return None
 
-    def _report(self, node: Object, state: str) -> None:
+    def _record_status_event(self, node: Object, state: str) -> None:
         self.record(node, NORMAL, state, f"Node {meta.name_of(node)} status is now: {state}")
 
-    def _seen(self, node: Object) -> None:
+    def _on_node_seen(self, node: Object) -> None:
         if found := ranges_of(node):
-            self._hold(meta.name_of(node), [ipaddress.ip_network(each, strict=False) for each in found])
+            self._set_held_ranges(
+                meta.name_of(node), [ipaddress.ip_network(each, strict=False) for each in found]
+            )
         self.enqueue(node)
 
-    def _gone(self, node: Object) -> None:
-        self._hold(meta.name_of(node), [])
+    def _on_node_deleted(self, node: Object) -> None:
+        self._set_held_ranges(meta.name_of(node), [])
         self._waiting.pop(meta.name_of(node), None)
         if (first := next(iter(self._waiting), None)) is not None:
             del self._waiting[first]
             self.queue.add(first)
 
-    def _hold(self, node: str, networks: list[Network]) -> None:
+    def _set_held_ranges(self, node: str, networks: list[Network]) -> None:
         before = self._held.pop(node, [])
         for ranges in self._ranges:
             for each in networks:

@@ -61,6 +61,7 @@ class Heartbeat:
 
 
 def observe(before: Heartbeat | None, node: Object, lease: Object | None, now: float) -> Heartbeat:
+    """Return a node's heartbeat record, which is renewed if its lease or Ready condition was."""
     ready = meta.condition(node, "Ready") or {}
     seen = (meta.nested(lease or {}, "spec", "renewTime", default=""), ready.get("lastHeartbeatTime", ""))
     return before if before is not None and before.seen == seen else Heartbeat(seen, now)
@@ -186,9 +187,9 @@ class NodeLifecycleController(Controller):
         left_s = self._silent_at_s(node, heartbeat) - awake_s
         is_silent = left_s <= 0 and await self._is_silent(node, heartbeat)
         if is_silent:
-            node = await self._silence(node, now) or node
+            node = await self._mark_status_unknown(node, now) or node
             self.zones.observe(node)
-        await self._taint(node, now)
+        await self._sync_taints_and_labels(node, now)
         ready = meta.condition(node, "Ready") or {}
         if ready.get("status") == "True":
             return max(options.node_monitor_period_s, left_s)
@@ -268,7 +269,7 @@ class NodeLifecycleController(Controller):
         )
         return next(iter(found.items), None)
 
-    async def _silence(self, node: Object, now: float) -> Object | None:
+    async def _mark_status_unknown(self, node: Object, now: float) -> Object | None:
         conditions = silenced(node, now)
         if conditions is None:
             return None
@@ -279,7 +280,7 @@ class NodeLifecycleController(Controller):
         status: dict[str, Any] = {**(node.get("status") or {}), "conditions": conditions}
         return await self.client.update(NODES, {**node, "status": status}, "status")
 
-    async def _taint(self, node: Object, now: float) -> None:
+    async def _sync_taints_and_labels(self, node: Object, now: float) -> None:
         marked = evicting(node) and not self.zones.all_disrupted
         evict = _is_down(node) and (marked or self.zones.may_evict(node, now + skipped_time.witnessed_s))
         taints = wanted_taints(node, now, evict)
@@ -316,9 +317,9 @@ class NodeLifecycleController(Controller):
     async def _unready_pods(self, node: str, now: float) -> None:
         """Mark the pods of a node that is not ready as not ready, so that they get no traffic."""
         ready = [pod for pod in self.pods.by_index(pods.BY_NODE, node) if pods.is_ready(pod)]
-        await asyncio.gather(*(self._unready(pod, now) for pod in ready))
+        await asyncio.gather(*(self._mark_pod_not_ready(pod, now) for pod in ready))
 
-    async def _unready(self, pod: Object, now: float) -> None:
+    async def _mark_pod_not_ready(self, pod: Object, now: float) -> None:
         ready = {"type": "Ready", "status": "False", "lastTransitionTime": meta.rfc3339(now)}
         patch = {
             "metadata": {"uid": meta.uid_of(pod), "resourceVersion": meta.resource_version_of(pod)},

@@ -83,7 +83,7 @@ class Zones:
     _granted: set[str] = field(default_factory=set)  # nodes whose turn has come
 
     def observe(self, node: Object) -> None:
-        self._uncount(meta.name_of(node))
+        self._remove_from_counts(meta.name_of(node))
         zone, ready = zone_of(node), meta.condition_is_true(node, "Ready")
         if _EXCLUDED not in meta.labels(node):
             self._nodes[meta.name_of(node)] = zone, ready
@@ -95,10 +95,10 @@ class Zones:
             self._granted.clear()
 
     def forget(self, name: str) -> None:
-        self._uncount(name)
+        self._remove_from_counts(name)
         self._granted.discard(name)
 
-    def _uncount(self, name: str) -> None:
+    def _remove_from_counts(self, name: str) -> None:
         if (before := self._nodes.pop(name, None)) is None:
             return
         zone, ready = before

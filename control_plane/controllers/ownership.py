@@ -28,7 +28,7 @@ ORPHANS = "namespace or label of orphans"
 def index_by_owner(informer: Informer) -> None:
     """Index an informer's objects by their controller's uid, and its orphans by namespace and label."""
     informer.add_index(BY_OWNER, owner_uid)
-    informer.add_index(ORPHANS, _orphan_entries)
+    informer.add_index(ORPHANS, _orphan_index_keys)
 
 
 def wake_for_orphans(informer: Informer, owners: SelectorIndex, enqueue: Callable[[Object], None]) -> None:
@@ -165,7 +165,7 @@ def owner_uid(obj: Object) -> list[str]:
     return [controller["uid"]] if controller else []
 
 
-def _orphan_entries(obj: Object) -> list[str]:
+def _orphan_index_keys(obj: Object) -> list[str]:
     if meta.controller_of(obj):
         return []
     return [meta.namespace_of(obj), *label_entries(meta.namespace_of(obj), meta.labels(obj))]

@@ -61,7 +61,7 @@ def out_of_service(all_pods: Iterable[Object], nodes: Sequence[Object]) -> list[
     return [pod for pod in all_pods if meta.is_deleting(pod) and meta.nested(pod, "spec", "nodeName") in dead]
 
 
-def _fate(pod: Object) -> list[str]:
+def _cleanup_index_keys(pod: Object) -> list[str]:
     return [_DELETING] if meta.is_deleting(pod) else [_FINISHED] if pods.is_finished(pod) else []
 
 
@@ -74,7 +74,7 @@ class PodGarbageCollector(Controller):
         super().__init__(context)
         self.pods = self.informer(PODS)
         self.nodes = self.informer(NODES)
-        self.pods.add_index(_BY_FATE, _fate)
+        self.pods.add_index(_BY_FATE, _cleanup_index_keys)
         pods.index_by_node(self.pods)
         self.missing_since: dict[str, float] = {}
         self.queue.add(SWEEP)
@@ -105,10 +105,10 @@ class PodGarbageCollector(Controller):
         now = self.context.attention.awake_s()
         self.missing_since = {node: self.missing_since.get(node, now) for node in missing}
         young = {node for node, since in self.missing_since.items() if now - since < NODE_GONE_QUARANTINE_S}
-        answers = await asyncio.gather(*(self._exists(node) for node in missing - young))
+        answers = await asyncio.gather(*(self._node_exists(node) for node in missing - young))
         return young | {node for node, exists in zip(missing - young, answers, strict=True) if exists}
 
-    async def _exists(self, node: str) -> bool:
+    async def _node_exists(self, node: str) -> bool:
         try:
             await self.client.get(NODES, node)
         except StatusError as error:
@@ -122,12 +122,12 @@ class PodGarbageCollector(Controller):
         try:
             with missing_is_fine():
                 if not pods.is_finished(pod):
-                    await self._fail(pod, because)
+                    await self._mark_failed(pod, because)
                 await self.client.delete(PODS, name, namespace, uid=uid, grace_period_s=0)
         except StatusError as error:
             log.info("refused, will try again", pod=meta.key_of(pod), error=str(error))
 
-    async def _fail(self, pod: Object, because: str) -> None:
+    async def _mark_failed(self, pod: Object, because: str) -> None:
         condition = {
             "type": "DisruptionTarget",
             "status": "True",

@@ -21,7 +21,7 @@ PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 def index_by_node(informer: Informer) -> None:
     """Index pods by node name, for `informer.by_index(BY_NODE, name)`. Unscheduled pods are under ""."""
-    informer.add_index(BY_NODE, lambda pod: [_node(pod)])
+    informer.add_index(BY_NODE, lambda pod: [_node_name(pod)])
 
 
 def is_active(pod: Object) -> bool:
@@ -93,7 +93,7 @@ def from_template(template: Object, owner: Object, generate_name: str) -> Object
 def deletion_order(pods: Sequence[Object], related: Iterable[Object], now: float) -> list[Object]:
     """Sort pods so that those whose loss costs least come first (kube-controller-manager's ActivePodsWithRanks).
     `related` are the pods that count for spreading over nodes."""
-    per_node = Counter(node for pod in related if is_active(pod) and (node := _node(pod)))
+    per_node = Counter(node for pod in related if is_active(pod) and (node := _node_name(pod)))
     return sorted(pods, key=lambda pod: _deletion_rank(pod, per_node, now))
 
 
@@ -103,7 +103,7 @@ def by_progress(pods: Iterable[Object]) -> list[Object]:
     def rank(pod: Object) -> tuple[Any, ...]:
         created = meta.parse_time(meta.metadata(pod).get("creationTimestamp")) or math.inf
         return (
-            *_stage(pod),
+            *_progress_order(pod),
             -(ready_since(pod) or math.inf),
             -restarts(pod),
             -_sidecar_restarts(pod),
@@ -113,17 +113,17 @@ def by_progress(pods: Iterable[Object]) -> list[Object]:
     return sorted(pods, key=rank)
 
 
-def _stage(pod: Object) -> tuple[bool, int, bool]:
+def _progress_order(pod: Object) -> tuple[bool, int, bool]:
     phase = meta.nested(pod, "status", "phase", default="Pending")
-    return _node(pod) != "", PHASE_ORDER.get(phase, 2), is_ready(pod)
+    return _node_name(pod) != "", PHASE_ORDER.get(phase, 2), is_ready(pod)
 
 
 def _deletion_rank(pod: Object, per_node: Counter[str], now: float) -> tuple[Any, ...]:
-    node = _node(pod)
+    node = _node_name(pod)
     ready = ready_since(pod)
     created = meta.parse_time(meta.metadata(pod).get("creationTimestamp")) or now
     return (
-        *_stage(pod),
+        *_progress_order(pod),
         deletion_cost(pod),
         -per_node.get(node, 0),
         _age_bucket(now - ready) if ready is not None else -1,
@@ -161,6 +161,6 @@ def _age_bucket(age_s: float) -> int:
     return int(math.log2(age_s * 1e9)) if age_s > 0 else -1  # the buckets are of nanoseconds, as in Go
 
 
-def _node(pod: Object) -> str:
+def _node_name(pod: Object) -> str:
     node: str = meta.nested(pod, "spec", "nodeName", default="")
     return node

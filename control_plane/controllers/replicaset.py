@@ -124,7 +124,7 @@ class ReplicaController(Controller):
         owned = await self._owned(owner, candidates)
         error = None
         if fresh and not meta.is_deleting(owner):
-            error = await self._scale(key, owner, [pod for pod in owned if pods.is_active(pod)])
+            error = await self._manage_replicas(key, owner, [pod for pod in owned if pods.is_active(pod)])
         await self._update_status(owner, status(owner, owned, self.context.now(), error))
         if error is not None:
             raise error.cause
@@ -147,7 +147,7 @@ class ReplicaController(Controller):
                 terminating.append(pod)
         return [*await ownership.claim(self.client, PODS, self.gvr, owner, selector, active), *terminating]
 
-    async def _scale(self, key: str, owner: Object, active: Sequence[Object]) -> Failure | None:
+    async def _manage_replicas(self, key: str, owner: Object, active: Sequence[Object]) -> Failure | None:
         now = self.context.now()
         planned = plan(owner, active, self._related(owner) if len(active) > replicas(owner) else (), now)
         if planned.create:

@@ -55,16 +55,18 @@ class ResourceQuotaController(Controller):
         self._waiting: dict[str, float] = {}
         self._tallies: dict[str, dict[Kind, Tally]] = {}  # by the key of each existing quota
         self.quotas.add_handler(
-            on_add=self.enqueue, on_update=lambda old, new: self._touch(new), on_delete=self._forget
+            on_add=self.enqueue,
+            on_update=lambda old, new: self._touch_and_enqueue(new),
+            on_delete=self._forget,
         )
         self._freed: dict[str, Counter[str]] = {}  # by key: nanos of each resource, not yet given back
         self._built_in = frozenset(self.counted)
         self._catalog = Catalog(self.client, context.now)
         self._monitors = InformerFactory(self.client.metadata_only())
         self.quotas.add_index(_BY_KIND, lambda quota: ["/".join(kind) for kind in _kinds(quota)])
-        self.quotas.add_handler(on_update=self._unwatch_unnamed, on_delete=self._unwatch_unnamed)
+        self.quotas.add_handler(on_update=self._unwatch_unused_kinds, on_delete=self._unwatch_unused_kinds)
         for kind, informer in self.counted.items():
-            self._listen(kind, informer)
+            self._add_usage_handlers(kind, informer)
 
     async def run(self) -> None:
         await self._monitors.start()
@@ -73,10 +75,12 @@ class ResourceQuotaController(Controller):
         finally:
             await self._monitors.stop()
 
-    def _listen(self, kind: Kind, informer: Informer) -> None:
-        seen = partial(self._seen, kind)
+    def _add_usage_handlers(self, kind: Kind, informer: Informer) -> None:
+        seen = partial(self._mark_for_recount, kind)
         informer.add_handler(seen, seen, seen)
-        informer.add_handler(on_update=partial(self._changed, kind), on_delete=partial(self._released, kind))
+        informer.add_handler(
+            on_update=partial(self._on_object_update, kind), on_delete=partial(self._released, kind)
+        )
 
     def _watch(self, kind: Kind, served: Served) -> None:
         """Start an informer for a kind that quotas count, in the version that is served now,
@@ -88,7 +92,7 @@ class ResourceQuotaController(Controller):
         is_whole = kind == RESOURCE_CLAIMS or shared.of_all(served.gvr) is not None
         self.counted[kind] = (shared if is_whole else self._monitors).informer(served.gvr)
         self._tallies = {key: each for key, each in self._tallies.items() if kind not in each}
-        self._listen(kind, self.counted[kind])
+        self._add_usage_handlers(kind, self.counted[kind])
 
     def _unwatch(self, kind: Kind) -> None:
         """Stop the informer for a kind that quotas count, unless it is shared with other controllers."""
@@ -96,13 +100,13 @@ class ResourceQuotaController(Controller):
         if informer is not None and self._monitors.of_all(informer.gvr) is informer:
             self._monitors.discard(self.counted.pop(kind).gvr)
 
-    def _unwatch_unnamed(self, old: Object, new: Object | None = None) -> None:
-        if new is None or _names(old) != _names(new):
+    def _unwatch_unused_kinds(self, old: Object, new: Object | None = None) -> None:
+        if new is None or _hard_limits(old) != _hard_limits(new):
             for kind in _kinds(old):
                 if not self.quotas.count_by_index(_BY_KIND, "/".join(kind)):
                     self._unwatch(kind)
 
-    def _touch(self, quota: Object) -> None:
+    def _touch_and_enqueue(self, quota: Object) -> None:
         self._touched[meta.key_of(quota)] = self.context.now()
         self.enqueue(quota)
 
@@ -112,12 +116,12 @@ class ResourceQuotaController(Controller):
         self._tallies.pop(meta.key_of(quota), None)
         self._freed.pop(meta.key_of(quota), None)
 
-    def _seen(self, kind: Kind, obj: Object, *_: Object) -> None:
+    def _mark_for_recount(self, kind: Kind, obj: Object, *_: Object) -> None:
         for quota in self.quotas.list(meta.namespace_of(obj)) if self._tallies else ():
             if tally := self._tallies.get(meta.key_of(quota), {}).get(kind):
                 tally.changed.add(meta.name_of(obj))
 
-    def _changed(self, kind: Kind, old: Object, new: Object) -> None:
+    def _on_object_update(self, kind: Kind, old: Object, new: Object) -> None:
         has_quota = kind in self._built_in and self._tallies and self.quotas.list(meta.namespace_of(new))
         if has_quota and _charged_parts(old) != _charged_parts(new):
             self._released(kind, old, new)
@@ -127,7 +131,7 @@ class ResourceQuotaController(Controller):
         ResourceQuota that it affects."""
         now = self.context.now()
         for quota in self.quotas.list(meta.namespace_of(old)):
-            if not any(ledger.counts_in(name, *kind) for name in _names(quota)):
+            if not any(ledger.counts_in(name, *kind) for name in _hard_limits(quota)):
                 continue
             before, after = _use(quota, kind, old, now), _use(quota, kind, new, now)
             if before != after:
@@ -176,19 +180,19 @@ class ResourceQuotaController(Controller):
             if kind not in listed and kind not in self._built_in and not self._is_watched(kind):
                 listed[kind] = []  # its watch has ended meanwhile
                 unknown.append(kind)
-        unsure = {name for name in _names(quota) for kind in unknown if ledger.counts_in(name, *kind)}
+        unsure = {name for name in _hard_limits(quota) for kind in unknown if ledger.counts_in(name, *kind)}
         kept = {name: each for name, each in ledger.used(quota).items() if name in unsure}
-        tallies = self._tallies_of(quota, [kind for kind in kinds if kind not in listed])
+        tallies = self._current_tallies(quota, [kind for kind in kinds if kind not in listed])
         sources = [(tally, self.counted[kind]) for kind, tally in tallies.items()]
         counted = ledger.recount(quota, lambda *kind: listed[kind], list(listed), now)
-        for total in [kept, *[await self._total(*each, now) for each in sources]]:
+        for total in [kept, *[await self._recount_changed(*each, now) for each in sources]]:
             counted = ledger.charge(counted, total, enforce=False) or counted
         known = {
             name: each for name, each in ledger.used(counted).items() if name in kept or name not in unsure
         }
         return ledger.with_used(counted, known), refusal
 
-    def _tallies_of(self, quota: Object, kinds: list[Kind]) -> dict[Kind, Tally]:
+    def _current_tallies(self, quota: Object, kinds: list[Kind]) -> dict[Kind, Tally]:
         tallies = self._tallies.get(meta.key_of(quota))
         if (
             not tallies
@@ -200,7 +204,7 @@ class ResourceQuotaController(Controller):
             self._tallies[meta.key_of(quota)] = tallies
         return tallies
 
-    async def _total(self, tally: Tally, informer: Informer, now: float) -> Resources:
+    async def _recount_changed(self, tally: Tally, informer: Informer, now: float) -> Resources:
         for count, name in enumerate(sorted(tally.changed), 1):
             tally.count(name, informer.get(meta.namespace_of(tally.quota), name), now)
             if count % EVENTS_PER_TURN == 0:
@@ -224,7 +228,7 @@ class ResourceQuotaController(Controller):
 
 def _kinds(quota: Object) -> list[Kind]:
     """List the kinds that a quota counts."""
-    names = _names(quota)
+    names = _hard_limits(quota)
     kinds = [("", resource) for resource in sorted(LEGACY_COUNTS)]
     for name in names:
         if name.startswith("count/"):
@@ -235,7 +239,7 @@ def _kinds(quota: Object) -> list[Kind]:
     return [kind for kind in dict.fromkeys(kinds) if any(ledger.counts_in(name, *kind) for name in names)]
 
 
-def _names(quota: Object) -> dict[str, str]:
+def _hard_limits(quota: Object) -> dict[str, str]:
     return meta.nested(quota, "spec", "hard", default=None) or {}
 
 
@@ -260,7 +264,7 @@ def _use(quota: Object, kind: Kind, obj: Object | None, now: float) -> Counter[s
     if obj is None or not scopes.matches(quota, *kind, obj):
         return Counter()
     return Counter(
-        {name: each.nanos for name, each in usage(*kind, obj, now).items() if name in _names(quota)}
+        {name: each.nanos for name, each in usage(*kind, obj, now).items() if name in _hard_limits(quota)}
     )
 
 

@@ -52,6 +52,7 @@ def find(owner: Object, history: Sequence[Object]) -> Object | None:
 
 
 def holds(revision: Object, owner: Object) -> bool:
+    """Return whether a ControllerRevision holds its owner's current template."""
     return _content(revision.get("data") or {}) == _content(data_of(owner))
 
 

@@ -62,7 +62,7 @@ def backends(service: Object, candidates: Iterable[Object], family: str = "IPv4"
     common_ports = resolve_ports(service, {})
     found = []
     for pod in candidates:
-        address = _address(pod, family)
+        address = _pod_ip_of_family(pod, family)
         if not address or pods.is_finished(pod) or not selector.matches(meta.labels(pod)):
             continue
         found.append(
@@ -94,7 +94,7 @@ def resolve_ports(service: Object, pod: Object) -> tuple[Port, ...]:
     """Resolve the service's target ports to numbers for this pod. A named port that the pod lacks is left out."""
     resolved = []
     for each in service["spec"].get("ports") or ():
-        number = _target(each, pod)
+        number = _resolve_target_port(each, pod)
         if number is not None:
             resolved.append(
                 Port(each.get("name", ""), each.get("protocol", "TCP"), number, each.get("appProtocol", ""))
@@ -102,11 +102,11 @@ def resolve_ports(service: Object, pod: Object) -> tuple[Port, ...]:
     return tuple(sorted(resolved))
 
 
-def _target(port: Object, pod: Object) -> int | None:
+def _resolve_target_port(port: Object, pod: Object) -> int | None:
     target = port.get("targetPort", port["port"])
     if isinstance(target, int):
         return target or int(port["port"])
-    for container in _containers(pod):
+    for container in _containers_and_sidecars(pod):
         for offered in container.get("ports") or ():
             if offered.get("name") == target and offered.get("protocol", "TCP") == port.get(
                 "protocol", "TCP"
@@ -115,13 +115,13 @@ def _target(port: Object, pod: Object) -> int | None:
     return None
 
 
-def _containers(pod: Object) -> Sequence[Object]:
+def _containers_and_sidecars(pod: Object) -> Sequence[Object]:
     spec = pod.get("spec") or {}
     sidecars = [each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always"]
     return [*(spec.get("containers") or ()), *sidecars]
 
 
-def _address(pod: Object, family: str) -> str:
+def _pod_ip_of_family(pod: Object, family: str) -> str:
     status = pod.get("status") or {}
     for each in status.get("podIPs") or ({"ip": status.get("podIP")},):
         if (address := each.get("ip")) and (":" in address) == (family == "IPv6"):
@@ -140,10 +140,10 @@ def families(service: Object) -> list[str]:
 
 def matters(old: Object, new: Object) -> bool:
     """Tell whether a pod changed in a way that a service's endpoints show."""
-    return _shown(old) != _shown(new)
+    return _endpoint_relevant_fields(old) != _endpoint_relevant_fields(new)
 
 
-def _shown(pod: Object) -> tuple[object, ...]:
+def _endpoint_relevant_fields(pod: Object) -> tuple[object, ...]:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     return (
         meta.labels(pod),

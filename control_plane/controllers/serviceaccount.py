@@ -25,6 +25,7 @@ class ServiceAccountController(Controller):
         self.accounts.add_handler(on_delete=lambda account: self.queue.add(meta.namespace_of(account)))
 
     async def begin(self) -> None:
+        """Create the ServiceAccount `default` in the namespace `default`, if it is missing."""
         try:
             await self.context.client.get(SERVICE_ACCOUNTS, DEFAULT, DEFAULT)
         except StatusError as error:

@@ -62,7 +62,9 @@ class ServiceAccountTokenController(Controller):
             self.secrets.add_handler(
                 on_delete=lambda secret: self._deleted.update({meta.key_of(secret): secret})
             )
-            self.accounts.add_handler(on_add=self._account_seen, on_delete=self._account_seen)
+            self.accounts.add_handler(
+                on_add=self._enqueue_token_secrets, on_delete=self._enqueue_token_secrets
+            )
 
     async def reconcile(self, key: str) -> RequeueAfter:
         secret = named(self.secrets, key)
@@ -75,7 +77,7 @@ class ServiceAccountTokenController(Controller):
         if account is None or not belongs_to(secret, account):
             await self._delete(secret)
             return None
-        wanted = self._filled(secret, account)
+        wanted = self._with_token_data(secret, account)
         if wanted != secret:
             await self.client.update(SECRETS, wanted)
         return None
@@ -101,17 +103,17 @@ class ServiceAccountTokenController(Controller):
             return found
         return await self.client.find(SERVICE_ACCOUNTS, name, namespace)
 
-    def _filled(self, secret: Object, account: Object) -> Object:
+    def _with_token_data(self, secret: Object, account: Object) -> Object:
         data = dict(secret.get("data") or {})
-        data["namespace"] = _encoded(meta.namespace_of(secret))
+        data["namespace"] = _to_base64(meta.namespace_of(secret))
         if pem := self.context.options.root_ca_pem:
-            data["ca.crt"] = _encoded(pem)
+            data["ca.crt"] = _to_base64(pem)
         if not data.get("token"):
-            data["token"] = _encoded(self._token(secret, account))
+            data["token"] = _to_base64(self._sign_token(secret, account))
         annotations = {**meta.annotations(secret), UID: meta.uid_of(account)}
         return {**secret, "data": data, "metadata": {**secret["metadata"], "annotations": annotations}}
 
-    def _token(self, secret: Object, account: Object) -> str:
+    def _sign_token(self, secret: Object, account: Object) -> str:
         assert self.key is not None
         public = self.key.public_key()
         headers = {"kid": key_id(public), "typ": None}
@@ -122,11 +124,11 @@ class ServiceAccountTokenController(Controller):
         with missing_is_fine():
             await self.client.delete(SECRETS, name, namespace, uid=meta.uid_of(secret))
 
-    def _account_seen(self, account: Object) -> None:
+    def _enqueue_token_secrets(self, account: Object) -> None:
         for secret in self.secrets.list(meta.namespace_of(account)):
             if meta.annotations(secret).get(NAME) == meta.name_of(account):
                 self.enqueue(secret)
 
 
-def _encoded(text: str) -> str:
+def _to_base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode("ascii")

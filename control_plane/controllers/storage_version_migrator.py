@@ -86,7 +86,7 @@ class StorageVersionMigrator(Controller):
         if definition is not None:
             await self._set_crd_condition(definition, "MigrationRunning", f"Migration {key} is running")
         try:
-            await self._migrate(served)
+            await self._rewrite_all_objects(served)
         except StatusError as error:
             if error.code >= 500 or is_conflict(error) or is_gone(error):
                 raise  # the migration starts again from the beginning
@@ -153,18 +153,18 @@ class StorageVersionMigrator(Controller):
         """
         return await self.client.find(STORAGE_VERSION_MIGRATIONS, name)
 
-    async def _migrate(self, served: Served) -> None:
+    async def _rewrite_all_objects(self, served: Served) -> None:
         page = ""
         while True:
             listed = await self.client.list(served.gvr, limit=PAGE, continue_token=page)
             for start in range(0, len(listed.items), WRITES_AT_ONCE):
                 some = listed.items[start : start + WRITES_AT_ONCE]
-                await asyncio.gather(*(self._rewrite(served, each) for each in some))
+                await asyncio.gather(*(self._force_rewrite(served, each) for each in some))
             page = listed.continue_token
             if not page:
                 return
 
-    async def _rewrite(self, served: Served, obj: Object) -> None:
+    async def _force_rewrite(self, served: Served, obj: Object) -> None:
         patch = {"metadata": {"uid": meta.uid_of(obj), "resourceVersion": meta.resource_version_of(obj)}}
         try:
             await self.client.patch(served.gvr, meta.name_of(obj), patch, meta.namespace_of(obj))

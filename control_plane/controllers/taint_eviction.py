@@ -99,7 +99,7 @@ class TaintEvictionController(Controller):
             on_delete=lambda pod: self._due.discard(meta.key_of(pod)),
         )
         self.nodes.add_handler(
-            on_add=self._node_seen,
+            on_add=self._record_node_taints,
             on_update=self._node_changed,
             on_delete=self._node_gone,
         )
@@ -148,12 +148,12 @@ class TaintEvictionController(Controller):
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if standing(old) != standing(new):
-            self._node_seen(new)
+            self._record_node_taints(new)
 
     def _node_gone(self, node: Object) -> None:
         self._seen.pop(meta.name_of(node), None)
 
-    def _node_seen(self, node: Object) -> None:
+    def _record_node_taints(self, node: Object) -> None:
         name, now = meta.name_of(node), self.context.now()
         known = self._seen.get(name, {})
         taints = meta.nested(node, "spec", "taints", default=())

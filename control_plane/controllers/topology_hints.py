@@ -62,7 +62,7 @@ def add(service: Object, endpoints: Sequence[Object], by_zone: Shares | None) ->
     """
     preference = meta.nested(service, "spec", "trafficDistribution", default="")
     if preference in (*SAME_ZONE, SAME_NODE) and not is_auto(service):
-        return [_preferred(each, preference) for each in endpoints]
+        return [_with_preference_hints(each, preference) for each in endpoints]
     if not is_auto(service) or by_zone is None:
         return list(endpoints)
     ready = sorted((each for each in endpoints if _is_ready(each)), key=lambda each: each["addresses"])
@@ -70,7 +70,7 @@ def add(service: Object, endpoints: Sequence[Object], by_zone: Shares | None) ->
     if zones is None:
         return list(endpoints)
     meant = {each["addresses"][0]: zone for each, zone in zip(ready, zones, strict=True)}
-    return [_meant_for(each, meant.get(each["addresses"][0])) for each in endpoints]
+    return [_with_zone_hint(each, meant.get(each["addresses"][0])) for each in endpoints]
 
 
 def obstacle(homes: Sequence[str], by_zone: Shares | None) -> str:
@@ -93,7 +93,7 @@ def _is_ready(endpoint: Object) -> bool:
     return bool(endpoint["conditions"].get("ready"))
 
 
-def _preferred(endpoint: Object, preference: str) -> Object:
+def _with_preference_hints(endpoint: Object, preference: str) -> Object:
     if not _is_ready(endpoint):
         return endpoint
     hints: Object = {}
@@ -104,7 +104,7 @@ def _preferred(endpoint: Object, preference: str) -> Object:
     return {**endpoint, "hints": hints} if hints else endpoint
 
 
-def _meant_for(endpoint: Object, zone: str | None) -> Object:
+def _with_zone_hint(endpoint: Object, zone: str | None) -> Object:
     return {**endpoint, "hints": {"forZones": [{"name": zone}]}} if zone else endpoint
 
 

@@ -41,7 +41,9 @@ class TTLController(Controller):
         self.nodes = self.informer(NODES)
         self._step = 0
         self.nodes.add_handler(
-            on_add=self._count, on_update=lambda _, new: self.enqueue(new), on_delete=self._count
+            on_add=self._adjust_to_node_count,
+            on_update=lambda _, new: self.enqueue(new),
+            on_delete=self._adjust_to_node_count,
         )
 
     async def reconcile(self, key: str) -> RequeueAfter:
@@ -52,7 +54,7 @@ class TTLController(Controller):
         await self.client.patch(NODES, key, {"metadata": {"annotations": {ANNOTATION: wanted}}})
         return None
 
-    def _count(self, node: Object) -> None:
+    def _adjust_to_node_count(self, node: Object) -> None:
         before, self._step = self._step, step(self._step, len(self.nodes))
         for each in self.nodes.list() if before != self._step else [node]:
             self.enqueue(each)

@@ -39,7 +39,7 @@ class ValidatingAdmissionPolicyStatusController(Controller):
             return
         status: Object = {
             "observedGeneration": policy["metadata"].get("generation", 0),
-            "typeChecking": {"expressionWarnings": await self._warnings(policy)},
+            "typeChecking": {"expressionWarnings": await self._type_check_warnings(policy)},
         }
         applied = {
             "apiVersion": "admissionregistration.k8s.io/v1",
@@ -52,13 +52,13 @@ class ValidatingAdmissionPolicyStatusController(Controller):
                 POLICIES, meta.name_of(policy), applied, "", "apply", "status", self.name, force=True
             )
 
-    async def _warnings(self, policy: Object) -> list[Object]:
+    async def _type_check_warnings(self, policy: Object) -> list[Object]:
         from control_plane.cel.policies import type_checking
 
         types = []
         for group, version, resource in type_checking.resources_of(policy)[: type_checking.MAX_TYPES]:
             kind = await self._kind(group, version, resource)
-            components = await self._components(group, version) if kind else {}
+            components = await self._fetch_schemas(group, version) if kind else {}
             schema = type_checking.kind_schema(components, group, version, kind)
             if schema is not None:
                 type_ = type_checking.object_type(schema, components)
@@ -68,17 +68,17 @@ class ValidatingAdmissionPolicyStatusController(Controller):
     async def _kind(self, group: str, version: str, resource: str) -> str:
         """Look up the kind of a resource in discovery. Return "" if the resource is not served."""
         root = f"/apis/{group}/{version}" if group else f"/api/{version}"
-        found = await self._document(root)
+        found = await self._fetch_json(root)
         resources = found.get("resources", []) if found else []
         return next((each["kind"] for each in resources if each["name"] == resource), "")
 
-    async def _components(self, group: str, version: str) -> Components:
+    async def _fetch_schemas(self, group: str, version: str) -> Components:
         root = f"apis/{group}/{version}" if group else f"api/{version}"
-        found = await self._document(f"/openapi/v3/{root}")
+        found = await self._fetch_json(f"/openapi/v3/{root}")
         components: Components = (found or {}).get("components", {}).get("schemas", {})
         return components
 
-    async def _document(self, path: str) -> Object | None:
+    async def _fetch_json(self, path: str) -> Object | None:
         try:
             answer = await self.client.request("GET", path, headers={"Accept": "application/json"})
         except StatusError as error:

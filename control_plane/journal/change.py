@@ -76,11 +76,11 @@ class Change:
 
         Raises BadJournal, and NoKey for a Secret without the journal's key.
         """
-        return self._decoded(self._before)
+        return self._unpack_object(self._before)
 
     def after(self) -> Object | None:
         """Return the object after the change, or None if it was deleted. Raises what `before` raises."""
-        return self._decoded(self._after)
+        return self._unpack_object(self._after)
 
     def differences(self) -> list[Difference]:
         """Return the fields that this change modified, except those that are of no interest to a reader.
@@ -95,10 +95,10 @@ class Change:
             return []
         found = (each for each in differences(before, after) if not _is_silent(each.path))
         if self.object[:2] == ("", "secrets"):
-            return [Difference(each.path, _hidden(each.before), _hidden(each.after)) for each in found]
+            return [Difference(each.path, _redact(each.before), _redact(each.after)) for each in found]
         return list(found)
 
-    def _decoded(self, packed: Packed | None) -> Object | None:
+    def _unpack_object(self, packed: Packed | None) -> Object | None:
         return self._read(str(self.object), packed) if packed is not None else None
 
 
@@ -141,5 +141,5 @@ def _is_silent(path: str) -> bool:
     return any(path == each or path.startswith((f"{each}.", f"{each}[")) for each in SILENT)
 
 
-def _hidden(value: Any) -> Any:
+def _redact(value: Any) -> Any:
     return None if value is None else "***"

@@ -69,7 +69,7 @@ class Encoder:
             if each.value and not each.as_stored and not each.object.startswith(SECRETS):
                 value, sealed = packer.pack(each.object, each.value), 0
             else:
-                value, sealed = self._protected(each)
+                value, sealed = self._seal_value(each)
             note = each.note
             rows.append(
                 (
@@ -88,20 +88,20 @@ class Encoder:
             revision, time_ms, size = each.revision, each.time_ms, size + len(each.value)
             dictionary = packer.renewed() if packer.is_due else None
             if dictionary is not None or size > MAX_FRAME_VALUES_BYTES:
-                yield self._frame(rows, data)
+                yield self._frame_changes(rows, data)
                 rows, data, revision, time_ms, size = [], [], 0, 0, 0
             if dictionary is not None:
                 yield frame(Dictionary(dictionary))
         if rows:
-            yield self._frame(rows, data)
+            yield self._frame_changes(rows, data)
 
-    def _frame(
+    def _frame_changes(
         self, rows: list[tuple[int, int, int, int, int, int, int, int, int]], data: list[bytes]
     ) -> bytes:
         new, self._names.new = self._names.new, []
         return frame(Changes(new, rows, b"".join(data)))
 
-    def _protected(self, change: Recorded) -> tuple[bytes, Sealed]:
+    def _seal_value(self, change: Recorded) -> tuple[bytes, Sealed]:
         if not change.value:
             return b"", Sealed.NO
         if change.as_stored:

@@ -118,7 +118,7 @@ def frames(path: Path, start: int = 0) -> Iterator[tuple[Frame, int]]:
                 _check_tail(file.read(), start, size if len(body) == size else 0)
                 return
             start += _HEAD.size + size
-            yield _frame(body), start
+            yield _decode_frame(body), start
 
 
 def _check_tail(tail: bytes, start: int, size: int) -> None:
@@ -127,7 +127,7 @@ def _check_tail(tail: bytes, start: int, size: int) -> None:
     if _is_sound(tail, 0):
         return  # the frame was being written; the next reader gets it
     after = _HEAD.size + size
-    if (size and any(tail[after : after + _HEAD.size])) or _next_sound(tail) is not None:
+    if (size and any(tail[after : after + _HEAD.size])) or _next_intact_offset(tail) is not None:
         raise Damaged(f"the journal is damaged at byte {start}")
 
 
@@ -139,7 +139,7 @@ def behind_damage(path: Path, start: int) -> tuple[int, type[Frame] | None]:
     with path.open("rb") as file:
         file.seek(start)
         tail = file.read()
-    following = _next_sound(tail)
+    following = _next_intact_offset(tail)
     if following is None:
         return start + len(tail), None
     size, checksum = _HEAD.unpack_from(tail)
@@ -149,7 +149,7 @@ def behind_damage(path: Path, start: int) -> tuple[int, type[Frame] | None]:
     return start + following, kinds[tag[0]] if is_one and tag else None
 
 
-def _next_sound(data: bytes) -> int | None:
+def _next_intact_offset(data: bytes) -> int | None:
     places = (each.start() - _HEAD.size for each in _ANY_BODY.finditer(data, _HEAD.size + 1))
     return next((each for each in places if _is_sound(data, each)), None)
 
@@ -160,7 +160,7 @@ def _is_sound(data: bytes, at: int) -> bool:
     return bool(0 < size <= len(data) - begin and crc32(memoryview(data)[begin : begin + size]) == checksum)
 
 
-def _frame(body: bytes) -> Frame:
+def _decode_frame(body: bytes) -> Frame:
     try:
         found: Frame = _decode(body)
     except msgspec.MsgspecError as error:

@@ -73,7 +73,7 @@ class Journal:
 
         Raises BadJournal or OSError.
         """
-        return self._changes(self._within(since, until), {}, since, until, of)
+        return self._read_changes(self._within(since, until), {}, since, until, of)
 
     def follow(self, since: Moment = START, of: Reference | None = None) -> Iterator[list[Change]]:
         """Yield the journal's changes after `since` in batches, for ever, of the object `of` or of all.
@@ -89,9 +89,9 @@ class Journal:
                 reading = [last if each.path == last.path else each for each in later]
             else:
                 reading = self._within(since, NOW)
-            yield list(self._changes(reading, before, since, NOW, of))
+            yield list(self._read_changes(reading, before, since, NOW, of))
 
-    def _changes(
+    def _read_changes(
         self,
         files: Iterable[Segment],
         before: dict[str, Packed],
@@ -117,7 +117,7 @@ class Journal:
                     continue
                 if not _is_at_most(entry.revision, entry.time_ms, until):
                     return
-                yield self._change(entry, last)
+                yield self._to_change(entry, last)
 
     def _across_gap(
         self, entries: Iterator[Entry], name: str, before: dict[str, Packed], segment: Segment
@@ -142,7 +142,7 @@ class Journal:
             for segment in self._within(Moment(min(revisions) - 1), Moment(max(revisions))):
                 for entry in segment.entries(at=revisions, on_damage=self._warn):
                     if entry.kind != Kind.KEPT:
-                        yield self._change(entry, None)
+                        yield self._to_change(entry, None)
 
     def with_causes(self, changes: Collection[Change]) -> list[tuple[Change, Change | None]]:
         """Pair each change with the change that triggered it, or with None if the journal does not have that.
@@ -171,9 +171,9 @@ class Journal:
         for segment in reversed(self.segments()):
             entries = segment.entries(on_damage=self._warn)
             found = [each for each in entries if each.value and each.object.startswith(start)]
-            yield from (self._change(each, None) for each in reversed(found))
+            yield from (self._to_change(each, None) for each in reversed(found))
 
-    def _change(self, entry: Entry, before: Packed | None) -> Change:
+    def _to_change(self, entry: Entry, before: Packed | None) -> Change:
         return Change(
             entry.revision,
             entry.time_ms,

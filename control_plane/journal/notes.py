@@ -95,14 +95,14 @@ class NoteReader:
         for name, status in found.items():
             at, rest = self._read.get(name, (0, b""))
             if status.st_size > at:
-                data = self._from(name, at)
+                data = self._read_from_offset(name, at)
                 *lines, rest = (rest + data).split(b"\n")
                 self._read[name] = (at + len(data), rest)
                 yield from filter(None, map(_parse_note, lines))
             elif now_s - status.st_mtime > KEEP_S:
                 (self._directory / name).unlink(missing_ok=True)
 
-    def _from(self, name: str, at: int) -> bytes:
+    def _read_from_offset(self, name: str, at: int) -> bytes:
         with (self._directory / name).open("rb") as file:
             file.seek(at)
             return file.read()

@@ -73,7 +73,7 @@ class Segment:
         read = self._read
         while True:
             try:
-                yield from self._sound_parts()
+                yield from self._read_intact_parts()
                 return
             except BadJournal as error:
                 if on_damage is None or not isinstance(error, Damaged):
@@ -84,7 +84,7 @@ class Segment:
                 read.is_lost |= lost not in (Changes, Dictionary)
                 on_damage(f"{self.path} is damaged at byte {start}; some changes are missing")
 
-    def _sound_parts(self) -> Iterator[Part]:
+    def _read_intact_parts(self) -> Iterator[Part]:
         read = self._read
         for content, end in frames(self.path, read.end):
             read.end = end
@@ -180,17 +180,17 @@ def segments(directory: Path) -> list[Segment]:
     They are sorted by time, since revisions go back when a store is restored from a backup. Raises BadJournal or
     OSError.
     """
-    found = [Segment(path, head) for path, head in _heads(directory) if head is not None]
+    found = [Segment(path, head) for path, head in _read_segment_heads(directory) if head is not None]
     return sorted(found, key=lambda each: (each.begins_ms, each.first))
 
 
 def headless(directory: Path) -> list[Path]:
     """Return the journal files with an unreadable header. That means damage, since a file is
     named only once it has one."""
-    return sorted(path for path, head in _heads(directory) if head is None)
+    return sorted(path for path, head in _read_segment_heads(directory) if head is None)
 
 
-def _heads(directory: Path) -> Iterator[tuple[Path, Head | None]]:
+def _read_segment_heads(directory: Path) -> Iterator[tuple[Path, Head | None]]:
     for path in directory.glob(f"*{SUFFIX}"):
         head = None
         try:

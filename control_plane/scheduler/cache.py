@@ -96,6 +96,7 @@ class Cache:
         return values
 
     def matching(self, namespace: str, selector: LabelSelector, terminating: bool = False) -> Counter:
+        """Return the counter of the pods in a namespace that match a selector."""
         return self._counters.get(namespace, selector, terminating, self._pods.values)
 
     def changed_since(self, generation: int) -> Iterator[NodeInfo]:
@@ -131,16 +132,16 @@ class Cache:
     def set_node(self, obj: Object) -> None:
         """Add a node to the cache, or update it."""
         name = obj["metadata"]["name"]
-        node = self._nodes.get(name) or self._new(name)
+        node = self._nodes.get(name) or self._add_empty_node(name)
         labels = node.labels
         self._count_images(node, -1)
         node.set_node(obj)
         self._count_images(node, 1)
-        self._touched(node)
+        self._mark_changed(node)
         if self._tree.put(node):
-            self._reorder()
+            self._invalidate_order()
         if labels != node.labels:
-            self._labels_changed()
+            self._clear_label_caches()
 
     def remove_node(self, name: str) -> None:
         node = self._nodes.get(name)
@@ -149,9 +150,9 @@ class Cache:
         self._count_images(node, -1)
         node.remove_node()
         self._tree.remove(name)
-        self._touched(node)
-        self._reorder()
-        self._labels_changed()
+        self._mark_changed(node)
+        self._invalidate_order()
+        self._clear_label_caches()
         self._drop_if_unused(node)
 
     # ---- pods
@@ -163,14 +164,14 @@ class Cache:
         """
         if pod.uid in self._pods:
             raise ValueError(f"pod {pod.key} is already in the cache")
-        self._put(pod)
+        self._index_pod(pod)
         self._assumed.add(pod.uid)
 
     def forget(self, uid: str) -> None:
         """Remove from the cache a pod that was assumed on a node, because its binding did not happen."""
         if uid in self._assumed:
             self._assumed.discard(uid)
-            self._take(uid)
+            self._unindex_pod(uid)
 
     def add_pod(self, pod: PodInfo) -> None:
         """Record a pod that the API shows on a node, replacing what was known or assumed.
@@ -184,49 +185,49 @@ class Cache:
             self._nodes[pod.node_name].replace_pod(pod)
             return
         if known is not None:
-            self._take(pod.uid)
-        self._put(pod)
+            self._unindex_pod(pod.uid)
+        self._index_pod(pod)
 
     def remove_pod(self, uid: str) -> None:
         self._assumed.discard(uid)
         if uid in self._pods:
-            self._take(uid)
+            self._unindex_pod(uid)
 
     # ---- internals
 
-    def _new(self, name: str) -> NodeInfo:
+    def _add_empty_node(self, name: str) -> NodeInfo:
         node = self._nodes[name] = NodeInfo(name)
         self._recent[name] = None
         return node
 
-    def _put(self, pod: PodInfo) -> None:
-        node = self._nodes.get(pod.node_name) or self._new(pod.node_name)
+    def _index_pod(self, pod: PodInfo) -> None:
+        node = self._nodes.get(pod.node_name) or self._add_empty_node(pod.node_name)
         self._pods[pod.uid] = pod
         node.add_pod(pod)
         for number, (namespace, selector) in enumerate(_terms(pod)):
             self._terms.put((pod.uid, number), namespace, selector, pod.uid)
         self._counters.count(pod, 1)
-        self._touched(node)
+        self._mark_changed(node)
 
-    def _take(self, uid: str) -> None:
+    def _unindex_pod(self, uid: str) -> None:
         pod = self._pods.pop(uid)
         node = self._nodes[pod.node_name]
         node.remove_pod(uid)
         for number, _ in enumerate(_terms(pod)):
             self._terms.remove((uid, number))
         self._counters.count(pod, -1)
-        self._touched(node)
+        self._mark_changed(node)
         self._drop_if_unused(node)
 
-    def _touched(self, node: NodeInfo) -> None:
+    def _mark_changed(self, node: NodeInfo) -> None:
         self._recent.move_to_end(node.name)
 
-    def _labels_changed(self) -> None:
+    def _clear_label_caches(self) -> None:
         self._counters.forget_totals()
         self._topologies.clear()
         self._label_values.clear()
 
-    def _reorder(self) -> None:
+    def _invalidate_order(self) -> None:
         self._order_stale = True
         self.order += 1
 

@@ -101,7 +101,7 @@ def parse(document: Object) -> SchedulerConfig:
     percentage = document.get("percentageOfNodesToScore") or 0
     listed: Sequence[Object] = document.get("profiles") or ({},)
     unfit = sorted(name for each in extenders for name in each.ignored_by_scheduler)
-    profiles = [_without(_profile(each, percentage), unfit) for each in listed]
+    profiles = [_without(_parse_profile(each, percentage), unfit) for each in listed]
     names = [profile.scheduler_name for profile in profiles]
     if len(set(names)) != len(names):
         raise ConfigError("profiles: schedulerName must be unique")
@@ -116,7 +116,7 @@ def parse(document: Object) -> SchedulerConfig:
     )
 
 
-def _profile(each: Object, percentage: int) -> ProfileConfig:
+def _parse_profile(each: Object, percentage: int) -> ProfileConfig:
     plugins = each.get("plugins") or {}
     if unknown := sorted(set(plugins) - {*POINTS, "multiPoint"}):
         raise ConfigError(f"profiles.plugins: unknown extension point {unknown[0]!r}")
@@ -146,13 +146,13 @@ def build(config: ProfileConfig, handle: Handle, plugins: Mapping[str, type[Plug
     points: dict[str, list[Plugin]] = {}
     try:
         for name, _ in everywhere:
-            made[name] = _make(name, plugins, handle, config.args)
+            made[name] = _make_plugin(name, plugins, handle, config.args)
         for point, kind in POINTS.items():
             inherited = [(name, weight) for name, weight in everywhere if isinstance(made[name], kind)]
             wanted = _enabled(config.plugins.get(point) or {}, inherited)
             for name, _ in wanted:
                 if name not in made:
-                    made[name] = _make(name, plugins, handle, config.args)
+                    made[name] = _make_plugin(name, plugins, handle, config.args)
             points[point] = [made[name] for name, _ in wanted]
             if point == "score":
                 weights = {name: weight for name, weight in wanted if weight}
@@ -173,7 +173,7 @@ def _enabled(plugin_set: Object, inherited: Sequence[tuple[str, int]]) -> list[t
     return result + list(enabled.items())
 
 
-def _make(
+def _make_plugin(
     name: str, plugins: Mapping[str, type[Plugin]], handle: Handle, args: Mapping[str, Mapping[str, Any]]
 ) -> Plugin:
     if name not in plugins:

@@ -95,7 +95,7 @@ class Counters:
         counter = self._counters.get(key)
         if counter is None:
             counter = self._counters[key] = Counter(namespace, selector, terminating, self._labels_of)
-            for pod in self._candidates(namespace, selector, pods):
+            for pod in self._candidate_pods(namespace, selector, pods):
                 counter.count(pod, 1)
             self._selecting.put(key, namespace, selector, counter)
             if len(self._counters) > MAX_COUNTERS:
@@ -103,7 +103,7 @@ class Counters:
         self._counters.move_to_end(key)
         return counter
 
-    def _candidates(
+    def _candidate_pods(
         self, namespace: str, selector: LabelSelector, pods: Callable[[], Iterable[PodInfo]]
     ) -> Iterable[PodInfo]:
         choices = [

@@ -109,10 +109,10 @@ class Scheduling:
             raise FitError(len(nodes), diagnosis)
         best, score = 0, 0
         if len(search.found) > 1:
-            totals = self._scores(profile, state, pod, table, search)
+            totals = self._total_scores(profile, state, pod, table, search)
             if bonus:
                 extra = [bonus.get(nodes[position].name, 0) for position in search.found]
-                totals = _added(totals, extra, 1)
+                totals = _add_weighted(totals, extra, 1)
             score = max(totals)
             ties = [position for position, total in enumerate(totals) if total == score]
             best = ties[0] if len(ties) == 1 else self._choose(ties)
@@ -146,19 +146,19 @@ class Scheduling:
                 wanted = answer if wanted is None else wanted & answer
                 narrowed_by.append(plugin.name)
                 if not wanted:
-                    self._rule_out(diagnosis, _narrowed(narrowed_by), narrowed_by)
+                    self._reject_all_nodes(diagnosis, _unsatisfied_message(narrowed_by), narrowed_by)
                     raise FitError(all_nodes, diagnosis)
             elif answer.code is Code.SKIP:
                 skipped.add(plugin.name)
             elif answer.rejected:
-                self._rule_out(diagnosis, answer.message, [plugin.name])
+                self._reject_all_nodes(diagnosis, answer.message, [plugin.name])
                 raise FitError(all_nodes, diagnosis)
             else:
                 raise PluginError(answer.by(plugin.name), "PreFilter")
         state[SKIPPED], state[NARROWED] = skipped, narrowed_by
         return wanted
 
-    def _rule_out(self, diagnosis: Diagnosis, message: str, plugins: Sequence[str]) -> None:
+    def _reject_all_nodes(self, diagnosis: Diagnosis, message: str, plugins: Sequence[str]) -> None:
         status = Status(Code.UNSCHEDULABLE_AND_UNRESOLVABLE, (message,), plugins[-1])
         diagnosis.statuses = {node.name: status for node in self._cache.all()}
         diagnosis.pre_filter_message = message
@@ -228,7 +228,7 @@ class Scheduling:
             at = positions.start
             while at < positions.stop and len(search.found) < enough:
                 end = min(positions.stop, at + enough - len(search.found))
-                self._fill(state, pod, table, at, end)
+                self._filter_missing_rows(state, pod, table, at, end)
                 block = enumerate(table.rows[at:end], at)
                 fit = [position for position, row in block if row is not None and row.status is None]
                 if single:
@@ -238,7 +238,9 @@ class Scheduling:
                 at = end
         return search
 
-    def _fill(self, state: CycleState, pod: PodInfo, table: Table, start: int, end: int) -> None:
+    def _filter_missing_rows(
+        self, state: CycleState, pod: PodInfo, table: Table, start: int, end: int
+    ) -> None:
         rows = table.rows
         if None not in rows[start:end]:
             return
@@ -300,7 +302,7 @@ class Scheduling:
 
     # ---- scores
 
-    def _scores(
+    def _total_scores(
         self, profile: Profile, state: CycleState, pod: PodInfo, table: Table, search: _Search
     ) -> list[int]:
         all_nodes = self._cache.all()
@@ -314,7 +316,7 @@ class Scheduling:
             raw = [row.raw[index] for row in rows]
             if any(raw):
                 nodes = nodes or [all_nodes[position] for position in search.found]
-                totals = _added(totals, plugin.normalize(state, pod, nodes, raw), weight)
+                totals = _add_weighted(totals, plugin.normalize(state, pod, nodes, raw), weight)
             elif constant := plugin.normalize(state, pod, all_nodes[:1], [0])[0]:
                 totals = [total + weight * constant for total in totals]
         for plugin, weight in profile.other_scores:
@@ -325,7 +327,7 @@ class Scheduling:
             if status is not None:
                 raise PluginError(status.by(plugin.name), "PreScore")
             raw = plugin.score_all(state, pod, nodes)
-            totals = _added(totals, plugin.normalize(state, pod, nodes, raw), weight)
+            totals = _add_weighted(totals, plugin.normalize(state, pod, nodes, raw), weight)
         return totals
 
 
@@ -341,11 +343,11 @@ def feasible_nodes_to_find(nodes: int, percentage: int) -> int:
     return max(MIN_FEASIBLE_NODES, nodes * percentage // 100)
 
 
-def _added(totals: list[int], scores: list[int], weight: int) -> list[int]:
+def _add_weighted(totals: list[int], scores: list[int], weight: int) -> list[int]:
     return [total + weight * score for total, score in zip(totals, scores, strict=True)]
 
 
-def _narrowed(plugins: Sequence[str]) -> str:
+def _unsatisfied_message(plugins: Sequence[str]) -> str:
     if len(plugins) == 1:
         return f"node(s) didn't satisfy plugin {plugins[0]}"
     return f"node(s) didn't satisfy plugin(s) [{' '.join(sorted(plugins))}] simultaneously"

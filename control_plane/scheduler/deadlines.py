@@ -36,6 +36,7 @@ class Deadlines:
         heapq.heappush(self._times, (end_s, True, pod.uid))
 
     def tick(self, now_s: float) -> None:
+        """Report the pending pods that have become urgent or have missed their deadline."""
         while self._times and self._times[0][0] <= now_s:
             _, ends, uid = heapq.heappop(self._times)
             end_s = self._ends.get(uid)

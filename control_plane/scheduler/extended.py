@@ -49,15 +49,15 @@ class Consultation:
         try:
             names = self.algorithm.feasible(profile, pod)
         except FitError as failure:
-            return Consulted(refusal=failure, reviewed=await self._review(profile, pod, failure))
+            return Consulted(refusal=failure, reviewed=await self._review_preemption(profile, pod, failure))
         nodes = {name: node for name in names if (node := self.cache.get(name)) is not None}
         advice = await self.extenders.advise(pod, nodes)
         if advice.names:
             return Consulted(frozenset(advice.names), advice.scores)
-        refusal = FitError(len(nodes), _refused(advice))
-        return Consulted(refusal=refusal, reviewed=await self._review(profile, pod, refusal))
+        refusal = FitError(len(nodes), _diagnosis_from(advice))
+        return Consulted(refusal=refusal, reviewed=await self._review_preemption(profile, pod, refusal))
 
-    async def _review(self, profile: Profile, pod: PodInfo, failure: FitError) -> Reviewed | None:
+    async def _review_preemption(self, profile: Profile, pod: PodInfo, failure: FitError) -> Reviewed | None:
         if not failure.all_nodes or not self.extenders.reviewers(pod):
             return None
         state = self.algorithm.state_for(profile, pod)
@@ -71,7 +71,7 @@ class Consultation:
         return reviewed
 
 
-def _refused(advice: Advice) -> Diagnosis:
+def _diagnosis_from(advice: Advice) -> Diagnosis:
     diagnosis = Diagnosis()
     for name, reason in advice.failed.items():
         diagnosis.add(name, unschedulable(reason).by(EXTENDERS))

@@ -117,14 +117,14 @@ class Extender:
         self._session: aiohttp.ClientSession | None = None
 
     def is_interested(self, pod: PodInfo) -> bool:
-        return not self.config.managed or bool(self.config.managed & _resources(pod.pod))
+        return not self.config.managed or bool(self.config.managed & _resource_names(pod.pod))
 
     async def filter(self, pod: PodInfo, nodes: Sequence[NodeInfo], advice: Advice) -> None:
         """Ask the extender to filter the nodes, and record those that it rejects in `advice`.
 
         Raises ExtenderError.
         """
-        answer = await self._ask(self.config.filter_verb, self._arguments(pod, nodes))
+        answer = await self._post_json(self.config.filter_verb, self._extender_args(pod, nodes))
         if answer.get("error"):
             raise ExtenderError(str(answer["error"]))
         names = answer.get("nodenames")
@@ -145,7 +145,7 @@ class Extender:
 
     async def prioritize(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> dict[str, int]:
         """Ask the extender for the nodes' scores. Raises ExtenderError."""
-        answer = await self._ask(self.config.prioritize_verb, self._arguments(pod, nodes))
+        answer = await self._post_json(self.config.prioritize_verb, self._extender_args(pod, nodes))
         scale = self.config.weight * (MAX_NODE_SCORE // MAX_PRIORITY)
         return {
             each["host"]: int(each.get("score") or 0) * scale
@@ -157,7 +157,7 @@ class Extender:
 
         Raises ExtenderError.
         """
-        answer = await self._ask(self.config.preempt_verb, self._victims(pod, candidates))
+        answer = await self._post_json(self.config.preempt_verb, self._preemption_args(pod, candidates))
         named: Mapping[str, Object] = answer.get("nodenametometavictims") or {}
         asked = {each.node_name: each for each in candidates}
         found: list[Candidate] = []
@@ -176,7 +176,7 @@ class Extender:
     async def bind(self, pod: PodInfo, node_name: str) -> None:
         """Ask the extender to bind a pod. Raises ExtenderError."""
         body = {"PodName": pod.name, "PodNamespace": pod.namespace, "PodUID": pod.uid, "Node": node_name}
-        answer = await self._ask(self.config.bind_verb, body)
+        answer = await self._post_json(self.config.bind_verb, body)
         if answer.get("error"):
             raise ExtenderError(str(answer["error"]))
 
@@ -185,13 +185,13 @@ class Extender:
             await self._session.close()
             self._session = None
 
-    def _arguments(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Object:
+    def _extender_args(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Object:
         if self.config.node_cache_capable:
             return {"Pod": pod.pod, "Nodes": None, "NodeNames": [node.name for node in nodes]}
         items = [node.node for node in nodes]
         return {"Pod": pod.pod, "Nodes": {"metadata": {}, "items": items}, "NodeNames": None}
 
-    def _victims(self, pod: PodInfo, candidates: Sequence[Candidate]) -> Object:
+    def _preemption_args(self, pod: PodInfo, candidates: Sequence[Candidate]) -> Object:
         whole = not self.config.node_cache_capable
         by_node = {
             each.node_name: {
@@ -206,12 +206,12 @@ class Extender:
             "NodeNameToMetaVictims": None if whole else by_node,
         }
 
-    async def _ask(self, verb: str, body: Object) -> Object:
+    async def _post_json(self, verb: str, body: Object) -> Object:
         where = f"{self.config.url}/{verb.lstrip('/')}"
         headers = {"Content-Type": "application/json"}
         try:
             name = self.config.tls.get("serverName") or None
-            posting = self._opened().post(
+            posting = self._ensure_session().post(
                 where, data=orjson.dumps(body), headers=headers, server_hostname=name
             )
             async with posting as response:
@@ -223,7 +223,7 @@ class Extender:
             raise ExtenderError(f"{where}: {str(error) or type(error).__name__}") from error
         return {"items": answer} if isinstance(answer, list) else _lower(answer or {})
 
-    def _opened(self) -> aiohttp.ClientSession:
+    def _ensure_session(self) -> aiohttp.ClientSession:
         if self._session is None:
             timeout = aiohttp.ClientTimeout(total=self.config.timeout_s)
             connector = aiohttp.TCPConnector(ssl=_trust(self.config.url, self.config.tls).ssl_context())
@@ -304,7 +304,7 @@ def _lower(answer: Mapping[str, Any]) -> Object:
     return {key.lower(): value for key, value in answer.items()}
 
 
-def _resources(pod: Object) -> set[str]:
+def _resource_names(pod: Object) -> set[str]:
     containers = [*(pod["spec"].get("initContainers") or ()), *(pod["spec"].get("containers") or ())]
     return {
         name

@@ -77,7 +77,7 @@ class FailureHandler:
             result, status = self._post_filter(profile, queued.pod, diagnosis, reviewed)
             diagnosis.post_filter_message = status.message if status else ""
             nominated = result
-        self._unschedulable(profile, queued, str(failure), diagnosis, nominated)
+        self._handle_unschedulable(profile, queued, str(failure), diagnosis, nominated)
 
     def rejected(self, profile: Profile, queued: QueuedPod, node_name: str, status: Status) -> None:
         """Requeue a pod that a Reserve or Permit plugin rejected, and report the failure."""
@@ -86,12 +86,13 @@ class FailureHandler:
             return
         diagnosis = Diagnosis()
         diagnosis.add(node_name, status)
-        self._unschedulable(profile, queued, str(FitError(1, diagnosis)), diagnosis, "")
+        self._handle_unschedulable(profile, queued, str(FitError(1, diagnosis)), diagnosis, "")
 
     def broken(self, profile: Profile, queued: QueuedPod, failure: Exception) -> None:
+        """Log an unexpected error of a scheduling cycle, and requeue the pod."""
         log.error("scheduling failed", pod=queued.pod.key, error=repr(failure))
         self.nominator.forget(queued.pod.uid)
-        self._again(profile, queued, str(failure))
+        self._requeue_after_error(profile, queued, str(failure))
 
     def binding_failed(
         self, profile: Profile, queued: QueuedPod, pod: PodInfo, placement: Placement, status: Status
@@ -99,7 +100,7 @@ class FailureHandler:
         log.info("not bound", pod=pod.key, node=placement.node_name, why=status.message)
         self.undo(profile, pod, placement)
         self.nominator.forget(pod.uid)
-        self._again(profile, queued, status.message)
+        self._requeue_after_error(profile, queued, status.message)
 
     # ---- internals
 
@@ -120,7 +121,7 @@ class FailureHandler:
         ineligible = status is not None and any(why in status.message for why in (NEVER, WAITING))
         return (None if ineligible else ""), status
 
-    def _unschedulable(
+    def _handle_unschedulable(
         self, profile: Profile, queued: QueuedPod, message: str, diagnosis: Diagnosis, nominated: str | None
     ) -> None:
         if nominated == "":
@@ -133,7 +134,7 @@ class FailureHandler:
             self.queue.update(latest)  # a change since it was taken may help
             self.reporter.failed(queued.pod, "Unschedulable", message, nominated)
 
-    def _again(self, profile: Profile, queued: QueuedPod, message: str) -> None:
+    def _requeue_after_error(self, profile: Profile, queued: QueuedPod, message: str) -> None:
         self.metrics.attempted(names.ERROR, profile.scheduler_name)
         if not self._gave_up(queued):
             self.queue.requeue(queued)

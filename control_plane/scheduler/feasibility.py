@@ -49,6 +49,7 @@ class LocalPlugins:
         scores: Sequence[tuple[ScorePlugin, int]],
         probe: PodInfo,
     ) -> LocalPlugins:
+        """Select the plugins whose results depend only on the pod and one node, and so can be cached."""
         leading: list[FilterPlugin] = []
         for plugin in filters:
             if plugin.sign(probe) is NOT_LOCAL:
@@ -79,8 +80,8 @@ class Table:
         self._order = -1
         self._stamp: Hashable = None
         state: CycleState = {}
-        self.flat = [each for each in plugins.flat if not _skips(each[0], state, pod)]
-        self.normalized = [each for each in plugins.normalized if not _skips(each[0], state, pod)]
+        self.flat = [each for each in plugins.flat if not _skips_scoring(each[0], state, pod)]
+        self.normalized = [each for each in plugins.normalized if not _skips_scoring(each[0], state, pod)]
 
     def sync(self, cache: Cache, pod: PodInfo) -> None:
         """Drop the cached filter and score results of the nodes that have changed, or of all nodes if their
@@ -104,7 +105,7 @@ class Table:
         none. An error is not cached."""
         row = self.rows[position]
         if row is None:
-            row = Row(self._filtered(pod, node, state))
+            row = Row(self._run_filters(pod, node, state))
             if row.status is None or row.status.code is not Code.ERROR:
                 self.rows[position] = row
         return row
@@ -117,7 +118,7 @@ class Table:
     def position(self, name: str) -> int | None:
         return self._positions.get(name)
 
-    def _filtered(self, pod: PodInfo, node: NodeInfo, state: CycleState) -> Status | None:
+    def _run_filters(self, pod: PodInfo, node: NodeInfo, state: CycleState) -> Status | None:
         for plugin in self._plugins.filters:
             status = plugin.filter(state, pod, node)
             if status is not None and status.code is not Code.SUCCESS:
@@ -134,6 +135,7 @@ class Tables:
         self._tables: OrderedDict[Hashable, Table] = OrderedDict()
 
     def table(self, pod: PodInfo, cache: Cache) -> Table:
+        """Return the up-to-date table of cached results for pods with this pod's signature."""
         signature = pod.classes.get(self._profile)
         if signature is None:
             signature = pod.classes[self._profile] = self._plugins.signature(pod)
@@ -147,6 +149,6 @@ class Tables:
         return table
 
 
-def _skips(plugin: ScorePlugin, state: CycleState, pod: PodInfo) -> bool:
+def _skips_scoring(plugin: ScorePlugin, state: CycleState, pod: PodInfo) -> bool:
     status = plugin.pre_score(state, pod, ())
     return status is not None and status.code is SKIP.code

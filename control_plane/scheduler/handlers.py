@@ -57,18 +57,18 @@ class Handlers:
         if _node_of(obj):
             self._cache.add_pod(pod_info(obj))
             self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.ADD), None, obj)
-        elif self._ours(obj):
-            self._wait(pod_info(obj))
+        elif self._is_for_our_profiles(obj):
+            self._enqueue_pending(pod_info(obj))
             if group_of(obj) is not None:  # Only a pod's gang waits for pods that have no node.
                 self._queue.happened(ClusterEvent(Kind.UNSCHEDULED_POD, Action.ADD), None, obj)
 
     def pod_updated(self, old: Object, new: Object) -> None:
         if not _node_of(new):
-            if self._ours(new):
+            if self._is_for_our_profiles(new):
                 self._pending_updated(old, new)
             return
         if not _node_of(old):
-            self._bound(new)
+            self._on_pod_bound(new)
         elif _decides(old) != _decides(new):
             known, pod = self._cache.pod(meta.uid_of(new)), pod_info(new)
             self._cache.add_pod(pod)
@@ -84,16 +84,16 @@ class Handlers:
         held_a_place = _node_of(obj) or self._nominator.node_of(uid) or self._cache.pod(uid) is not None
         self._nominator.forget(uid)
         self._cache.remove_pod(uid)
-        if not _node_of(obj) and self._ours(obj):
+        if not _node_of(obj) and self._is_for_our_profiles(obj):
             self._queue.delete(uid)
             self._on_gone(uid)
         if held_a_place:
-            self._place_freed(obj)
+            self._emit_pod_deleted(obj)
 
-    def _place_freed(self, obj: Object) -> None:
+    def _emit_pod_deleted(self, obj: Object) -> None:
         self._queue.happened(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), obj, None)
 
-    def _bound(self, obj: Object) -> None:
+    def _on_pod_bound(self, obj: Object) -> None:
         uid = meta.uid_of(obj)
         self._nominator.forget(uid)
         if not self._cache.is_assumed(uid):
@@ -111,14 +111,14 @@ class Handlers:
             if meta.is_deleting(new):
                 self._on_gone(uid)
             return
-        is_over = _promised(old) != _promised(new) or meta.is_deleting(new)
+        is_over = _nominated_node(old) != _nominated_node(new) or meta.is_deleting(new)
         if is_over:
             self._nominator.forget(uid)
-        self._wait(pod_info(new), update=True)
-        if is_over and _promised(old):
-            self._place_freed(old)
+        self._enqueue_pending(pod_info(new), update=True)
+        if is_over and _nominated_node(old):
+            self._emit_pod_deleted(old)
 
-    def _wait(self, pod: PodInfo, update: bool = False) -> None:
+    def _enqueue_pending(self, pod: PodInfo, update: bool = False) -> None:
         if pod.terminating:
             self._queue.delete(pod.uid)
             return
@@ -130,7 +130,7 @@ class Handlers:
         else:
             self._queue.add(pod)
 
-    def _ours(self, obj: Object) -> bool:
+    def _is_for_our_profiles(self, obj: Object) -> bool:
         return (obj["spec"].get("schedulerName") or DEFAULT_SCHEDULER_NAME) in self._schedulers
 
     # ---- nodes and namespaces
@@ -162,7 +162,7 @@ def _node_of(obj: Object) -> str:
     return name
 
 
-def _promised(obj: Object) -> str:
+def _nominated_node(obj: Object) -> str:
     node_name: str = (obj.get("status") or {}).get("nominatedNodeName") or ""
     return node_name
 
@@ -200,7 +200,7 @@ def _node_changes(old: Object, new: Object) -> Action:
         action |= Action.UPDATE_NODE_LABEL
     if old["spec"] != new["spec"]:
         action |= Action.UPDATE_NODE_TAINT
-    if _conditions(old) != _conditions(new):
+    if _condition_statuses(old) != _condition_statuses(new):
         action |= Action.UPDATE_NODE_CONDITION
     if meta.annotations(old) != meta.annotations(new):
         action |= Action.UPDATE_NODE_ANNOTATION
@@ -209,5 +209,5 @@ def _node_changes(old: Object, new: Object) -> Action:
     return action
 
 
-def _conditions(obj: Object) -> dict[str, str]:
+def _condition_statuses(obj: Object) -> dict[str, str]:
     return {each["type"]: each["status"] for each in obj["status"].get("conditions") or ()}

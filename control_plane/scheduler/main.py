@@ -72,19 +72,19 @@ def main(argv: list[str]) -> int:
 
 
 async def run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
-    config = _config(args)
-    client = _client(args, config)
+    config = _load_config(args)
+    client = _make_client(args, config)
     metrics = Metrics()
     async with client, client.apart() as apart:
-        elector = _elector(args, apart)
+        elector = _make_elector(args, apart)
         may_write = elector.may_write if elector else always
-        scheduler = _scheduler(client, config, metrics, may_write)
+        scheduler = _make_scheduler(client, config, metrics, may_write)
         server = _health(args, scheduler, metrics)
         if server is not None:
             await server.start()
         sync = [] if config.delay_cache_until_active else [asyncio.create_task(scheduler.sync(), name="sync")]
         renewal = asyncio.create_task(keep_renewed(client, args.kubeconfig or config.kubeconfig))
-        leading = asyncio.create_task(_lead(scheduler, elector), name="leading")
+        leading = asyncio.create_task(_run_as_leader(scheduler, elector), name="leading")
         try:
             await lifecycle.until_stopped(leading)
         finally:
@@ -96,7 +96,7 @@ async def run(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
                 await server.stop()
 
 
-async def _lead(scheduler: Scheduler, elector: LeaderElector | None) -> None:
+async def _run_as_leader(scheduler: Scheduler, elector: LeaderElector | None) -> None:
     if elector is None:
         await scheduler.run()
         return
@@ -106,14 +106,14 @@ async def _lead(scheduler: Scheduler, elector: LeaderElector | None) -> None:
         raise FatalError(f"{error}; another scheduler takes over") from error
 
 
-def _config(args: argparse.Namespace) -> SchedulerConfig:
+def _load_config(args: argparse.Namespace) -> SchedulerConfig:
     try:
         return configuration.load(args.config) if args.config else SchedulerConfig()
     except ConfigError as error:
         raise FatalError(str(error)) from error
 
 
-def _client(args: argparse.Namespace, config: SchedulerConfig) -> Client:
+def _make_client(args: argparse.Namespace, config: SchedulerConfig) -> Client:
     path = args.kubeconfig or config.kubeconfig
     if not path:
         raise FatalError("--kubeconfig is required")
@@ -124,7 +124,7 @@ def _client(args: argparse.Namespace, config: SchedulerConfig) -> Client:
         raise FatalError(str(error)) from error
 
 
-def _scheduler(
+def _make_scheduler(
     client: Client, config: SchedulerConfig, metrics: Metrics, may_write: Callable[[], bool]
 ) -> Scheduler:
     def profiles(handle: Scheduler) -> Mapping[str, Profile]:
@@ -144,7 +144,7 @@ def _scheduler(
         raise FatalError(str(error)) from error
 
 
-def _elector(args: argparse.Namespace, client: Client) -> LeaderElector | None:
+def _make_elector(args: argparse.Namespace, client: Client) -> LeaderElector | None:
     if not args.leader_elect:
         return None
     try:

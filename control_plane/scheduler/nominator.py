@@ -33,6 +33,7 @@ class Nominator:
         return self._node_of.get(uid, "")
 
     def on(self, node_name: str) -> Sequence[PodInfo]:
+        """Return the pods that are nominated for a node."""
         return list(self._by_node.get(node_name, {}).values())
 
     @property

@@ -21,9 +21,11 @@ class Preparations:
         return uid in self._interruptions
 
     def begin(self, uid: str) -> None:
+        """Make a pod's preparation for binding interruptible."""
         self._interruptions[uid] = asyncio.get_running_loop().create_future()
 
     def end(self, uid: str) -> None:
+        """Forget a pod whose preparation for binding has ended."""
         self._interruptions.pop(uid, None)
 
     def interrupt(self, uid: str, reason: str) -> bool:

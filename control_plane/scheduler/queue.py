@@ -138,7 +138,7 @@ class SchedulingQueue:
             self.update(pod)
             return
         now_s = self._clock.monotonic()
-        self._enter(QueuedPod(pod, now_s, now_s))
+        self._activate_or_gate(QueuedPod(pod, now_s, now_s))
 
     def update(self, pod: PodInfo) -> None:
         """Update a queued pod. A change that may matter for scheduling has it tried again."""
@@ -150,14 +150,14 @@ class SchedulingQueue:
         matters = _matters(queued.pod.pod, pod.pod)
         queued.pod = pod
         if queued.where == ACTIVE:
-            self._move(queued, ACTIVE)
+            self._move_to(queued, ACTIVE)
         elif queued.where in (UNSCHEDULABLE, GATED) and matters:
-            self._revive(queued)
+            self._activate_or_back_off(queued)
 
     def delete(self, uid: str) -> None:
         queued = self._pods.pop(uid, None)
         if queued is not None:
-            self._leave(queued)
+            self._leave_current_queue(queued)
         self.done(uid)
 
     # ---- the scheduler takes and gives back
@@ -166,13 +166,13 @@ class SchedulingQueue:
         """Return the next pod, or None. It is in flight until `done`, `requeue` or `park` is called."""
         self.flush()
         if self._active.peek(ACTIVE) is None and (early := self._early()) is not None:
-            self._enter(early)
+            self._activate_or_gate(early)
         queued = self._active.peek(ACTIVE)
         if queued is None:
             self._ready.clear()
             return None
         self._active.pop()
-        self._leave(queued)
+        self._leave_current_queue(queued)
         del self._pods[queued.pod.uid]
         queued.attempts += 1
         self._in_flight[queued.pod.uid] = self._sequence
@@ -209,10 +209,10 @@ class SchedulingQueue:
         queued.errors = 0
         queued.rejected_by, queued.pending_on = frozenset(rejected_by), frozenset(pending_on)
         self._pods[uid] = queued
-        if since is not None and self._helped_since(queued, since):
-            self._revive(queued)
+        if since is not None and self._had_helpful_event(queued, since):
+            self._activate_or_back_off(queued)
         else:
-            self._move(queued, UNSCHEDULABLE)
+            self._move_to(queued, UNSCHEDULABLE)
         self._trim()
 
     def requeue(self, queued: QueuedPod) -> None:
@@ -222,7 +222,7 @@ class SchedulingQueue:
         queued.errors += 1
         queued.rejected_by = queued.pending_on = frozenset()
         self._pods[queued.pod.uid] = queued
-        self._move(queued, BACKOFF)
+        self._move_to(queued, BACKOFF)
         self._trim()
 
     def back_off(self, uid: str) -> None:
@@ -230,14 +230,14 @@ class SchedulingQueue:
         queued = self._pods.get(uid)
         if queued is not None and queued.where == UNSCHEDULABLE:
             queued.rejected_by = queued.pending_on = frozenset()
-            self._move(queued, BACKOFF)
+            self._move_to(queued, BACKOFF)
 
     # ---- events
 
     def happened(self, event: ClusterEvent, old: Object | None = None, new: Object | None = None) -> None:
         """Requeue the unschedulable pods that a cluster event may help."""
         if self._in_flight:
-            self._remember(event, old, new)
+            self._remember_event(event, old, new)
         if not self._parked:
             return
         interested: dict[tuple[str, frozenset[str]], bool] = {}
@@ -248,15 +248,15 @@ class SchedulingQueue:
             group = (queued.pod.scheduler_name, queued.rejected_by)
             if group not in interested:
                 interested[group] = any(True for _ in self._hints(queued, event))
-            if interested[group] and self._helps(queued, event, old, new):
-                self._revive(queued)
+            if interested[group] and self._event_may_help(queued, event, old, new):
+                self._activate_or_back_off(queued)
 
     def flush(self) -> None:
         """Move the pods whose backoff has ended to the active queue."""
         now_s = self._clock.monotonic()
         while (queued := self._backoff.peek(BACKOFF)) is not None and self._backoff_end_s(queued) <= now_s:
             self._backoff.pop()
-            self._move(queued, ACTIVE)
+            self._move_to(queued, ACTIVE)
             self._helped.peek(BACKOFF)  # drops the entries that are void
 
     def flush_unschedulable(self) -> None:
@@ -267,14 +267,14 @@ class SchedulingQueue:
         now_s = self._clock.monotonic()
         for queued in list(self._parked.values()):
             if queued.where == UNSCHEDULABLE and now_s - queued.failed_at_s > self._limit_s:
-                self._revive(queued)
+                self._activate_or_back_off(queued)
 
     def activate(self, uids: Iterable[str]) -> None:
         """Move these pods to the active queue, whatever they wait for. Plugins ask for this."""
         for uid in uids:
             queued = self._pods.get(uid)
             if queued is not None and queued.where != ACTIVE:
-                self._enter(queued)
+                self._activate_or_gate(queued)
 
     # ---- internals
 
@@ -284,27 +284,27 @@ class SchedulingQueue:
         """
         return self._helped.peek(BACKOFF)
 
-    def _enter(self, queued: QueuedPod) -> None:
+    def _activate_or_gate(self, queued: QueuedPod) -> None:
         status = self._pre_enqueue(queued.pod)
         self._pods[queued.pod.uid] = queued
         if status is not None:
             queued.rejected_by = frozenset((status.plugin,))
-            self._move(queued, GATED)
+            self._move_to(queued, GATED)
         else:
-            self._move(queued, ACTIVE)
+            self._move_to(queued, ACTIVE)
 
-    def _revive(self, queued: QueuedPod) -> None:
+    def _activate_or_back_off(self, queued: QueuedPod) -> None:
         if (
             queued.where != GATED
             and not queued.pending_on
             and self._backoff_end_s(queued) > self._clock.monotonic()
         ):
-            self._move(queued, BACKOFF)
+            self._move_to(queued, BACKOFF)
         else:
-            self._enter(queued)
+            self._activate_or_gate(queued)
 
-    def _move(self, queued: QueuedPod, where: str) -> None:
-        self._leave(queued)
+    def _move_to(self, queued: QueuedPod, where: str) -> None:
+        self._leave_current_queue(queued)
         queued.where = where
         self._counts[where] += 1
         if where == ACTIVE:
@@ -322,7 +322,7 @@ class SchedulingQueue:
         else:
             self._parked[queued.pod.uid] = queued
 
-    def _leave(self, queued: QueuedPod) -> None:
+    def _leave_current_queue(self, queued: QueuedPod) -> None:
         if queued.where:
             self._counts[queued.where] -= 1
             self._parked.pop(queued.pod.uid, None)
@@ -351,21 +351,23 @@ class SchedulingQueue:
             interests = of_profile.get(plugin) or (Interest(EVERYTHING),)
             yield from (each for each in interests if each.event.covers(event))
 
-    def _helps(self, queued: QueuedPod, event: ClusterEvent, old: Object | None, new: Object | None) -> bool:
+    def _event_may_help(
+        self, queued: QueuedPod, event: ClusterEvent, old: Object | None, new: Object | None
+    ) -> bool:
         return any(
             each.hint is None or each.hint(queued.pod, old, new) for each in self._hints(queued, event)
         )
 
-    def _helped_since(self, queued: QueuedPod, sequence: int) -> bool:
+    def _had_helpful_event(self, queued: QueuedPod, sequence: int) -> bool:
         if self._overflowed_at > sequence:
             return True
         return any(
-            self._helps(queued, each.event, each.old, each.new)
+            self._event_may_help(queued, each.event, each.old, each.new)
             for each in self._events
             if each.sequence > sequence
         )
 
-    def _remember(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
+    def _remember_event(self, event: ClusterEvent, old: Object | None, new: Object | None) -> None:
         self._sequence += 1
         self._events.append(_Happened(self._sequence, event, old, new))
         if len(self._events) > MAX_REMEMBERED_EVENTS:

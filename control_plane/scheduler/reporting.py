@@ -81,7 +81,7 @@ class Reporter:
             if nominated == "":  # the watch may not have told of the announcement yet
                 status["nominatedNodeName"] = None
         if status:
-            self._spawn(f"condition {pod.uid}", self._write_status(pod, status))
+            self._spawn_in_order(f"condition {pod.uid}", self._write_status(pod, status))
 
     def missed_deadline(self, pod: PodInfo) -> None:
         message = "The pod's deadline has passed, and it has no node yet"
@@ -97,9 +97,9 @@ class Reporter:
         """Start marking and deleting the victims of a preemption. `on_failure` is called for
         each that is not deleted."""
         for victim in victims:
-            work = self._preempt(preemptor, node_name, victim)
+            work = self._preempt_victim(preemptor, node_name, victim)
             self._victims_left[preemptor.uid] += 1
-            task = self._spawn(f"preempt {victim.uid}", work, on_failure)
+            task = self._spawn_in_order(f"preempt {victim.uid}", work, on_failure)
             task.add_done_callback(lambda _: self._victim_done(preemptor.uid))
 
     def after_victims(self, pod: PodInfo, then: Callable[[], None]) -> bool:
@@ -114,7 +114,7 @@ class Reporter:
         self._recorder(preemptor).event(victim.pod, NORMAL, "Preempted", text, action="Preempting")
 
     def withdraw_nomination(self, pod: PodInfo) -> None:
-        self._spawn(f"condition {pod.uid}", self._write_status(pod, {"nominatedNodeName": None}))
+        self._spawn_in_order(f"condition {pod.uid}", self._write_status(pod, {"nominatedNodeName": None}))
 
     async def close(self) -> None:
         tasks = list(self._tasks.values())
@@ -122,7 +122,7 @@ class Reporter:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _preempt(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
+    async def _preempt_victim(self, preemptor: PodInfo, node_name: str, victim: PodInfo) -> None:
         message = f"{preemptor.scheduler_name}: preempting to accommodate a higher priority pod"
         condition: Object = {
             "type": "DisruptionTarget",
@@ -163,20 +163,20 @@ class Reporter:
         patch = {"metadata": {"uid": pod.uid}, **patch}
         await self._client.patch(PODS, pod.name, patch, pod.namespace, "strategic", "status")
 
-    def _spawn(
+    def _spawn_in_order(
         self, about: str, work: Coroutine[Any, Any, Any], on_failure: Callable[[], None] = lambda: None
     ) -> asyncio.Task[None]:
         before = self._tasks.get(about)
-        task = asyncio.get_running_loop().create_task(self._guarded(before, work, on_failure), name=about)
+        task = asyncio.get_running_loop().create_task(self._run_after(before, work, on_failure), name=about)
         self._tasks[about] = task
-        task.add_done_callback(lambda done: self._ended(about, done))
+        task.add_done_callback(lambda done: self._forget_task(about, done))
         return task
 
-    def _ended(self, about: str, task: asyncio.Task[None]) -> None:
+    def _forget_task(self, about: str, task: asyncio.Task[None]) -> None:
         if self._tasks.get(about) is task:
             del self._tasks[about]
 
-    async def _guarded(
+    async def _run_after(
         self,
         before: asyncio.Task[None] | None,
         work: Coroutine[Any, Any, Any],

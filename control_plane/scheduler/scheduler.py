@@ -110,7 +110,7 @@ class Scheduler:
         )
         self.waiting = Waiting(self.clock)
         self._preparations = Preparations()
-        self._algorithm = Scheduling(self.cache, self.nominator, self._draw)
+        self._algorithm = Scheduling(self.cache, self.nominator, self._random_choice)
         self._events = {name: EventRecorder(client, name) for name in self.profiles}
         self._reporter = Reporter(client, self._events[first.scheduler_name], self._events)
         self._failures = FailureHandler(
@@ -124,13 +124,13 @@ class Scheduler:
         )
         self._bindings: set[asyncio.Task[None]] = set()
         self._slots = asyncio.Semaphore(MAX_BINDINGS_AT_ONCE)
-        self._deadlines = Deadlines(self._pending, self._became_urgent, self._missed_deadline)
+        self._deadlines = Deadlines(self._queued_pod, self._became_urgent, self._missed_deadline)
         handlers = Handlers(
             self.cache,
             self.queue,
             self.nominator,
             self.profiles,
-            self._abandon,
+            self._abandon_pod,
             self._deadlines.watch,
         )
         handlers.attach(self._pods, self._nodes, self._namespaces)
@@ -203,8 +203,8 @@ class Scheduler:
         log.info("scheduling", nodes=len(self.cache.all()), pending=len(self.queue))
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._schedule(), name="scheduling")
-                group.create_task(self._clean_up(), name="scheduler clean-up")
+                group.create_task(self._scheduling_loop(), name="scheduling")
+                group.create_task(self._flush_queues_forever(), name="scheduler clean-up")
         finally:
             await self._stop()
 
@@ -219,7 +219,7 @@ class Scheduler:
         await self._reporter.close()
         await self._extenders.close()
 
-    async def _schedule(self) -> None:
+    async def _scheduling_loop(self) -> None:
         cycles = 0
         while True:
             await self._attention.on_duty()
@@ -238,20 +238,20 @@ class Scheduler:
             if cycles % CYCLES_PER_TURN == 0:
                 await asyncio.sleep(0)
 
-    async def _clean_up(self) -> None:
+    async def _flush_queues_forever(self) -> None:
         while True:
             period_s = CLEANUP_INTERVAL_S if len(self.queue) else IDLE_CLEANUP_INTERVAL_S
             await self.clock.sleep(until_tick(period_s, self.clock.monotonic()))
             self.queue.flush()
             self.queue.flush_unschedulable()
             self._deadlines.tick(self.clock.wall())
-            self._measure()
+            self._update_gauges()
 
-    def _abandon(self, uid: str) -> None:
+    def _abandon_pod(self, uid: str) -> None:
         self.waiting.abandon(uid)
         self._preparations.interrupt(uid, "pod does not exist any more")
 
-    def _pending(self, uid: str) -> PodInfo | None:
+    def _queued_pod(self, uid: str) -> PodInfo | None:
         queued = self.queue.get(uid)
         return queued.pod if queued is not None else None
 
@@ -263,7 +263,7 @@ class Scheduler:
         self._reporter.missed_deadline(pod)
         log.info("deadline missed", pod=pod.key, late_s=round(late_s, 1))
 
-    def _measure(self) -> None:
+    def _update_gauges(self) -> None:
         for where in (ACTIVE, BACKOFF, UNSCHEDULABLE, GATED):
             self.metrics.pending.labels(where).set(self.queue.count(where))
         self.metrics.cache_size.labels("nodes").set(len(self.cache.all()))
@@ -313,7 +313,7 @@ class Scheduler:
         self.cache.assume(assumed)
         # From now on it counts as a pod of its node, and must not count as nominated too.
         self.nominator.forget(pod.uid)
-        if not self._reserved(profile, queued, assumed, placement):
+        if not self._reserve_and_permit(profile, queued, assumed, placement):
             return None
         if self.waiting.holds(pod.uid) or profile.has_pre_bind_work(
             placement.state, assumed, placement.node_name
@@ -326,7 +326,9 @@ class Scheduler:
         task.add_done_callback(self._binding_ended)
         return task
 
-    def _reserved(self, profile: Profile, queued: QueuedPod, pod: PodInfo, placement: Placement) -> bool:
+    def _reserve_and_permit(
+        self, profile: Profile, queued: QueuedPod, pod: PodInfo, placement: Placement
+    ) -> bool:
         status = profile.run_reserve(placement.state, pod, placement.node_name)
         if status is None:
             status, waits = profile.run_permit(placement.state, pod, placement.node_name)
@@ -423,7 +425,7 @@ class Scheduler:
         self._bindings.discard(task)
         self._slots.release()
 
-    def _draw(self, positions: Sequence[int]) -> int:
+    def _random_choice(self, positions: Sequence[int]) -> int:
         return positions[int(self.random() * len(positions))]
 
 

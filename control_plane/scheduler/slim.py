@@ -64,29 +64,29 @@ _VOLUMES = (
 
 def pod(obj: Object) -> Object:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
-    slim_spec = _pick(spec, _POD_SPEC)
+    slim_spec = _only_keys(spec, _POD_SPEC)
     for name in ("containers", "initContainers"):
         if items := spec.get(name):
-            slim_spec[name] = [_pick(each, _CONTAINER) for each in items]
+            slim_spec[name] = [_only_keys(each, _CONTAINER) for each in items]
     volumes = [
-        _pick(volume, ("name", *_VOLUMES))
+        _only_keys(volume, ("name", *_VOLUMES))
         for volume in spec.get("volumes") or ()
         if any(source in volume for source in _VOLUMES)
     ]
     if volumes:
         slim_spec["volumes"] = volumes
-    slim_status = _pick(status, _POD_STATUS)
+    slim_status = _only_keys(status, _POD_STATUS)
     slim_status["conditions"] = [c for c in status.get("conditions") or () if c["type"] in _CONDITIONS]
     for name in ("containerStatuses", "initContainerStatuses"):
         resized = [
             each for each in status.get(name) or () if "resources" in each or "allocatedResources" in each
         ]
         if resized:
-            slim_status[name] = [_pick(each, _CONTAINER_STATUS) for each in resized]
+            slim_status[name] = [_only_keys(each, _CONTAINER_STATUS) for each in resized]
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": _pick(obj["metadata"], _METADATA),
+        "metadata": _only_keys(obj["metadata"], _METADATA),
         "spec": slim_spec,
         "status": slim_status,
     }
@@ -96,15 +96,15 @@ def node(obj: Object) -> Object:
     return {
         "apiVersion": "v1",
         "kind": "Node",
-        "metadata": _pick(obj["metadata"], _METADATA),
-        "spec": _pick(obj.get("spec") or {}, ("taints", "unschedulable")),
-        "status": _pick(obj.get("status") or {}, _NODE_STATUS),
+        "metadata": _only_keys(obj["metadata"], _METADATA),
+        "spec": _only_keys(obj.get("spec") or {}, ("taints", "unschedulable")),
+        "status": _only_keys(obj.get("status") or {}, _NODE_STATUS),
     }
 
 
 def namespace(obj: Object) -> Object:
-    return {"metadata": _pick(obj["metadata"], ("name", "uid", "resourceVersion", "labels"))}
+    return {"metadata": _only_keys(obj["metadata"], ("name", "uid", "resourceVersion", "labels"))}
 
 
-def _pick(obj: Object, names: tuple[str, ...]) -> Object:
+def _only_keys(obj: Object, names: tuple[str, ...]) -> Object:
     return {name: obj[name] for name in names if name in obj}

@@ -25,7 +25,9 @@ class Waiting:
         decided: asyncio.Future[Status | None] = asyncio.get_running_loop().create_future()
         self._pods[uid] = (set(waits), decided)
         for plugin, timeout_s in waits.items():
-            self._clock.call_later(min(timeout_s, MAX_WAIT_S), partial(self._expire, uid, plugin, decided))
+            self._clock.call_later(
+                min(timeout_s, MAX_WAIT_S), partial(self._reject_on_timeout, uid, plugin, decided)
+            )
 
     def holds(self, uid: str) -> bool:
         return uid in self._pods
@@ -58,7 +60,7 @@ class Waiting:
         """Reject a waiting pod that has been deleted."""
         self.reject(uid, "", "pod was deleted")
 
-    def _expire(self, uid: str, plugin: str, decided: asyncio.Future[Status | None]) -> None:
+    def _reject_on_timeout(self, uid: str, plugin: str, decided: asyncio.Future[Status | None]) -> None:
         entry = self._pods.get(uid)
         if entry is not None and entry[1] is decided and plugin in entry[0]:
             self.reject(uid, plugin, f"rejected due to timeout after waiting at plugin {plugin}")

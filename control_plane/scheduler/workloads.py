@@ -37,11 +37,13 @@ class InformedWorkloads:
         owner = meta.controller_of(pod.pod)
         more: LabelSelector | None = None
         if owner is not None:
-            more = self._of_owner(owner, pod.namespace, together)
+            more = self._selector_of_owner(owner, pod.namespace, together)
         requirements = from_set(together).requirements + (more.requirements if more else ())
         return LabelSelector(tuple(dict.fromkeys(requirements))) if requirements else None
 
-    def _of_owner(self, owner: Object, namespace: str, together: dict[str, str]) -> LabelSelector | None:
+    def _selector_of_owner(
+        self, owner: Object, namespace: str, together: dict[str, str]
+    ) -> LabelSelector | None:
         informer = self._owners.get((owner["apiVersion"], owner["kind"]))
         found = informer.get(namespace, owner["name"]) if informer is not None else None
         if found is None or meta.uid_of(found) != owner["uid"]:

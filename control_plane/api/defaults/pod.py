@@ -98,9 +98,9 @@ def pod_spec(spec: Object) -> None:
     resource_lists(spec, "overhead")
     resource_lists(spec.get("resources"), "limits", "requests")
     for volume in each(spec, "volumes"):
-        _volume(volume)
+        _default_volume(volume)
     for container in each(spec, *_CONTAINER_LISTS):
-        _container(container)
+        _default_container(container)
 
 
 def pull_policy(image: str) -> str:
@@ -168,7 +168,7 @@ def _pod_level(spec: Object, needs_limits: bool = True) -> None:
             resources[kind] = amounts
 
 
-def _container(container: Object) -> None:
+def _default_container(container: Object) -> None:
     if not container.get("imagePullPolicy"):
         container["imagePullPolicy"] = pull_policy(container.get("image", ""))
     fill(container, _CONTAINER)
@@ -177,18 +177,18 @@ def _container(container: Object) -> None:
         fill(port, {"protocol": "TCP"})
     for name in ("livenessProbe", "readinessProbe", "startupProbe"):
         if name in container:
-            _probe(container[name])
+            _default_probe(container[name])
     for hook in (container.get("lifecycle") or {}).values():
         if isinstance(hook, dict) and "httpGet" in hook:
             fill(hook["httpGet"], _HTTP_GET)
     for variable in container.get("env") or ():
         if source := variable.get("valueFrom"):
-            _field_reference(source)
+            _default_field_ref(source)
             if "fileKeyRef" in source:
                 fill(source["fileKeyRef"], {"optional": False})
 
 
-def _probe(probe: Object) -> None:
+def _default_probe(probe: Object) -> None:
     for key, value in _PROBE.items():
         if not probe.get(key):
             probe[key] = value
@@ -198,7 +198,7 @@ def _probe(probe: Object) -> None:
         fill(probe["grpc"], {"service": ""})
 
 
-def _volume(volume: Object) -> None:
+def _default_volume(volume: Object) -> None:
     if len(volume) == 1 and "name" in volume:
         volume["emptyDir"] = {}
     for kind, values in VOLUMES.items():
@@ -207,12 +207,12 @@ def _volume(volume: Object) -> None:
     if "image" in volume and feature_gates.is_switched_on("ImageVolume"):
         fill(volume["image"], {"pullPolicy": pull_policy(volume["image"].get("reference", ""))})
     for item in each(volume.get("downwardAPI") or {}, "items"):
-        _field_reference(item)
+        _default_field_ref(item)
     for source in each(volume.get("projected") or {}, "sources"):
         if "serviceAccountToken" in source:
             fill(source["serviceAccountToken"], {"expirationSeconds": 3600})
         for item in each(source.get("downwardAPI") or {}, "items"):
-            _field_reference(item)
+            _default_field_ref(item)
     if claim := (volume.get("ephemeral") or {}).get("volumeClaimTemplate"):
         claim_spec(struct(claim, "spec"))
 
@@ -222,6 +222,6 @@ def claim_spec(spec: Object) -> None:
     resource_lists(spec.get("resources"), "limits", "requests")
 
 
-def _field_reference(holder: Object | None) -> None:
+def _default_field_ref(holder: Object | None) -> None:
     if holder and "fieldRef" in holder:
         fill(holder["fieldRef"], {"apiVersion": "v1"})

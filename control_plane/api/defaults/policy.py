@@ -89,17 +89,17 @@ def webhooks(obj: Object) -> None:
 def admission_policy(obj: Object) -> None:
     spec = struct(obj, "spec")
     fill_unset(spec, {"failurePolicy": "Fail"})
-    _match_resources(spec.get("matchConstraints"))
+    _default_match_resources(spec.get("matchConstraints"))
 
 
 @defaults(
     "admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding", "MutatingAdmissionPolicyBinding"
 )
 def admission_policy_binding(obj: Object) -> None:
-    _match_resources(struct(obj, "spec").get("matchResources"))
+    _default_match_resources(struct(obj, "spec").get("matchResources"))
 
 
-def _match_resources(match: Object | None) -> None:
+def _default_match_resources(match: Object | None) -> None:
     if match is None:
         return
     fill_unset(match, {"matchPolicy": "Equivalent"})
@@ -157,16 +157,16 @@ def priority_level(obj: Object) -> None:
 @defaults("resource.k8s.io/v1beta2", "ResourceClaim")
 @defaults("resource.k8s.io/v1", "ResourceClaim")
 def resource_claim(obj: Object) -> None:
-    _device_requests(struct(obj, "spec"))
+    _default_device_requests(struct(obj, "spec"))
 
 
 @defaults("resource.k8s.io/v1beta2", "ResourceClaimTemplate")
 @defaults("resource.k8s.io/v1", "ResourceClaimTemplate")
 def resource_claim_template(obj: Object) -> None:
-    _device_requests(struct(struct(obj, "spec"), "spec"))
+    _default_device_requests(struct(struct(obj, "spec"), "spec"))
 
 
-def _device_requests(spec: Object) -> None:
+def _default_device_requests(spec: Object) -> None:
     for request in each(struct(spec, "devices"), "requests"):
         for exact in [request.get("exactly"), *(request.get("firstAvailable") or ())]:
             if exact is None:

@@ -107,7 +107,7 @@ def job(obj: Object) -> None:
             "manualSelector": False,
         },
     )
-    _failure_conditions(spec)
+    _default_failure_conditions(spec)
     template = struct(spec, "template")
     labels = (template.get("metadata") or {}).get("labels")
     metadata = struct(obj, "metadata")
@@ -116,7 +116,7 @@ def job(obj: Object) -> None:
     pod_template(template)
 
 
-def _failure_conditions(spec: Object) -> None:
+def _default_failure_conditions(spec: Object) -> None:
     for rule in each(spec.get("podFailurePolicy") or {}, "rules"):
         for pattern in each(rule, "onPodConditions"):
             fill(pattern, {"status": "True"})
@@ -135,7 +135,7 @@ def cron_job(obj: Object) -> None:
         },
     )
     job_spec = struct(struct(spec, "jobTemplate"), "spec")
-    _failure_conditions(job_spec)
+    _default_failure_conditions(job_spec)
     pod_template(struct(job_spec, "template"))
 
 

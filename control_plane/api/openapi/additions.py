@@ -32,11 +32,13 @@ class Piece:
         self._protobuf = b""
 
     def paths(self) -> bytes:
+        """Return the encoded OpenAPI paths of this piece, rendering them on first use."""
         if not self._paths:
             self._render()
         return zlib.decompress(self._paths)
 
     def definitions(self) -> bytes:
+        """Return the encoded OpenAPI definitions of this piece, rendering them on first use."""
         if not self._definitions:
             self._render()
         return zlib.decompress(self._definitions)
@@ -51,11 +53,11 @@ class Piece:
 
     def _render(self) -> None:
         paths, definitions = self._make()
-        self._definitions = _packed(definitions)
-        self._paths = _packed(paths)
+        self._definitions = _compress_members(definitions)
+        self._paths = _compress_members(paths)
 
 
-def _packed(members: Mapping[str, Any]) -> bytes:
+def _compress_members(members: Mapping[str, Any]) -> bytes:
     return zlib.compress(orjson.dumps(members)[1:-1], PACK_LEVEL)
 
 
@@ -80,4 +82,5 @@ class Nothing:
         return None
 
     def v2(self) -> Sequence[Piece]:
+        """Return no additions to the OpenAPI v2 document."""
         return ()

@@ -57,7 +57,7 @@ def definitions(
     group, version, _ = resource.gvk
     return {
         resource.definition: {
-            **_kind(schema, v2, reference),
+            **_schema_of_kind(schema, v2, reference),
             "x-kubernetes-group-version-kind": _gvk(resource, resource.kind),
             **more,
         },
@@ -73,10 +73,10 @@ def _gvk(resource: Resource, kind: str) -> list[Object]:
     return [{"group": resource.group, "kind": kind, "version": resource.version}]
 
 
-def _kind(schema: Mapping[str, Any], v2: bool, reference: Reference) -> Object:
+def _schema_of_kind(schema: Mapping[str, Any], v2: bool, reference: Reference) -> Object:
     if v2 and schema.get(PRESERVE):
         return {"type": "object"}
-    shown = dict(_v2(schema, reference) if v2 else _v3(schema, reference))
+    shown = dict(_v2(schema, reference) if v2 else _to_v3_schema(schema, reference))
     shown["properties"] = {
         **(shown.get("properties") or {}),
         "apiVersion": {"type": "string", "description": _API_VERSION},
@@ -105,17 +105,17 @@ def _list(resource: Resource, reference: Reference) -> Object:
     }
 
 
-def _v3(schema: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
-    shown = _with_children(schema, lambda child: _v3(child, reference))
-    if schema.get(INT_OR_STRING) and not _says_either(schema):
+def _to_v3_schema(schema: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
+    shown = _with_children(schema, lambda child: _to_v3_schema(child, reference))
+    if schema.get(INT_OR_STRING) and not _has_int_or_string_any_of(schema):
         if schema.get("anyOf") is None:
             shown = {**shown, "anyOf": _EITHER}
         else:
             shown = {**shown, "allOf": [{"anyOf": _EITHER}, *(schema.get("allOf") or ())]}
-    return _embedded(shown, reference) if schema.get(EMBEDDED) else shown
+    return _with_type_meta(shown, reference) if schema.get(EMBEDDED) else shown
 
 
-def _says_either(schema: Mapping[str, Any]) -> bool:
+def _has_int_or_string_any_of(schema: Mapping[str, Any]) -> bool:
     first: Mapping[str, Any] = next(iter(schema.get("allOf") or ()), {})
     return _EITHER in (schema.get("anyOf"), first.get("anyOf"))
 
@@ -138,7 +138,7 @@ def _v2(schema: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
         del shown["type"]
     _require_less(shown)
     shown = dict(_with_children(shown, lambda child: _v2(child, reference)))
-    return _embedded(shown, reference) if schema.get(EMBEDDED) and not schema.get(PRESERVE) else shown
+    return _with_type_meta(shown, reference) if schema.get(EMBEDDED) and not schema.get(PRESERVE) else shown
 
 
 def _require_less(shown: Object) -> None:
@@ -153,7 +153,7 @@ def _require_less(shown: Object) -> None:
         shown.pop("required", None)
 
 
-def _embedded(shown: Mapping[str, Any], reference: Reference) -> Object:
+def _with_type_meta(shown: Mapping[str, Any], reference: Reference) -> Object:
     typed = {
         "apiVersion": {"type": "string", "description": _EMBEDDED_API_VERSION},
         "kind": {"type": "string", "description": _EMBEDDED_KIND},

@@ -83,18 +83,18 @@ def v2(registry: Registry, definitions: Definitions) -> Object:
     def reference(name: str) -> Object:
         return {"$ref": f"#/definitions/{name}"}
 
-    roots = {resource.definition for resource in registry} | _operation_roots(registry)
-    names = sorted(_closure(roots | _lists(definitions, registry), definitions))
+    roots = {resource.definition for resource in registry} | _definitions_in_operations(registry)
+    names = sorted(_reachable_definitions(roots | _list_definition_names(definitions, registry), definitions))
     return {
         "swagger": "2.0",
         "info": INFO,
         "paths": {
             path.path: dialects.v2_item(path, reference)
-            for resource in _ordered(registry)
+            for resource in _resources_in_order(registry)
             for path in paths.of_resource(resource)
             if path.operations
         },
-        "definitions": {name: _refer(definitions[name], _v2_reference) for name in names},
+        "definitions": {name: _rewrite_references(definitions[name], _v2_reference) for name in names},
         "parameters": dialects.v2_parameters(),
     }
 
@@ -106,8 +106,8 @@ def v3(registry: Registry, group: str, version: str, definitions: Definitions) -
     served = registry.of_group_version(group, version)
     operations = [path for resource in served for path in paths.of_resource(resource) if path.operations]
     roots = {name for path in operations for op in path.operations for name in (op.reply, op.body) if name}
-    names = sorted(_closure(roots | {r.definition for r in served}, definitions))
-    schemas = {name: _refer(definitions[name], _v3_reference) for name in names}
+    names = sorted(_reachable_definitions(roots | {r.definition for r in served}, definitions))
+    schemas = {name: _rewrite_references(definitions[name], _v3_reference) for name in names}
     for name, union in _UNIONS.items():
         if name in schemas:
             schemas[name] = {k: v for k, v in schemas[name].items() if k != "type"} | {"oneOf": union}
@@ -119,13 +119,13 @@ def v3(registry: Registry, group: str, version: str, definitions: Definitions) -
     }
 
 
-def _ordered(registry: Registry) -> Iterator[Any]:
+def _resources_in_order(registry: Registry) -> Iterator[Any]:
     for group in ["", *registry.groups()]:
         for version in registry.versions(group):
             yield from registry.of_group_version(group, version)
 
 
-def _lists(definitions: Definitions, registry: Registry) -> set[str]:
+def _list_definition_names(definitions: Definitions, registry: Registry) -> set[str]:
     kinds = {(r.group, r.version, r.list_kind) for r in registry if r.list_kind}
     return {
         name
@@ -135,7 +135,7 @@ def _lists(definitions: Definitions, registry: Registry) -> set[str]:
     }
 
 
-def _operation_roots(registry: Registry) -> set[str]:
+def _definitions_in_operations(registry: Registry) -> set[str]:
     return {
         name
         for resource in registry
@@ -146,7 +146,7 @@ def _operation_roots(registry: Registry) -> set[str]:
     }
 
 
-def _closure(roots: Iterable[str], definitions: Definitions) -> set[str]:
+def _reachable_definitions(roots: Iterable[str], definitions: Definitions) -> set[str]:
     found: set[str] = set()
     pending = list(roots)
     while pending:
@@ -185,11 +185,13 @@ def _v3_reference(schema: Object, name: str) -> Object:
     return schema | {"allOf": [reference]} | default
 
 
-def _refer(schema: Any, refer: Callable[[Object, str], Object]) -> Any:
+def _rewrite_references(schema: Any, refer: Callable[[Object, str], Object]) -> Any:
     if isinstance(schema, list):
-        return [_refer(item, refer) for item in schema]
+        return [_rewrite_references(item, refer) for item in schema]
     if not isinstance(schema, dict):
         return schema
-    changed = {k: _refer(v, refer) for k, v in schema.items() if k != "$ref" or not isinstance(v, str)}
+    changed = {
+        k: _rewrite_references(v, refer) for k, v in schema.items() if k != "$ref" or not isinstance(v, str)
+    }
     name = schema.get("$ref")
     return refer(changed, name) if isinstance(name, str) else changed

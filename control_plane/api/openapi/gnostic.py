@@ -18,6 +18,7 @@ _METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "patch": 8}
 
 
 def document(spec: Mapping[str, Any]) -> bytes:
+    """Encode an OpenAPI v2 document as gnostic's protobuf message."""
     info = spec["info"]
     parameters = b"".join(
         _message(1, _text(1, name) + _message(2, _parameter(p)))
@@ -47,13 +48,15 @@ def addition(spec: Mapping[str, Any]) -> bytes:
 
 
 def _path(item: Mapping[str, Any]) -> bytes:
-    encoded = b"".join(_message(_METHODS[m], _operation(op)) for m, op in item.items() if m in _METHODS)
-    return encoded + b"".join(_message(9, _parameter_item(p)) for p in item.get("parameters", ()))
+    encoded = b"".join(
+        _message(_METHODS[m], _encode_operation(op)) for m, op in item.items() if m in _METHODS
+    )
+    return encoded + b"".join(_message(9, _encode_parameter_item(p)) for p in item.get("parameters", ()))
 
 
-def _operation(operation: Mapping[str, Any]) -> bytes:
+def _encode_operation(operation: Mapping[str, Any]) -> bytes:
     responses = b"".join(
-        _message(1, _text(1, code) + _message(2, _message(1, _response(response))))
+        _message(1, _text(1, code) + _message(2, _message(1, _encode_response(response))))
         for code, response in operation["responses"].items()
     )
     return (
@@ -62,18 +65,18 @@ def _operation(operation: Mapping[str, Any]) -> bytes:
         + _text(5, operation.get("operationId"))
         + b"".join(_text(6, media) for media in operation.get("produces", ()))
         + b"".join(_text(7, media) for media in operation.get("consumes", ()))
-        + b"".join(_message(8, _parameter_item(p)) for p in operation.get("parameters", ()))
+        + b"".join(_message(8, _encode_parameter_item(p)) for p in operation.get("parameters", ()))
         + _message(9, responses)
-        + _extensions(13, operation)
+        + _extension_fields(13, operation)
     )
 
 
-def _response(response: Mapping[str, Any]) -> bytes:
+def _encode_response(response: Mapping[str, Any]) -> bytes:
     schema = response.get("schema")
     return _text(1, response["description"]) + (_message(2, _message(1, _schema(schema))) if schema else b"")
 
 
-def _parameter_item(parameter: Mapping[str, Any]) -> bytes:
+def _encode_parameter_item(parameter: Mapping[str, Any]) -> bytes:
     if "$ref" in parameter:
         return _message(2, _text(1, parameter["$ref"]))
     return _message(1, _parameter(parameter))
@@ -86,12 +89,12 @@ def _parameter(parameter: Mapping[str, Any]) -> bytes:
             _text(1, parameter.get("description"))
             + _text(2, parameter["name"])
             + _text(3, "body")
-            + _flag(4, parameter.get("required"))
+            + _bool_field(4, parameter.get("required"))
             + _message(5, _schema(parameter["schema"]))
         )
         return _message(1, body)
     sub = (
-        _flag(1, parameter.get("required"))
+        _bool_field(1, parameter.get("required"))
         + _text(2, parameter["in"])
         + _text(3, parameter.get("description"))
         + _text(4, parameter["name"])
@@ -112,24 +115,24 @@ def _schema(schema: Mapping[str, Any]) -> bytes:
             if value is not None:
                 encoded.append(known[1](known[0], value))
         elif key.startswith("x-"):
-            encoded.append(_extension(31, key, value))
+            encoded.append(_extension_field(31, key, value))
     return b"".join(encoded)
 
 
-def _default(number: int, value: Any) -> bytes:
-    return _message(number, _any(value))
+def _any_field(number: int, value: Any) -> bytes:
+    return _message(number, _encode_any(value))
 
 
-def _text_list(number: int, values: Sequence[str]) -> bytes:
+def _repeated_text_field(number: int, values: Sequence[str]) -> bytes:
     return b"".join(_text(number, value) for value in values)
 
 
 @lru_cache
-def _type(number: int, value: str) -> bytes:
+def _type_field(number: int, value: str) -> bytes:
     return _message(number, _text(1, value)) if value else b""
 
 
-def _items(number: int, schema: Mapping[str, Any]) -> bytes:
+def _items_field(number: int, schema: Mapping[str, Any]) -> bytes:
     return _message(number, _message(1, _schema(schema)))
 
 
@@ -137,35 +140,37 @@ def _additional(number: int, schema: Mapping[str, Any] | bool) -> bytes:
     """Encode `additionalProperties`, which is a schema or a boolean."""
     if isinstance(schema, bool):
         return _message(number, varint(2 << 3) + (b"\x01" if schema else b"\x00"))
-    return _items(number, schema)
+    return _items_field(number, schema)
 
 
-def _properties(number: int, properties: Mapping[str, Any]) -> bytes:
+def _properties_field(number: int, properties: Mapping[str, Any]) -> bytes:
     named = (_message(1, _text(1, name) + _message(2, _schema(each))) for name, each in properties.items())
     return _message(number, b"".join(named))
 
 
-def _enum(number: int, values: Sequence[Any]) -> bytes:
-    return b"".join(_default(number, value) for value in values)
+def _enum_field(number: int, values: Sequence[Any]) -> bytes:
+    return b"".join(_any_field(number, value) for value in values)
 
 
-def _external_docs(number: int, docs: Mapping[str, Any]) -> bytes:
+def _external_docs_field(number: int, docs: Mapping[str, Any]) -> bytes:
     return _message(number, _text(1, docs.get("description")) + _text(2, docs.get("url")))
 
 
-def _double(number: int, value: float) -> bytes:
+def _double_field(number: int, value: float) -> bytes:
     return varint(number << 3 | FIXED64) + struct.pack("<d", value) if value else b""
 
 
-def _extensions(number: int, holder: Mapping[str, Any]) -> bytes:
-    return b"".join(_extension(number, key, value) for key, value in holder.items() if key.startswith("x-"))
+def _extension_fields(number: int, holder: Mapping[str, Any]) -> bytes:
+    return b"".join(
+        _extension_field(number, key, value) for key, value in holder.items() if key.startswith("x-")
+    )
 
 
-def _extension(number: int, key: str, value: Any) -> bytes:
-    return _message(number, _text(1, key) + _message(2, _any(value)))
+def _extension_field(number: int, key: str, value: Any) -> bytes:
+    return _message(number, _text(1, key) + _message(2, _encode_any(value)))
 
 
-def _any(value: Any) -> bytes:
+def _encode_any(value: Any) -> bytes:
     return _text(2, json.dumps(value) + "\n")
 
 
@@ -178,7 +183,7 @@ def _text(number: int, text: str | None) -> bytes:
     return _message(number, text.encode()) if text else b""
 
 
-def _flag(number: int, value: object) -> bytes:
+def _bool_field(number: int, value: object) -> bytes:
     return varint(number << 3) + b"\x01" if value else b""
 
 
@@ -189,26 +194,26 @@ _SCHEMA_FIELDS: Mapping[str, tuple[int, Callable[[int, Any], bytes]]] = {
     "format": (2, _text),
     "title": (3, _text),
     "description": (4, _text),
-    "default": (5, _default),
-    "multipleOf": (6, _double),
-    "maximum": (7, _double),
-    "exclusiveMaximum": (8, _flag),
-    "minimum": (9, _double),
-    "exclusiveMinimum": (10, _flag),
+    "default": (5, _any_field),
+    "multipleOf": (6, _double_field),
+    "maximum": (7, _double_field),
+    "exclusiveMaximum": (8, _bool_field),
+    "minimum": (9, _double_field),
+    "exclusiveMinimum": (10, _bool_field),
     "maxLength": (11, number_field),
     "minLength": (12, number_field),
     "pattern": (13, _text),
     "maxItems": (14, number_field),
     "minItems": (15, number_field),
-    "uniqueItems": (16, _flag),
+    "uniqueItems": (16, _bool_field),
     "maxProperties": (17, number_field),
     "minProperties": (18, number_field),
-    "required": (19, _text_list),
-    "enum": (20, _enum),
+    "required": (19, _repeated_text_field),
+    "enum": (20, _enum_field),
     "additionalProperties": (21, _additional),
-    "type": (22, _type),
-    "items": (23, _items),
-    "properties": (25, _properties),
-    "externalDocs": (29, _external_docs),
-    "example": (30, _default),
+    "type": (22, _type_field),
+    "items": (23, _items_field),
+    "properties": (25, _properties_field),
+    "externalDocs": (29, _external_docs_field),
+    "example": (30, _any_field),
 }

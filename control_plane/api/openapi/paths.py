@@ -110,20 +110,20 @@ def of_resource(resource: Resource) -> Iterator[Path]:
     scoped = "/namespaces/{namespace}" if resource.namespaced else ""
     holders: tuple[str, ...] = ("namespace",) if resource.namespaced else ()
     base = f"{resource.path}{scoped}/{resource.resource}"
-    yield Path(base, holders, list(_collection(resource)))
+    yield Path(base, holders, list(_collection_operations(resource)))
     if resource.namespaced and "list" in resource.verbs:
         everywhere = _list(resource, suffix="ForAllNamespaces")
         yield Path(f"{resource.path}/{resource.resource}", (), [everywhere])
-    item = list(_item(resource, resource.gvk, resource.verbs, "", resource.definition))
+    item = list(_item_operations(resource, resource.gvk, resource.verbs, "", resource.definition))
     if item:
         yield Path(f"{base}/{{name}}", ("name", *holders), item)
     for name, sub in sorted(resource.subresources.items()):
         gvk = resource.subresource_gvk(name)
-        operations = list(_subresource(resource, name, gvk, sub.verbs))
+        operations = list(_subresource_operations(resource, name, gvk, sub.verbs))
         yield Path(f"{base}/{{name}}/{name}", ("name", *holders), operations)
 
 
-def _collection(resource: Resource) -> Iterator[Operation]:
+def _collection_operations(resource: Resource) -> Iterator[Operation]:
     if "list" in resource.verbs:
         yield _list(resource)
     if "create" in resource.verbs:
@@ -167,7 +167,7 @@ def _list(resource: Resource, suffix: str = "") -> Operation:
     )
 
 
-def _item(
+def _item_operations(
     resource: Resource, gvk: tuple[str, str, str], verbs: tuple[str, ...], sub: str, reply: str
 ) -> Iterator[Operation]:
     kind, suffix = resource.kind, sub.title()
@@ -206,7 +206,7 @@ def _item(
         )
 
 
-def _subresource(
+def _subresource_operations(
     resource: Resource, name: str, gvk: tuple[str, str, str], verbs: tuple[str, ...]
 ) -> Iterator[Operation]:
     if gvk[2].endswith("Options") or name == "log":
@@ -225,7 +225,7 @@ def _subresource(
                 )
         return
     reply = definition_name(*gvk)
-    yield from _item(resource, gvk, tuple(v for v in verbs if v != "create"), name, reply)
+    yield from _item_operations(resource, gvk, tuple(v for v in verbs if v != "create"), name, reply)
     if "create" in verbs:
         id_ = _operation_id("create", resource, name.title())
         description = f"create {name} of {article(resource.kind)} {resource.kind}"
@@ -245,10 +245,10 @@ def operation_id(verb: str, resource: Resource, what: str) -> str:
     """
     first, rest = _FIRST_WORD.fullmatch(verb).groups()  # type: ignore[union-attr]
     group = resource.group.removesuffix(".k8s.io") or "core"
-    return f"{first}{_camel(group)}{_camel(resource.version)}{rest}{what}"
+    return f"{first}{_pascal_case(group)}{_pascal_case(resource.version)}{rest}{what}"
 
 
-def _camel(text: str) -> str:
+def _pascal_case(text: str) -> str:
     return "".join(part[:1].upper() + part[1:] for part in re.split(r"[^a-zA-Z0-9]", text))
 
 

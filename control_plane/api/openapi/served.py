@@ -53,11 +53,13 @@ class _OffByDefault:
         return {**self._hashes, **self._inner.v3_hashes()}
 
     def v3(self, key: str) -> Rendered | None:
+        """Return the OpenAPI v3 document of a group version, including those that are off by default."""
         if key not in self._hashes:
             return self._inner.v3(key)
         return Rendered((self._directory / documents.file_name(key)).read_bytes(), f'"{self._hashes[key]}"')
 
     def v2(self) -> Sequence[Piece]:
+        """Return the additions to the OpenAPI v2 document, with the APIs that are off by default first."""
         return (self._own, *self._inner.v2())
 
 
@@ -78,6 +80,7 @@ class OpenAPI:
         self._etags: dict[str, str] = {}
 
     def v2(self, protobuf: bool) -> Assembled:
+        """Return the OpenAPI v2 document with its additions, as JSON or protobuf."""
         name = documents.V2_PROTOBUF if protobuf else documents.V2_JSON
         added = self._additions.v2()
         etag = self._etag(name)

@@ -56,12 +56,12 @@ def missing_requests(pod: Object, names: Iterable[str]) -> str:
         return ""
     missing: dict[str, set[str]] = {}
     for container in [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]:
-        for name in (REQUIRED_OF_PODS & set(names)) - _specified(container):
+        for name in (REQUIRED_OF_PODS & set(names)) - _specified_resources(container):
             missing.setdefault(name, set()).add(container.get("name", ""))
     return "; ".join(f"{name} for: {','.join(sorted(missing[name]))}" for name in sorted(missing))
 
 
-def _specified(holder: Object) -> set[str]:
+def _specified_resources(holder: Object) -> set[str]:
     resources = holder.get("resources") or {}
     requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
     return {*requests, *(f"requests.{n}" for n in requests), *(f"limits.{n}" for n in limits)}
@@ -77,7 +77,7 @@ def charge(quota: Object, delta: Resources, enforce: bool = True) -> Object | No
     over = sorted(name for name in more if enforce and total[name] > limits[name] and more[name].nanos > 0)
     if over:
         columns = (("requested", more), ("used", present), ("limited", limits))
-        message = ", ".join(f"{word}: {_listed(values, over)}" for word, values in columns)
+        message = ", ".join(f"{word}: {_format_amounts(values, over)}" for word, values in columns)
         raise Exceeded(f"exceeded quota: {quota['metadata']['name']}, {message}")
     return with_used(quota, {**present, **total})
 
@@ -128,5 +128,5 @@ def difference(new: Resources, old: Resources) -> Resources:
     return {n: new.get(n, quantity.ZERO) - old.get(n, quantity.ZERO) for n in names}
 
 
-def _listed(values: dict[str, Quantity], names: Sequence[str]) -> str:
+def _format_amounts(values: dict[str, Quantity], names: Sequence[str]) -> str:
     return ",".join(f"{name}={values.get(name, quantity.ZERO)}" for name in names)

@@ -35,13 +35,13 @@ def matches(quota: Object, group: str, resource: str, obj: Object) -> bool:
 
     A scope that is not about this kind excludes the object.
     """
-    return all(_matches(requirement, group, resource, obj) for requirement in requirements(quota))
+    return all(_matches_scope(requirement, group, resource, obj) for requirement in requirements(quota))
 
 
-def _matches(requirement: Object, group: str, resource: str, obj: Object) -> bool:
+def _matches_scope(requirement: Object, group: str, resource: str, obj: Object) -> bool:
     name = requirement.get("scopeName")
     if (group, resource) == ("", "persistentvolumeclaims") and name == "VolumeAttributesClass":
-        return any(_selects(requirement, each) for each in _attributes_classes(obj) or [""])
+        return any(_operator_matches(requirement, each) for each in _attributes_classes(obj) or [""])
     if (group, resource) != ("", "pods") or name not in POD_SCOPES:
         return False
     spec = obj.get("spec") or {}
@@ -55,7 +55,7 @@ def _matches(requirement: Object, group: str, resource: str, obj: Object) -> boo
         case "NotBestEffort":
             return not is_best_effort(spec)
         case "PriorityClass":
-            return _selects(requirement, spec.get("priorityClassName") or "")
+            return _operator_matches(requirement, spec.get("priorityClassName") or "")
         case _:
             return has_cross_namespace_affinity(spec)
 
@@ -71,7 +71,7 @@ def _attributes_classes(claim: Object) -> list[str]:
     return [each for each in names if each]
 
 
-def _selects(requirement: Object, value: str) -> bool:
+def _operator_matches(requirement: Object, value: str) -> bool:
     values = requirement.get("values") or ()
     match requirement.get("operator"):
         case "Exists":

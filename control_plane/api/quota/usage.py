@@ -44,11 +44,11 @@ def usage(group: str, resource: str, obj: Object, now_s: float) -> Resources:
     if group:
         return used
     if resource == "pods":
-        used.update(_pod(obj, now_s))
+        used.update(_pod_usage(obj, now_s))
     elif resource == "services":
-        used.update(_service(obj))
+        used.update(_service_usage(obj))
     elif resource == "persistentvolumeclaims":
-        used.update(_claim(obj))
+        used.update(_claim_usage(obj))
     elif resource in LEGACY_COUNTS:
         used[resource] = ONE
     return used
@@ -65,7 +65,7 @@ def is_done(pod: Object, now_s: float) -> bool:
     return now_s > deletion_s + grace_s
 
 
-def _pod(pod: Object, now_s: float) -> Resources:
+def _pod_usage(pod: Object, now_s: float) -> Resources:
     if is_done(pod, now_s):
         return {}
     spec = _resizing_spec(pod)
@@ -89,7 +89,7 @@ def _resizing_spec(pod: Object) -> Object:
     if not by_name:
         return spec
     is_infeasible = (meta.condition(pod, "PodResizePending") or {}).get("reason") == "Infeasible"
-    resized = partial(_resizing_container, by_name, is_infeasible)
+    resized = partial(_with_resize_resources, by_name, is_infeasible)
     first = [
         resized(each) if each.get("restartPolicy") == "Always" else each
         for each in spec.get("initContainers") or ()
@@ -101,17 +101,19 @@ def _resizing_spec(pod: Object) -> Object:
     }
 
 
-def _resizing_container(statuses: dict[str, Object], is_infeasible: bool, container: Object) -> Object:
+def _with_resize_resources(statuses: dict[str, Object], is_infeasible: bool, container: Object) -> Object:
     status = statuses.get(container.get("name", ""))
     if status is None:
         return container
     wanted, actual = {} if is_infeasible else container.get("resources") or {}, status["resources"]
-    requests = _greatest(wanted.get("requests"), actual.get("requests"), status.get("allocatedResources"))
-    limits = _greatest(wanted.get("limits"), actual.get("limits"))
+    requests = _max_per_resource(
+        wanted.get("requests"), actual.get("requests"), status.get("allocatedResources")
+    )
+    limits = _max_per_resource(wanted.get("limits"), actual.get("limits"))
     return {**container, "resources": {"requests": requests, "limits": limits}}
 
 
-def _greatest(*lists: Object | None) -> Object:
+def _max_per_resource(*lists: Object | None) -> Object:
     found: Object = {}
     for amounts in filter(None, lists):
         for name, text in amounts.items():
@@ -121,7 +123,7 @@ def _greatest(*lists: Object | None) -> Object:
     return found
 
 
-def _service(service: Object) -> Resources:
+def _service_usage(service: Object) -> Resources:
     spec = service.get("spec") or {}
     ports, kind = len(spec.get("ports") or ()), spec.get("type") or "ClusterIP"
     used = {"services": ONE, "services.loadbalancers": quantity.ZERO, "services.nodeports": quantity.ZERO}
@@ -134,7 +136,7 @@ def _service(service: Object) -> Resources:
     return used
 
 
-def _claim(claim: Object) -> Resources:
+def _claim_usage(claim: Object) -> Resources:
     used: Resources = {"persistentvolumeclaims": ONE}
     storage_class = meta.annotations(claim).get(CLAIM_CLASS_ANNOTATION) or (
         (claim.get("spec") or {}).get("storageClassName") or ""
@@ -144,7 +146,7 @@ def _claim(claim: Object) -> Resources:
         used[prefix + "persistentvolumeclaims"] = ONE
     requested = meta.nested(claim, "spec", "resources", "requests", "storage")
     if requested is not None:
-        storage = _whole(max(quantity.parse_or_zero(requested), _allocated(claim)))
+        storage = _round_up(max(quantity.parse_or_zero(requested), _allocated(claim)))
         used["requests.storage"] = storage
         if storage_class:
             used[prefix + "requests.storage"] = storage
@@ -169,5 +171,5 @@ def _allocated(claim: Object) -> Quantity:
     return quantity.parse_or_zero(meta.nested(claim, "status", "allocatedResources", "storage"))
 
 
-def _whole(value: Quantity) -> Quantity:
+def _round_up(value: Quantity) -> Quantity:
     return quantity.from_units(value.value(), value.format)

@@ -141,12 +141,12 @@ class Strategy:
     def prepare_for_update(self, new: Object, old: Object) -> None:
         self._keep_server_metadata(new, old)
         if self.resource.has_status:
-            _keep(new, old, "status")
+            _reset_to_old(new, old, "status")
         gates.drop_disabled(self.resource.group_resource, new, old)
         if self.hooks.update:
             self.hooks.update(new, old)
         if self.counts_generation or self.resource.custom:
-            self._count_generation(new, old)
+            self._bump_generation(new, old)
 
     @property
     def kept_by_status(self) -> tuple[str, ...]:
@@ -168,9 +168,9 @@ class Strategy:
             if not self.resource.custom and isinstance(old.get(key), dict):
                 new[key] = dict(old[key])  # a shallow copy: nested values are only read, and compare quickly
             else:
-                _keep(new, old, key)
+                _reset_to_old(new, old, key)
         for key in self.kept_by_status:
-            _keep(new["metadata"], old["metadata"], key)
+            _reset_to_old(new["metadata"], old["metadata"], key)
         gates.drop_disabled_of_status(self.resource.group_resource, new, old)
         if self.hooks.status_update:
             self.hooks.status_update(new, old)
@@ -187,7 +187,7 @@ class Strategy:
             function(new, old)
         gates.drop_disabled(self.resource.group_resource, new, old)
         if self.counts_generation:
-            self._count_generation(new, old)
+            self._bump_generation(new, old)
 
     def grace_period_s(self, obj: Object, requested_s: int | None) -> int:
         """Return how long an object may remain after a delete request, or 0 if it is removed at once."""
@@ -200,7 +200,7 @@ class Strategy:
         if status is not None and not status.is_pointer:
             obj["status"] = schema.complete(status, {})
 
-    def _count_generation(self, new: Object, old: Object) -> None:
+    def _bump_generation(self, new: Object, old: Object) -> None:
         if self.resource.group_resource not in _STAYS_AT_GENERATION_1 and self._spec_changed(new, old):
             new["metadata"]["generation"] = ((old.get("metadata") or {}).get("generation") or 0) + 1
 
@@ -214,7 +214,7 @@ class Strategy:
         if any((new.get(key) or None) != (old.get(key) or None) for key in keys):  # empty is unset
             return True
         key = _METADATA_COUNTS.get(self.resource.group_resource)
-        return key is not None and _of_metadata(new, key) != _of_metadata(old, key)
+        return key is not None and _metadata_map(new, key) != _metadata_map(old, key)
 
     def _keep_server_metadata(self, new: Object, old: Object) -> None:
         metadata = new.setdefault("metadata", {})
@@ -223,7 +223,7 @@ class Strategy:
                 continue  # a different value is a conflict, which the caller must see
             if key.startswith("deletion") and key not in (old.get("metadata") or {}):
                 continue  # only a delete may set it, so validation will refuse it
-            _keep(metadata, old.get("metadata") or {}, key)
+            _reset_to_old(metadata, old.get("metadata") or {}, key)
 
 
 _strategies: dict[tuple[str, str, str], Strategy] = {}
@@ -231,14 +231,14 @@ _strategies: dict[tuple[str, str, str], Strategy] = {}
 
 def strategy_for(resource: Resource) -> Strategy:
     if resource.custom:
-        return _make(resource)
+        return _make_strategy(resource)
     found = _strategies.get(resource.gvr)
     if found is None:
-        found = _strategies[resource.gvr] = _make(resource)
+        found = _strategies[resource.gvr] = _make_strategy(resource)
     return found
 
 
-def _make(resource: Resource) -> Strategy:
+def _make_strategy(resource: Resource) -> Strategy:
     name = resource.group_resource
     return Strategy(
         resource,
@@ -250,7 +250,7 @@ def _make(resource: Resource) -> Strategy:
     )
 
 
-def _keep(new: Object, old: Object, key: str) -> None:
+def _reset_to_old(new: Object, old: Object, key: str) -> None:
     if key in old:
         new[key] = copied(old[key]) if isinstance(old[key], dict | list) else old[key]
     else:
@@ -266,5 +266,5 @@ def _is_same(one: Any, other: Any) -> bool:
     return one == other and isinstance(one, bool) == isinstance(other, bool)
 
 
-def _of_metadata(obj: Object, key: str) -> dict[str, str]:
+def _metadata_map(obj: Object, key: str) -> dict[str, str]:
     return (obj.get("metadata") or {}).get(key) or {}

@@ -14,6 +14,7 @@ _OF_OLD = {("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSna
 
 
 def prepare(claim: Object, old: Object | None = None) -> None:
+    """Drop an unsupported `dataSource` from a claim, and make it agree with `dataSourceRef`."""
     spec = claim.setdefault("spec", {})
     source, had = spec.get("dataSource"), ((old or {}).get("spec") or {}).get("dataSource")
     if source is None or spec.get("dataSourceRef") is not None or had is not None:

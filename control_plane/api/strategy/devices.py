@@ -13,7 +13,7 @@ def create_slice(slice_: Object) -> None:
 
 
 def update_slice(new: Object, old: Object) -> None:
-    _stamp(new, {key: since for key, since in _taints(old) if since})
+    _stamp(new, {key: since for key, since in _taint_times(old) if since})
 
 
 def create_rule(rule: Object) -> None:
@@ -39,12 +39,12 @@ def update_claim_status(new: Object, old: Object) -> None:
         return
     now, before = (
         {
-            _device(each)
+            _device_id(each)
             for each in meta.nested(claim, "status", "allocation", "devices", "results", default=())
         }
         for claim in (new, old)
     )
-    kept = [each for each in status["devices"] if _device(each) not in before - now]
+    kept = [each for each in status["devices"] if _device_id(each) not in before - now]
     if kept:
         status["devices"] = kept
     else:
@@ -60,28 +60,28 @@ def _stamp(slice_: Object, known: dict[tuple[str, ...], str]) -> None:
     if not any(device.get("taints") for device in spec.get("devices") or ()):
         return
     spec["devices"] = [
-        {**device, "taints": [_stamped(device, taint, known, now) for taint in device["taints"]]}
+        {**device, "taints": [_with_time_added(device, taint, known, now) for taint in device["taints"]]}
         if device.get("taints")
         else device
         for device in spec["devices"]
     ]
 
 
-def _stamped(device: Object, taint: Object, known: dict[tuple[str, ...], str], now: str) -> Object:
-    return {**taint, "timeAdded": taint.get("timeAdded") or known.get(_key(device, taint), now)}
+def _with_time_added(device: Object, taint: Object, known: dict[tuple[str, ...], str], now: str) -> Object:
+    return {**taint, "timeAdded": taint.get("timeAdded") or known.get(_taint_key(device, taint), now)}
 
 
-def _taints(slice_: Object) -> list[tuple[tuple[str, ...], str]]:
+def _taint_times(slice_: Object) -> list[tuple[tuple[str, ...], str]]:
     return [
-        (_key(device, taint), taint.get("timeAdded") or "")
+        (_taint_key(device, taint), taint.get("timeAdded") or "")
         for device in meta.nested(slice_, "spec", "devices", default=())
         for taint in device.get("taints") or ()
     ]
 
 
-def _key(device: Object, taint: Object) -> tuple[str, ...]:
+def _taint_key(device: Object, taint: Object) -> tuple[str, ...]:
     return device["name"], taint["key"], taint.get("value") or "", taint["effect"]
 
 
-def _device(of: Object) -> tuple[str, str, str]:
+def _device_id(of: Object) -> tuple[str, str, str]:
     return of["driver"], of["pool"], of["device"]

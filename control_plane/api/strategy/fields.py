@@ -68,13 +68,13 @@ def supported_fields(resource: Resource) -> set[str]:
 
     A kind without fields of its own accepts a namespace even if it is cluster-scoped.
     """
-    paths = _paths(resource)
+    paths = _selectable_paths(resource)
     has_namespace = resource.namespaced or not (paths or resource.custom)
     later = set() if feature_gates.is_at_least(37) else _SINCE_37.get(resource.group_resource, set())
     return {"metadata.name", *(("metadata.namespace",) if has_namespace else ()), *paths} - later
 
 
-def _paths(resource: Resource) -> Mapping[str, tuple[str, ...]]:
+def _selectable_paths(resource: Resource) -> Mapping[str, tuple[str, ...]]:
     if resource.custom_kind is not None:
         return resource.custom_kind.selectable_fields
     return _FIELDS.get(resource.group_resource, {})
@@ -82,7 +82,7 @@ def _paths(resource: Resource) -> Mapping[str, tuple[str, ...]]:
 
 def field_paths(resource: Resource) -> list[tuple[str, ...]]:
     """Return the paths of a resource's selectable fields, including name and namespace."""
-    return [("metadata", "name"), ("metadata", "namespace"), *_paths(resource).values()]
+    return [("metadata", "name"), ("metadata", "namespace"), *_selectable_paths(resource).values()]
 
 
 def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
@@ -95,9 +95,9 @@ def field_values(resource: Resource, obj: Mapping[str, Any]) -> dict[str, str]:
     if resource.namespaced:
         values["metadata.namespace"] = metadata.get("namespace", "")
     is_custom = resource.custom
-    for name, path in _paths(resource).items():
+    for name, path in _selectable_paths(resource).items():
         found = meta.nested(obj, *path)
-        values[name] = _plain(found) if is_custom else _text(name, found)
+        values[name] = _format_custom_field(found) if is_custom else _format_field(name, found)
     if resource.group_resource == "events" and not values["source"]:
         values["source"] = values["reportingComponent"]
     return values
@@ -119,13 +119,13 @@ def unsupported_field(resource: Resource, fields: list[str]) -> str | None:
     return None
 
 
-def _plain(value: Any) -> str:
+def _format_custom_field(value: Any) -> str:
     if value is None:
         return ""
     return str(value) if not isinstance(value, bool) else str(value).lower()
 
 
-def _text(name: str, value: Any) -> str:
+def _format_field(name: str, value: Any) -> str:
     if name == "status.podIPs":  # Kubernetes accepts this field, and never gives it a value
         return ""
     if name in _BOOLEANS:

@@ -58,8 +58,8 @@ def drop_disabled(resource: str, new: Object, old: Object | None = None) -> None
     drop_disabled_of_status(resource, new, old)
     if resource == "pods" or resource in TEMPLATES:
         path = (*TEMPLATES.get(resource, ()), "spec")
-        if _has_any(spec := _at(new, path), _trees(feature_gates.emulated_minor())[0]):
-            _drop(_of_pod_spec(new), spec, _at(old, path))
+        if _has_any(spec := _object_at_path(new, path), _trees(feature_gates.emulated_minor())[0]):
+            _drop_disabled_fields(_of_pod_spec(new), spec, _object_at_path(old, path))
 
 
 def drop_disabled_of_status(resource: str, new: Object, old: Object | None = None) -> None:
@@ -68,7 +68,7 @@ def drop_disabled_of_status(resource: str, new: Object, old: Object | None = Non
     """
     tree = _trees(feature_gates.emulated_minor())[1].get(resource)
     if tree is not None and _has_any(new, tree):
-        _drop(IN_KINDS[resource], new, old)
+        _drop_disabled_fields(IN_KINDS[resource], new, old)
 
 
 def _of_pod_spec(obj: Object) -> Sequence[Gated]:
@@ -92,7 +92,7 @@ def _has_any(value: Any, tree: Object) -> bool:
     return False
 
 
-def _drop(fields: Sequence[Gated], new: Object, old: Object | None) -> None:
+def _drop_disabled_fields(fields: Sequence[Gated], new: Object, old: Object | None) -> None:
     for gate, same_gate in groupby(fields, lambda field: field.gate):
         if feature_gates.is_switched_on(gate):
             continue
@@ -103,7 +103,7 @@ def _drop(fields: Sequence[Gated], new: Object, old: Object | None) -> None:
             if field is IMAGE_VOLUME:
                 _take_image_volumes(new)
             else:
-                _take(new, field.path.split("."), field)
+                _remove_at_path(new, field.path.split("."), field)
 
 
 def _is_used(value: Any, steps: Sequence[str], field: Gated) -> bool:
@@ -114,16 +114,16 @@ def _is_used(value: Any, steps: Sequence[str], field: Gated) -> bool:
     return _is_used(value.get(steps[0]), steps[1:], field)
 
 
-def _take(value: Any, steps: Sequence[str], field: Gated) -> None:
+def _remove_at_path(value: Any, steps: Sequence[str], field: Gated) -> None:
     step, rest = steps[0], steps[1:]
     if step == _ITEMS:
         for item in _items(value):
-            _take(item, rest, field)
+            _remove_at_path(item, rest, field)
     elif value.get(step) is None:
         return
     elif rest:
         was_used = bool(value[step])
-        _take(value[step], rest, field)
+        _remove_at_path(value[step], rest, field)
         if field.prunes and was_used and not value[step]:
             del value[step]
     elif field.resets:
@@ -148,7 +148,7 @@ def _items(value: Any) -> Iterable[Any]:
     return value.values() if isinstance(value, dict) else value
 
 
-def _at(obj: Any, path: Sequence[str]) -> Object:
+def _object_at_path(obj: Any, path: Sequence[str]) -> Object:
     for step in path:
         obj = (obj or {}).get(step)
     return obj or {}

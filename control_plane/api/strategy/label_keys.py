@@ -17,16 +17,16 @@ PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 def merge(pod: Object) -> None:
     labels, spec = meta.labels(pod), pod.get("spec") or {}
-    for term in _terms(spec):
-        _require(term, "matchLabelKeys", "In", labels)
-        _require(term, "mismatchLabelKeys", "NotIn", labels)
+    for term in _affinity_terms(spec):
+        _add_label_requirements(term, "matchLabelKeys", "In", labels)
+        _add_label_requirements(term, "mismatchLabelKeys", "NotIn", labels)
     if not feature_gates.is_switched_on("MatchLabelKeysInPodTopologySpreadSelectorMerge"):
         return  # the scheduler reads these keys itself
     for constraint in spec.get("topologySpreadConstraints") or ():
-        _require(constraint, "matchLabelKeys", "In", labels)
+        _add_label_requirements(constraint, "matchLabelKeys", "In", labels)
 
 
-def _terms(spec: Object) -> Iterator[Object]:
+def _affinity_terms(spec: Object) -> Iterator[Object]:
     affinity = spec.get("affinity") or {}
     for kind in ("podAffinity", "podAntiAffinity"):
         terms = affinity.get(kind) or {}
@@ -35,7 +35,7 @@ def _terms(spec: Object) -> Iterator[Object]:
             yield weighted.get("podAffinityTerm") or {}
 
 
-def _require(owner: Object, field: str, operator: str, labels: Mapping[str, str]) -> None:
+def _add_label_requirements(owner: Object, field: str, operator: str, labels: Mapping[str, str]) -> None:
     selector = owner.get("labelSelector")
     if selector is None:
         return

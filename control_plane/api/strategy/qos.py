@@ -25,7 +25,7 @@ def qos_class(spec: Mapping[str, Any]) -> str:
     else:
         containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
         holders = [container.get("resources") or {} for container in containers]
-    asked = [(_positive(r.get("requests")), _positive(r.get("limits"))) for r in holders]
+    asked = [(_nonzero_amounts(r.get("requests")), _nonzero_amounts(r.get("limits"))) for r in holders]
     if not any(requests or limits for requests, limits in asked):
         return BEST_EFFORT
     same = all(
@@ -46,6 +46,6 @@ def _counts_as_a_whole(spec: Mapping[str, Any]) -> bool:
     return bool(of_pod_level(spec, "requests") or of_pod_level(spec, "limits"))
 
 
-def _positive(amounts: Mapping[str, Any] | None) -> dict[str, Any]:
+def _nonzero_amounts(amounts: Mapping[str, Any] | None) -> dict[str, Any]:
     parsed = {name: parse_or_zero((amounts or {}).get(name)) for name in _COUNTED}
     return {name: amount for name, amount in parsed.items() if not amount.is_zero}

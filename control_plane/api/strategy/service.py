@@ -29,10 +29,10 @@ def prepare_update(new: Object, old: Object) -> None:
     if spec.get("type") in _WITH_NODE_PORTS and before.get("type") in _WITH_NODE_PORTS:
         _keep_node_ports(spec, before)
     if _needs_health_check(spec) and _needs_health_check(before) and not spec.get("healthCheckNodePort"):
-        _copy(spec, before, "healthCheckNodePort")
+        _copy_if_present(spec, before, "healthCheckNodePort")
     for key in ("ipFamilies", "ipFamilyPolicy"):
         if key not in spec and spec.get("type") != "ExternalName":
-            _copy(spec, before, key)
+            _copy_if_present(spec, before, key)
     _drop_what_the_type_lost(spec, before)
     prepare(new)
 
@@ -95,6 +95,6 @@ def _needs_health_check(spec: Object) -> bool:
     return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
 
 
-def _copy(spec: Object, before: Object, key: str) -> None:
+def _copy_if_present(spec: Object, before: Object, key: str) -> None:
     if key in before:
         spec[key] = before[key]

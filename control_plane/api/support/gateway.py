@@ -100,7 +100,7 @@ _HTTP_FILTERS = fields(
 )
 
 
-def _route(filters: Acted, **of_rules: Entry) -> Acted:
+def _route_fields(filters: Acted, **of_rules: Entry) -> Acted:
     backends = fields("group kind name namespace port weight", filters=filters)
     rules = fields(backendRefs=backends, filters=filters, name=Nothing("policies refer to it"), **of_rules)
     parents = fields("group kind name namespace port sectionName")
@@ -112,7 +112,7 @@ TABLES: Mapping[str, Entry] = {
         spec=fields("controllerName", description=Nothing("it is for people"), parametersRef=_NO_PARAMETERS)
     ),
     "Gateway": fields(spec=_GATEWAY),
-    "HTTPRoute": _route(
+    "HTTPRoute": _route_fields(
         _HTTP_FILTERS,
         matches=fields(
             "method",
@@ -122,7 +122,7 @@ TABLES: Mapping[str, Entry] = {
         ),
         timeouts=fields("backendRequest request"),
     ),
-    "GRPCRoute": _route(
+    "GRPCRoute": _route_fields(
         _GRPC_FILTERS,
         matches=fields(
             headers=_TEXT_MATCH, method=fields("method service", type=values("Exact RegularExpression"))

@@ -133,13 +133,14 @@ class _Search:
     has_unknown: bool
 
     def below(self, entry: Entry, value: Any, parent: Object, path: str) -> Iterator[Finding]:
+        """Yield the unsupported settings in a value and in everything below it."""
         if (not value and value is not False) or isinstance(entry, Nothing):
             return
         if isinstance(entry, Unsupported):
-            if self._counts(entry, parent):
+            if self._is_applicable(entry, parent):
                 yield Finding(path, "", entry)
         elif entry.values:
-            yield from self._in_values(entry, value, parent, path)
+            yield from self._findings_in_values(entry, value, parent, path)
         elif entry.fields and isinstance(value, list):
             for index, item in enumerate(value):
                 yield from self.below(entry, item, parent, f"{path}[{index}]")
@@ -151,18 +152,18 @@ class _Search:
                         known.get(name, _UNKNOWN), inner, value, f"{path}.{name}".lstrip(".")
                     )
 
-    def _in_values(self, entry: Acted, value: Any, parent: Object, path: str) -> Iterator[Finding]:
-        for text in map(_text, value if isinstance(value, list | dict) else (value,)):
+    def _findings_in_values(self, entry: Acted, value: Any, parent: Object, path: str) -> Iterator[Finding]:
+        for text in map(_format_value, value if isinstance(value, list | dict) else (value,)):
             matching = (each for pattern, each in entry.values.items() if fnmatchcase(text, pattern))
             found = entry.values.get(text) or next(matching, None)
-            if isinstance(found, Unsupported) and self._counts(found, parent):
+            if isinstance(found, Unsupported) and self._is_applicable(found, parent):
                 yield Finding(path, text, found)
 
-    def _counts(self, entry: Unsupported, parent: Object) -> bool:
+    def _is_applicable(self, entry: Unsupported, parent: Object) -> bool:
         if entry.only is None or entry.only in self.given:
             return True
         return entry.only.holds is not None and entry.only.holds(parent, self.whole)
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)

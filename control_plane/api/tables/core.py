@@ -24,11 +24,11 @@ def node(obj: Object, now_s: float) -> Cells:
     return [
         name_of(obj),
         _node_status(obj),
-        ",".join(sorted(_roles(obj))) or NONE,
+        ",".join(sorted(_node_roles(obj))) or NONE,
         age_of(obj, now_s),
         info.get("kubeletVersion", ""),
-        _address(status, "InternalIP"),
-        _address(status, "ExternalIP"),
+        _first_address(status, "InternalIP"),
+        _first_address(status, "ExternalIP"),
         info.get("osImage") or UNKNOWN,
         info.get("kernelVersion") or UNKNOWN,
         info.get("containerRuntimeVersion") or UNKNOWN,
@@ -43,7 +43,7 @@ def _node_status(obj: Object) -> str:
     return ",".join(states)
 
 
-def _roles(obj: Object) -> set[str]:
+def _node_roles(obj: Object) -> set[str]:
     roles = set()
     for key, value in meta.labels(obj).items():
         if key.startswith(_ROLE_LABEL) and len(key) > len(_ROLE_LABEL):
@@ -53,7 +53,7 @@ def _roles(obj: Object) -> set[str]:
     return roles
 
 
-def _address(status: Any, type_: str) -> str:
+def _first_address(status: Any, type_: str) -> str:
     addresses = status.get("addresses") or ()
     return next((a.get("address", "") for a in addresses if a.get("type") == type_), NONE)
 
@@ -93,7 +93,7 @@ def _event(obj: Object, now_s: float) -> Cells:
         obj.get("reason", ""),
         f"{kind}/{name}" if name else kind,
         involved.get("fieldPath", ""),
-        _source(obj),
+        _event_source(obj),
         (obj.get("message") or "").strip(),
         first,
         count,
@@ -101,7 +101,7 @@ def _event(obj: Object, now_s: float) -> Cells:
     ]
 
 
-def _source(obj: Object) -> str:
+def _event_source(obj: Object) -> str:
     source = obj.get("source") or {}
     component = source.get("component") or obj.get("reportingComponent") or ""
     instance = source.get("host") or obj.get("reportingInstance") or ""

@@ -62,10 +62,10 @@ def fields_read(resource: Resource) -> Object | None:
 
 def parse_layout(layout: str) -> list[dict[str, Any]]:
     narrow, _, wide = layout.partition("|")
-    return [*_columns(narrow, 0), *_columns(wide, 1)]
+    return [*_parse_columns(narrow, 0), *_parse_columns(wide, 1)]
 
 
-def _columns(names: str, priority: int) -> list[dict[str, Any]]:
+def _parse_columns(names: str, priority: int) -> list[dict[str, Any]]:
     found = []
     for declared in filter(None, (part.strip() for part in names.split(","))):
         name, _, type_ = declared.removeprefix("+").partition(":")
@@ -107,9 +107,9 @@ def row(resource: Resource, obj: Object, now_s: float) -> Row:
     return Row(printer(obj, now_s), finished(obj) if finished else [])
 
 
-def _created_at(obj: Object, now_s: float) -> Cells:
+def _default_cells(obj: Object, now_s: float) -> Cells:
     metadata = obj.get("metadata") or {}
     return [metadata.get("name", ""), metadata.get("creationTimestamp") or ""]
 
 
-_DEFAULT: tuple[list[dict[str, Any]], Printer] = (parse_layout("Name, Created At:date"), _created_at)
+_DEFAULT: tuple[list[dict[str, Any]], Printer] = (parse_layout("Name, Created At:date"), _default_cells)

@@ -31,7 +31,7 @@ def service(obj: Object, now_s: float) -> Cells:
         spec.get("type", ""),
         or_none(spec.get("clusterIP")),
         _external_ip(obj),
-        ",".join(_port(port) for port in spec.get("ports") or ()) or NONE,
+        ",".join(_format_port(port) for port in spec.get("ports") or ()) or NONE,
         age_of(obj, now_s),
         labels(spec.get("selector")),
     ]
@@ -55,17 +55,17 @@ def _ingress_points(obj: Object) -> list[str]:
     return sorted({point.get("ip") or point.get("hostname") for point in points} - {None})
 
 
-def _port(port: Mapping[str, Any]) -> str:
+def _format_port(port: Mapping[str, Any]) -> str:
     number, node_port, protocol = port.get("port"), port.get("nodePort"), port.get("protocol")
     return f"{number}:{node_port}/{protocol}" if node_port else f"{number}/{protocol}"
 
 
 @table("v1", "endpoints", "Name, Endpoints, Age")
 def endpoints(obj: Object, now_s: float) -> Cells:
-    return [name_of(obj), _endpoints(obj.get("subsets") or ()), age_of(obj, now_s)]
+    return [name_of(obj), _format_endpoints(obj.get("subsets") or ()), age_of(obj, now_s)]
 
 
-def _endpoints(subsets: Sequence[Mapping[str, Any]]) -> str:
+def _format_endpoints(subsets: Sequence[Mapping[str, Any]]) -> str:
     if not subsets:
         return NONE
     shown: list[str] = []

@@ -59,13 +59,13 @@ def summarize(obj: Object) -> _Summary:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     summary = _Summary(status.get("reason") or status.get("phase") or "")
     for condition in status.get("conditions") or ():
-        if condition.get("reason") == "SchedulingGated" and _is(condition, "PodScheduled"):
+        if condition.get("reason") == "SchedulingGated" and _has_type(condition, "PodScheduled"):
             summary.reason = "SchedulingGated"
     sidecars = _Summary("")
     initializing = _init_containers(spec, status, summary, sidecars)
-    if not initializing or _condition(status, "Initialized"):
+    if not initializing or _is_condition_true(status, "Initialized"):
         summary.restarts, summary.last_restart = sidecars.restarts, sidecars.last_restart
-        _containers(status, summary)
+        _summarize_containers(status, summary)
     if (obj.get("metadata") or {}).get("deletionTimestamp"):
         if status.get("reason") == _NODE_LOST:
             summary.reason = "Unknown"
@@ -104,7 +104,7 @@ def _init_containers(
     return False
 
 
-def _containers(status: Mapping[str, Any], summary: _Summary) -> None:
+def _summarize_containers(status: Mapping[str, Any], summary: _Summary) -> None:
     running = False
     for container in reversed(status.get("containerStatuses") or ()):
         summary.count(container)
@@ -118,7 +118,7 @@ def _containers(status: Mapping[str, Any], summary: _Summary) -> None:
             running = True
             summary.ready += 1
     if summary.reason == "Completed" and running:
-        summary.reason = "Running" if _condition(status, "Ready") else "NotReady"
+        summary.reason = "Running" if _is_condition_true(status, "Ready") else "NotReady"
 
 
 def _how_it_ended(terminated: Mapping[str, Any]) -> str:
@@ -129,11 +129,11 @@ def _how_it_ended(terminated: Mapping[str, Any]) -> str:
     return f"ExitCode:{terminated.get('exitCode', 0)}"
 
 
-def _condition(status: Mapping[str, Any], type_: str) -> bool:
-    return any(_is(c, type_) and c.get("status") == "True" for c in status.get("conditions") or ())
+def _is_condition_true(status: Mapping[str, Any], type_: str) -> bool:
+    return any(_has_type(c, type_) and c.get("status") == "True" for c in status.get("conditions") or ())
 
 
-def _is(condition: Mapping[str, Any], type_: str) -> bool:
+def _has_type(condition: Mapping[str, Any], type_: str) -> bool:
     return condition.get("type") == type_
 
 
@@ -146,17 +146,17 @@ def _readiness_gates(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
     gates = spec.get("readinessGates") or ()
     if not gates:
         return NONE
-    return f"{sum(_condition(status, gate.get('conditionType', '')) for gate in gates)}/{len(gates)}"
+    return f"{sum(_is_condition_true(status, gate.get('conditionType', '')) for gate in gates)}/{len(gates)}"
 
 
-def _finished(obj: Object) -> list[dict[str, str]]:
+def _row_conditions(obj: Object) -> list[dict[str, str]]:
     phase = (obj.get("status") or {}).get("phase", "")
     if phase not in _FINISHED:
         return []
     return [{"type": "Completed", "status": "True", "reason": phase, "message": _FINISHED[phase]}]
 
 
-conditions("pods", _finished)
+conditions("pods", _row_conditions)
 _OF_CONTAINER = dict.fromkeys(("name", "ready", "started", "restartCount", "state", "lastState"))
 reads(
     "pods",

@@ -17,18 +17,18 @@ _DEFAULT_CLASS = (
 )
 
 
-def _size(amounts: Any) -> str:
+def _format_storage(amounts: Any) -> str:
     try:
         return canonical((amounts or {}).get("storage", "0"))
     except QuantityError:
         return "0"
 
 
-def _class(obj: Object) -> str:
+def _storage_class_name(obj: Object) -> str:
     return meta.annotations(obj).get(_OLD_CLASS) or (obj.get("spec") or {}).get("storageClassName") or ""
 
 
-def _phase(obj: Object) -> str:
+def _displayed_phase(obj: Object) -> str:
     return "Terminating" if meta.is_deleting(obj) else (obj.get("status") or {}).get("phase", "")
 
 
@@ -43,12 +43,12 @@ def persistent_volume(obj: Object, now_s: float) -> Cells:
     claim = spec.get("claimRef")
     return [
         name_of(obj),
-        _size(spec.get("capacity")),
+        _format_storage(spec.get("capacity")),
         access_modes(spec.get("accessModes")),
         spec.get("persistentVolumeReclaimPolicy", ""),
-        _phase(obj),
+        _displayed_phase(obj),
         f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else "",
-        _class(obj),
+        _storage_class_name(obj),
         spec.get("volumeAttributesClassName") or UNSET,
         status.get("reason", ""),
         age_of(obj, now_s),
@@ -66,11 +66,11 @@ def persistent_volume_claim(obj: Object, now_s: float) -> Cells:
     bound = bool(spec.get("volumeName"))
     return [
         name_of(obj),
-        _phase(obj),
+        _displayed_phase(obj),
         spec.get("volumeName", ""),
-        _size(status.get("capacity")) if bound else "",
+        _format_storage(status.get("capacity")) if bound else "",
         access_modes(status.get("accessModes")) if bound else "",
-        _class(obj),
+        _storage_class_name(obj),
         spec.get("volumeAttributesClassName") or UNSET,
         age_of(obj, now_s),
         spec.get("volumeMode") or UNSET,

@@ -25,24 +25,24 @@ def human_duration(seconds: float) -> str:
         return f"{whole}s"
     minutes = whole // _MINUTE
     if minutes < 10:
-        return _two(minutes, "m", whole % _MINUTE, "s")
+        return _in_two_units(minutes, "m", whole % _MINUTE, "s")
     if minutes < 3 * 60:
         return f"{minutes}m"
     hours = whole // _HOUR
     if hours < 8:
-        return _two(hours, "h", minutes % 60, "m")
+        return _in_two_units(hours, "h", minutes % 60, "m")
     if hours < 48:
         return f"{hours}h"
     if hours < 8 * _DAY_H:
-        return _two(hours // _DAY_H, "d", hours % _DAY_H, "h")
+        return _in_two_units(hours // _DAY_H, "d", hours % _DAY_H, "h")
     if hours < 2 * _YEAR_H:
         return f"{hours // _DAY_H}d"
     if hours < 8 * _YEAR_H:
-        return _two(hours // _YEAR_H, "y", hours // _DAY_H % 365, "d")
+        return _in_two_units(hours // _YEAR_H, "y", hours // _DAY_H % 365, "d")
     return f"{hours // _YEAR_H}y"
 
 
-def _two(big: int, big_unit: str, small: int, small_unit: str) -> str:
+def _in_two_units(big: int, big_unit: str, small: int, small_unit: str) -> str:
     return f"{big}{big_unit}{small}{small_unit}" if small else f"{big}{big_unit}"
 
 

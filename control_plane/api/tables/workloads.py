@@ -59,7 +59,7 @@ def deployment(obj: Object, now_s: float) -> Cells:
 )
 def replication_controller(obj: Object, now_s: float) -> Cells:
     return [
-        *_replicas(obj, now_s),
+        *_replica_cells(obj, now_s),
         *container_cells(_spec(obj).get("template")),
         labels(_spec(obj).get("selector")),
     ]
@@ -73,13 +73,13 @@ def replication_controller(obj: Object, now_s: float) -> Cells:
 def replica_set(obj: Object, now_s: float) -> Cells:
     spec = _spec(obj)
     return [
-        *_replicas(obj, now_s),
+        *_replica_cells(obj, now_s),
         *container_cells(spec.get("template")),
         label_selector(spec.get("selector")),
     ]
 
 
-def _replicas(obj: Object, now_s: float) -> Cells:
+def _replica_cells(obj: Object, now_s: float) -> Cells:
     status = _status(obj)
     return [
         name_of(obj),
@@ -125,8 +125,8 @@ def job(obj: Object, now_s: float) -> Cells:
     return [
         name_of(obj),
         job_status(obj),
-        _completions(obj),
-        _duration(_status(obj), now_s),
+        _format_completions(obj),
+        _job_duration(_status(obj), now_s),
         age_of(obj, now_s),
         *container_cells(spec.get("template")),
         label_selector(spec.get("selector")),
@@ -145,7 +145,7 @@ def job_status(obj: Object) -> str:
     return "Running"
 
 
-def _completions(obj: Object) -> str:
+def _format_completions(obj: Object) -> str:
     succeeded, spec = _status(obj).get("succeeded", 0), _spec(obj)
     if "completions" in spec:
         return f"{succeeded}/{spec['completions']}"
@@ -153,7 +153,7 @@ def _completions(obj: Object) -> str:
     return f"{succeeded}/1 of {parallelism}" if parallelism > 1 else f"{succeeded}/1"
 
 
-def _duration(status: Mapping[str, Any], now_s: float) -> str:
+def _job_duration(status: Mapping[str, Any], now_s: float) -> str:
     started_s = meta.parse_time(status.get("startTime"))
     if started_s is None:
         return ""
@@ -204,7 +204,7 @@ def autoscaler(obj: Object, now_s: float) -> Cells:
     return [
         name_of(obj),
         f"{target.get('kind', '')}/{target.get('name', '')}",
-        _metrics(spec.get("metrics") or [], status.get("currentMetrics") or []),
+        _format_metrics(spec.get("metrics") or [], status.get("currentMetrics") or []),
         str(spec["minReplicas"]) if "minReplicas" in spec else UNSET,
         spec.get("maxReplicas", 0),
         status.get("currentReplicas", 0),
@@ -212,15 +212,15 @@ def autoscaler(obj: Object, now_s: float) -> Cells:
     ]
 
 
-def _metrics(specs: list[dict[str, Any]], statuses: list[dict[str, Any]]) -> str:
+def _format_metrics(specs: list[dict[str, Any]], statuses: list[dict[str, Any]]) -> str:
     if not specs:
         return NONE
-    shown = [_metric(s, statuses[i] if i < len(statuses) else {}) for i, s in enumerate(specs)]
+    shown = [_format_metric(s, statuses[i] if i < len(statuses) else {}) for i, s in enumerate(specs)]
     text = ", ".join(shown[:_MAX_METRICS])
     return f"{text} + {len(shown) - _MAX_METRICS} more..." if len(shown) > _MAX_METRICS else text
 
 
-def _metric(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
+def _format_metric(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
     key = {
         "External": "external",
         "Pods": "pods",
@@ -233,7 +233,7 @@ def _metric(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
     source, current = spec.get(key) or {}, (status.get(key) or {}).get("current") or {}
     target = source.get("target") or {}
     if key in ("resource", "containerResource"):
-        return f"{source.get('name', '')}: {_utilization(current, target)}"
+        return f"{source.get('name', '')}: {_format_utilization(current, target)}"
     if key == "pods":
         return f"{current.get('averageValue', UNKNOWN)}/{target.get('averageValue', UNKNOWN)}"
     if "averageValue" in target:
@@ -241,7 +241,7 @@ def _metric(spec: Mapping[str, Any], status: Mapping[str, Any]) -> str:
     return f"{current.get('value', UNKNOWN)}/{target.get('value', UNKNOWN)}"
 
 
-def _utilization(current: Mapping[str, Any], target: Mapping[str, Any]) -> str:
+def _format_utilization(current: Mapping[str, Any], target: Mapping[str, Any]) -> str:
     if "averageValue" in target:
         return f"{current.get('averageValue', UNKNOWN)}/{target['averageValue']}"
     now = f"{current['averageUtilization']}%" if "averageUtilization" in current else UNKNOWN

@@ -14,12 +14,12 @@ _GROUP = "rbac.authorization.k8s.io"
 
 @on_create(f"roles.{_GROUP}")
 def role(obj: Object) -> Errors:
-    yield from _rules(obj, namespaced=True)
+    yield from _validate_rules(obj, namespaced=True)
 
 
 @on_create(f"clusterroles.{_GROUP}")
 def cluster_role(obj: Object) -> Errors:
-    yield from _rules(obj, namespaced=False)
+    yield from _validate_rules(obj, namespaced=False)
     aggregation = obj.get("aggregationRule")
     if aggregation is not None and not aggregation.get("clusterRoleSelectors"):
         yield errors.required(
@@ -32,7 +32,7 @@ def cluster_role(obj: Object) -> Errors:
             yield from (*found, errors.invalid_value(path, selector, "invalid label selector."))
 
 
-def _rules(obj: Object, namespaced: bool) -> Errors:
+def _validate_rules(obj: Object, namespaced: bool) -> Errors:
     for index, rule in enumerate(obj.get("rules") or ()):
         path = f"rules[{index}]"
         if not rule.get("verbs"):
@@ -59,15 +59,15 @@ def _rules(obj: Object, namespaced: bool) -> Errors:
 
 @on_create(f"rolebindings.{_GROUP}")
 def role_binding(obj: Object) -> Errors:
-    yield from _binding(obj, ("Role", "ClusterRole"))
+    yield from _validate_binding(obj, ("Role", "ClusterRole"))
 
 
 @on_create(f"clusterrolebindings.{_GROUP}")
 def cluster_role_binding(obj: Object) -> Errors:
-    yield from _binding(obj, ("ClusterRole",))
+    yield from _validate_binding(obj, ("ClusterRole",))
 
 
-def _binding(obj: Object, kinds: tuple[str, ...]) -> Errors:
+def _validate_binding(obj: Object, kinds: tuple[str, ...]) -> Errors:
     reference: dict[str, Any] = obj.get("roleRef") or {}
     if reference.get("apiGroup") != _GROUP:
         yield errors.not_supported("roleRef.apiGroup", reference.get("apiGroup", ""), (_GROUP,))
@@ -78,10 +78,10 @@ def _binding(obj: Object, kinds: tuple[str, ...]) -> Errors:
     else:
         yield from problems("roleRef.name", reference["name"], names.path_segment(reference["name"]))
     for index, subject in enumerate(obj.get("subjects") or ()):
-        yield from _subject(f"subjects[{index}]", subject, namespaced="Role" in kinds)
+        yield from _validate_subject(f"subjects[{index}]", subject, namespaced="Role" in kinds)
 
 
-def _subject(path: str, subject: dict[str, Any], namespaced: bool) -> Errors:
+def _validate_subject(path: str, subject: dict[str, Any], namespaced: bool) -> Errors:
     name, kind, group = subject.get("name", ""), subject.get("kind"), subject.get("apiGroup", "")
     if not name:
         yield errors.required(f"{path}.name")

@@ -36,7 +36,7 @@ _EFFECTLESS = "validations or auditAnnotations must contain at least one item"
 _EXCLUSIVE = "name and selector are mutually exclusive"
 
 
-def _enumerated(path: str, value: str | None, valid: Sequence[str]) -> Errors:
+def _validate_enum(path: str, value: str | None, valid: Sequence[str]) -> Errors:
     if value is None:
         yield errors.required(path)
     elif value not in valid:
@@ -46,31 +46,31 @@ def _enumerated(path: str, value: str | None, valid: Sequence[str]) -> Errors:
 @on_create(f"validatingadmissionpolicies.{GROUP}")
 def validating_policy(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from _common(spec)
+    yield from _validate_policy_spec(spec)
     validations, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
     if not validations and not annotations:
         yield errors.required("spec.validations", _EFFECTLESS)
         yield errors.required("spec.auditAnnotations", _EFFECTLESS)
     for index, validation in enumerate(validations):
-        yield from _validation(f"spec.validations[{index}]", validation)
+        yield from _validate_validation(f"spec.validations[{index}]", validation)
     if len(annotations) > _MAX_ANNOTATIONS:
         yield errors.invalid_value(
             "spec.auditAnnotations",
             annotations,
             f"must not have more than {_MAX_ANNOTATIONS} auditAnnotations",
         )
-    yield from _audit_annotations((obj.get("metadata") or {}).get("name", ""), annotations)
+    yield from _validate_audit_annotations((obj.get("metadata") or {}).get("name", ""), annotations)
 
 
-def _common(spec: Mapping[str, Any]) -> Errors:
-    yield from _enumerated("spec.failurePolicy", spec.get("failurePolicy"), FAILURE_POLICIES)
+def _validate_policy_spec(spec: Mapping[str, Any]) -> Errors:
+    yield from _validate_enum("spec.failurePolicy", spec.get("failurePolicy"), FAILURE_POLICIES)
     if (kind := spec.get("paramKind")) is not None:
-        yield from _param_kind("spec.paramKind", kind)
+        yield from _validate_param_kind("spec.paramKind", kind)
     constraints = spec.get("matchConstraints")
     if constraints is None:
         yield errors.required("spec.matchConstraints")
     else:
-        yield from _match_resources("spec.matchConstraints", constraints)
+        yield from _validate_match_resources("spec.matchConstraints", constraints)
         if not constraints.get("resourceRules"):
             yield errors.required("spec.matchConstraints.resourceRules")
     yield from match_conditions("spec.matchConditions", spec.get("matchConditions") or ())
@@ -84,7 +84,7 @@ def _common(spec: Mapping[str, Any]) -> Errors:
             yield errors.required(f"{path}.expression", "expression is not specified")
 
 
-def _param_kind(path: str, kind: Mapping[str, Any]) -> Errors:
+def _validate_param_kind(path: str, kind: Mapping[str, Any]) -> Errors:
     version, name = kind.get("apiVersion", ""), kind.get("kind", "")
     if not version:
         yield errors.required(f"{path}.apiVersion")
@@ -108,8 +108,8 @@ def _param_kind(path: str, kind: Mapping[str, Any]) -> Errors:
         )
 
 
-def _match_resources(path: str, match: Mapping[str, Any]) -> Errors:
-    yield from _enumerated(f"{path}.matchPolicy", match.get("matchPolicy"), MATCH_POLICIES)
+def _validate_match_resources(path: str, match: Mapping[str, Any]) -> Errors:
+    yield from _validate_enum(f"{path}.matchPolicy", match.get("matchPolicy"), MATCH_POLICIES)
     for key in ("namespaceSelector", "objectSelector"):
         if match.get(key) is None:
             yield errors.required(f"{path}.{key}")
@@ -125,7 +125,7 @@ def _match_resources(path: str, match: Mapping[str, Any]) -> Errors:
             yield from rule_with_operations(where, rule)
 
 
-def _validation(path: str, validation: Mapping[str, Any]) -> Errors:
+def _validate_validation(path: str, validation: Mapping[str, Any]) -> Errors:
     message, expression = validation.get("message", ""), validation.get("messageExpression", "")
     if not validation.get("expression", "").strip():
         yield errors.required(f"{path}.expression", "expression is not specified")
@@ -140,7 +140,7 @@ def _validation(path: str, validation: Mapping[str, Any]) -> Errors:
         yield errors.not_supported(f"{path}.reason", reason, _REASONS)
 
 
-def _audit_annotations(policy: str, annotations: Sequence[Mapping[str, Any]]) -> Errors:
+def _validate_audit_annotations(policy: str, annotations: Sequence[Mapping[str, Any]]) -> Errors:
     taken: set[str] = set()
     for index, annotation in enumerate(annotations):
         path, key = f"spec.auditAnnotations[{index}]", annotation.get("key", "")
@@ -164,14 +164,14 @@ def _audit_annotations(policy: str, annotations: Sequence[Mapping[str, Any]]) ->
 @on_create(f"mutatingadmissionpolicies.{GROUP}")
 def mutating_policy(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from _common(spec)
+    yield from _validate_policy_spec(spec)
     yield from _never_deleted("spec.matchConstraints", spec.get("matchConstraints"))
     mutations = spec.get("mutations") or ()
     if not mutations:
         yield errors.required("spec.mutations", "mutations must contain at least one item")
     for index, mutation in enumerate(mutations):
-        yield from _mutation(f"spec.mutations[{index}]", mutation)
-    yield from _enumerated("spec.reinvocationPolicy", spec.get("reinvocationPolicy"), REINVOCATION)
+        yield from _validate_mutation(f"spec.mutations[{index}]", mutation)
+    yield from _validate_enum("spec.reinvocationPolicy", spec.get("reinvocationPolicy"), REINVOCATION)
 
 
 def _never_deleted(path: str, match: Mapping[str, Any] | None) -> Errors:
@@ -184,9 +184,9 @@ def _never_deleted(path: str, match: Mapping[str, Any] | None) -> Errors:
                 yield errors.not_supported(f"{path}.resourceRules.operations", operation, _MUTATED)
 
 
-def _mutation(path: str, mutation: Mapping[str, Any]) -> Errors:
+def _validate_mutation(path: str, mutation: Mapping[str, Any]) -> Errors:
     kind = mutation.get("patchType", "")
-    yield from _enumerated(f"{path}.patchType", kind, sorted(_PATCHES))
+    yield from _validate_enum(f"{path}.patchType", kind, sorted(_PATCHES))
     if kind not in _PATCHES:
         return
     for other, key in _PATCHES.items():
@@ -204,7 +204,7 @@ def _mutation(path: str, mutation: Mapping[str, Any]) -> Errors:
 @on_create(f"validatingadmissionpolicybindings.{GROUP}")
 def validating_binding(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from _binding(spec)
+    yield from _validate_binding(spec)
     actions = spec.get("validationActions") or []
     for index, action in enumerate(actions):
         path = f"spec.validationActions[{index}]"
@@ -226,23 +226,23 @@ def validating_binding(obj: Object) -> Errors:
 @on_create(f"mutatingadmissionpolicybindings.{GROUP}")
 def mutating_binding(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from _binding(spec)
+    yield from _validate_binding(spec)
     yield from _never_deleted("spec.matchResources", spec.get("matchResources"))
 
 
-def _binding(spec: Mapping[str, Any]) -> Errors:
+def _validate_binding(spec: Mapping[str, Any]) -> Errors:
     name, reference, match = spec.get("policyName", ""), spec.get("paramRef"), spec.get("matchResources")
     if not name:
         yield errors.required("spec.policyName")
     else:
         yield from problems("spec.policyName", name, names.dns_subdomain(name))
     if reference is not None:
-        yield from _param_reference("spec.paramRef", reference)
+        yield from _validate_param_reference("spec.paramRef", reference)
     if match is not None:
-        yield from _match_resources("spec.matchResources", match)
+        yield from _validate_match_resources("spec.matchResources", match)
 
 
-def _param_reference(path: str, reference: Mapping[str, Any]) -> Errors:
+def _validate_param_reference(path: str, reference: Mapping[str, Any]) -> Errors:
     name, selector = reference.get("name", ""), reference.get("selector")
     if name:
         yield from problems(f"{path}.name", name, names.path_segment(name))
@@ -254,6 +254,6 @@ def _param_reference(path: str, reference: Mapping[str, Any]) -> Errors:
         yield errors.forbidden_field(f"{path}.selector", _EXCLUSIVE)
     if not name and selector is None:
         yield errors.required(path, "one of name or selector must be specified")
-    yield from _enumerated(
+    yield from _validate_enum(
         f"{path}.parameterNotFoundAction", reference.get("parameterNotFoundAction"), ("Deny", "Allow")
     )

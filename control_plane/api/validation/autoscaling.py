@@ -39,9 +39,9 @@ def autoscaler(obj: Object) -> Errors:
         )
     target = spec.get("scaleTargetRef") or {}
     needs_group = target.get("kind") != "ReplicationController"
-    yield from _reference("spec.scaleTargetRef", target, needs_group)
+    yield from _validate_reference("spec.scaleTargetRef", target, needs_group)
     for index, metric in enumerate(spec.get("metrics") or ()):
-        yield from _metric(f"spec.metrics[{index}]", metric)
+        yield from _validate_metric(f"spec.metrics[{index}]", metric)
     if minimum == 0 and not any(
         each.get("type") in ("Object", "External") for each in spec.get("metrics") or ()
     ):
@@ -49,10 +49,10 @@ def autoscaler(obj: Object) -> Errors:
         yield errors.forbidden_field("spec.metrics", why)
     for side, rules in (spec.get("behavior") or {}).items():
         if isinstance(rules, Mapping):
-            yield from _rules(f"spec.behavior.{side}", rules)
+            yield from _validate_rules(f"spec.behavior.{side}", rules)
 
 
-def _reference(path: str, reference: Mapping[str, Any], needs_group: bool) -> Errors:
+def _validate_reference(path: str, reference: Mapping[str, Any], needs_group: bool) -> Errors:
     for key in ("kind", "name"):
         value = reference.get(key, "")
         if not value:
@@ -68,7 +68,7 @@ def _reference(path: str, reference: Mapping[str, Any], needs_group: bool) -> Er
         yield errors.invalid_value(f"{path}.apiVersion", version, "apiVersion must specify API group")
 
 
-def _metric(path: str, metric: Mapping[str, Any]) -> Errors:
+def _validate_metric(path: str, metric: Mapping[str, Any]) -> Errors:
     kind = metric.get("type", "")
     if not kind:
         yield errors.required(f"{path}.type", "must specify a metric source type")
@@ -78,7 +78,7 @@ def _metric(path: str, metric: Mapping[str, Any]) -> Errors:
         key for key in ("object", "external", "pods", "resource", "containerResource") if key in metric
     ]
     for key in present[:1]:
-        yield from _source(f"{path}.{key}", key, metric[key])
+        yield from _validate_source(f"{path}.{key}", key, metric[key])
     expected = _SOURCES.get(kind, "")
     if expected and expected not in present:
         yield errors.required(f"{path}.{expected}", "must populate information for the given metric source")
@@ -88,10 +88,10 @@ def _metric(path: str, metric: Mapping[str, Any]) -> Errors:
                 yield errors.forbidden_field(f"{path}.{key}", "must populate the given metric source only")
 
 
-def _source(path: str, key: str, source: Mapping[str, Any]) -> Errors:
+def _validate_source(path: str, key: str, source: Mapping[str, Any]) -> Errors:
     target = source.get("target") or {}
     if key == "object":
-        yield from _reference(f"{path}.describedObject", source.get("describedObject") or {}, False)
+        yield from _validate_reference(f"{path}.describedObject", source.get("describedObject") or {}, False)
     if key in ("object", "pods", "external"):
         metric = source.get("metric") or {}
         name = metric.get("name", "")
@@ -109,7 +109,7 @@ def _source(path: str, key: str, source: Mapping[str, Any]) -> Errors:
             yield errors.required(f"{path}.container", "must specify a container")
         else:
             yield from problems(f"{path}.container", container, names.dns_label(container))
-    yield from _target(f"{path}.target", target)
+    yield from _validate_target(f"{path}.target", target)
     yield from _needed_value(path, key, target)
 
 
@@ -142,7 +142,7 @@ def _needed_value(path: str, key: str, target: Mapping[str, Any]) -> Errors:
                 )
 
 
-def _target(path: str, target: Mapping[str, Any]) -> Errors:
+def _validate_target(path: str, target: Mapping[str, Any]) -> Errors:
     kind = target.get("type", "")
     if not kind:
         yield errors.required(f"{path}.type", "must specify a metric target type")
@@ -156,7 +156,7 @@ def _target(path: str, target: Mapping[str, Any]) -> Errors:
         yield errors.invalid_value(f"{path}.averageUtilization", utilization, _ABOVE_ZERO)
 
 
-def _rules(path: str, rules: Mapping[str, Any]) -> Errors:
+def _validate_rules(path: str, rules: Mapping[str, Any]) -> Errors:
     window_s = rules.get("stabilizationWindowSeconds")
     if window_s is not None and window_s < 0:
         yield errors.invalid_value(
@@ -173,13 +173,13 @@ def _rules(path: str, rules: Mapping[str, Any]) -> Errors:
     if not policies:
         yield errors.required(f"{path}.policies", "must specify at least one Policy")
     for index, policy in enumerate(policies):
-        yield from _policy(f"{path}.policies[{index}]", policy)
+        yield from _validate_policy(f"{path}.policies[{index}]", policy)
     tolerance = rules.get("tolerance")
     if tolerance is not None and parse_or_zero(tolerance).nanos < 0:
         yield errors.invalid_value(f"{path}.tolerance", str(tolerance), NOT_NEGATIVE)
 
 
-def _policy(path: str, policy: Mapping[str, Any]) -> Errors:
+def _validate_policy(path: str, policy: Mapping[str, Any]) -> Errors:
     kind, value, period_s = policy.get("type", ""), policy.get("value", 0), policy.get("periodSeconds", 0)
     if kind not in _POLICIES:
         yield errors.not_supported(f"{path}.type", kind, _POLICIES)

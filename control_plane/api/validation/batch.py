@@ -37,7 +37,7 @@ _CONCURRENCY = ("Allow", "Forbid", "Replace")
 @on_create("jobs.batch")
 def job(obj: Object) -> Errors:
     spec, name = spec_of(obj), (obj.get("metadata") or {}).get("name", "")
-    yield from _job_spec("spec", spec, needs_selector=True)
+    yield from _validate_job_spec("spec", spec, needs_selector=True)
     yield from generated_selector(obj)
     completions = spec.get("completions") or 0
     if spec.get("completionMode") == "Indexed" and completions > 0:
@@ -65,7 +65,7 @@ def generated_selector(obj: Object) -> Errors:
         yield errors.invalid_value("spec.selector", spec["selector"], "`selector` not auto-generated")
 
 
-def _job_spec(path: str, spec: Mapping[str, Any], needs_selector: bool) -> Errors:
+def _validate_job_spec(path: str, spec: Mapping[str, Any], needs_selector: bool) -> Errors:
     for key in (
         "parallelism",
         "completions",
@@ -141,21 +141,21 @@ def _steered(template: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, A
     """Return a Job's pod template with the changes from `new` that are allowed before it starts: scheduling fields,
     resources, labels and annotations."""
     spec, wanted = dict(template.get("spec") or {}), new.get("spec") or {}
-    _take(spec, wanted, _SPEC_STEERING)
+    _copy_or_clear(spec, wanted, _SPEC_STEERING)
     affinity, other = dict(spec.get("affinity") or {}), wanted.get("affinity") or {}
-    _take(affinity, other, ("nodeAffinity",))
-    _take(spec, {"affinity": affinity} if affinity or "affinity" in wanted else {}, ("affinity",))
+    _copy_or_clear(affinity, other, ("nodeAffinity",))
+    _copy_or_clear(spec, {"affinity": affinity} if affinity or "affinity" in wanted else {}, ("affinity",))
     for key in ("containers", "initContainers"):
         if key in spec and feature_gates.is_switched_on("MutablePodResourcesForSuspendedJobs"):
             spec[key] = [dict(container) for container in spec[key]]
             for container, asked in zip(spec[key], wanted.get(key) or (), strict=False):
-                _take(container, asked, ("resources",))
+                _copy_or_clear(container, asked, ("resources",))
     meta = dict(template.get("metadata") or {})
-    _take(meta, new.get("metadata") or {}, _METADATA_STEERING)
+    _copy_or_clear(meta, new.get("metadata") or {}, _METADATA_STEERING)
     return {**template, "metadata": meta, "spec": spec}
 
 
-def _take(into: dict[str, Any], source: Mapping[str, Any], keys: tuple[str, ...]) -> None:
+def _copy_or_clear(into: dict[str, Any], source: Mapping[str, Any], keys: tuple[str, ...]) -> None:
     for key in keys:
         if key in source:
             into[key] = source[key]
@@ -166,13 +166,13 @@ def _take(into: dict[str, Any], source: Mapping[str, Any], keys: tuple[str, ...]
 @on_create("cronjobs.batch")
 def cron_job(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from _schedule(spec)
-    yield from _zone(spec.get("timeZone"))
+    yield from _validate_schedule(spec)
+    yield from _validate_time_zone(spec.get("timeZone"))
     yield from not_negative("spec.startingDeadlineSeconds", spec.get("startingDeadlineSeconds"))
     yield from one_of("spec.concurrencyPolicy", spec.get("concurrencyPolicy"), _CONCURRENCY)
     yield from numbers(spec, "successfulJobsHistoryLimit", "failedJobsHistoryLimit")
     job_spec = (spec.get("jobTemplate") or {}).get("spec") or {}
-    yield from _job_spec("spec.jobTemplate.spec", job_spec, needs_selector=False)
+    yield from _validate_job_spec("spec.jobTemplate.spec", job_spec, needs_selector=False)
     if (selector := job_spec.get("selector")) is not None:
         why = "`selector` will be auto-generated"
         yield errors.invalid_value("spec.jobTemplate.spec.selector", selector, why)
@@ -190,7 +190,7 @@ def cron_job_name(obj: Object) -> Errors:
         yield errors.invalid_value("metadata.name", name, "must be no more than 52 characters")
 
 
-def _schedule(spec: Mapping[str, Any]) -> Errors:
+def _validate_schedule(spec: Mapping[str, Any]) -> Errors:
     schedule = spec.get("schedule", "")
     if not schedule:
         yield errors.required("spec.schedule")
@@ -203,7 +203,7 @@ def _schedule(spec: Mapping[str, Any]) -> Errors:
         yield errors.invalid_value("spec.schedule", schedule, problem)
 
 
-def _zone(zone: str | None) -> Errors:
+def _validate_time_zone(zone: str | None) -> Errors:
     if zone == "":
         yield errors.invalid_value("spec.timeZone", zone, "timeZone must be nil or non-empty string")
     elif zone is not None and zone.lower() == "local":

@@ -66,9 +66,9 @@ _USAGES = (
 @on_create(REQUESTS)
 def request(obj: Object) -> Errors:
     spec = spec_of(obj)
-    if why := _wrong_request(spec.get("request") or ""):
+    if why := _request_problem(spec.get("request") or ""):
         yield errors.invalid_value("spec.request", spec.get("request") or "", why)
-    yield from _usages(spec.get("usages") or ())
+    yield from _validate_usages(spec.get("usages") or ())
     signer = spec.get("signerName") or ""
     if signer == LEGACY_SIGNER:
         why = "the legacy signerName is not allowed via this API version"
@@ -81,7 +81,7 @@ def request(obj: Object) -> Errors:
         yield errors.invalid_value("spec.expirationSeconds", expiration_s, why)
 
 
-def _wrong_request(encoded: str) -> str:
+def _request_problem(encoded: str) -> str:
     try:
         text = b64decode(encoded).decode("utf-8", "replace")
     except Error:
@@ -96,7 +96,7 @@ def _wrong_request(encoded: str) -> str:
         return f"x509: {error}"
 
 
-def _usages(usages: Sequence[str]) -> Errors:
+def _validate_usages(usages: Sequence[str]) -> Errors:
     if not usages:
         yield errors.required("spec.usages")
     for index, usage in enumerate(usages):
@@ -121,16 +121,16 @@ def signer_name(path: str, signer: str) -> Errors:
     if len(domain) > longest:
         yield errors.too_long(path, longest)
     labels = domain.split(".")
-    yield from _first_wrong(path, domain, labels, names.dns_label)
+    yield from _validate_labels(path, domain, labels, names.dns_label)
     if len(labels) < 2:
         why = "should be a domain with at least two segments separated by dots"
         yield errors.invalid_value(path, domain, why)
-    yield from _first_wrong(path, rest, rest.split("."), names.dns_subdomain)
+    yield from _validate_labels(path, rest, rest.split("."), names.dns_subdomain)
     if len(signer) > MAX_SIGNER_CHARS:
         yield errors.too_long(path, MAX_SIGNER_CHARS)
 
 
-def _first_wrong(
+def _validate_labels(
     path: str, shown: str, labels: Sequence[str], check: Callable[[str], Sequence[str]]
 ) -> Errors:
     for label in labels:
@@ -149,9 +149,9 @@ def request_update(new: Object, old: Object) -> Errors:
 @on_status(REQUESTS)
 def signing(new: Object, old: Object) -> Errors:
     """Validate a status write to a signing request. It may set the certificate once, but not approve or deny."""
-    yield from _status(new, old)
+    yield from _validate_status(new, old)
     for decision in (APPROVED, DENIED):
-        before, after = _of_type(old, decision), _of_type(new, decision)
+        before, after = _conditions_of_type(old, decision), _conditions_of_type(new, decision)
         if len(after) > len(before):
             yield errors.forbidden_field(_CONDITIONS, f'updates may not add a condition of type "{decision}"')
         elif len(after) == len(before) and after != before:
@@ -165,19 +165,19 @@ def signing(new: Object, old: Object) -> Errors:
 
 def approval(new: Object, old: Object) -> Errors:
     """Validate a write to the `approval` subresource of a CertificateSigningRequest."""
-    yield from _status(new, old)
+    yield from _validate_status(new, old)
 
 
-def _status(new: Object, old: Object) -> Errors:
-    yield from _conditions(_all_conditions(new), _all_conditions(old))
-    if not _wrong_certificate(old) and (why := _wrong_certificate(new)):
+def _validate_status(new: Object, old: Object) -> Errors:
+    yield from _validate_conditions(_all_conditions(new), _all_conditions(old))
+    if not _certificate_problem(old) and (why := _certificate_problem(new)):
         yield errors.invalid_value(_CERTIFICATE, "<certificate data>", why)
     for kept in (APPROVED, DENIED, FAILED):
-        if len(_of_type(new, kept)) < len(_of_type(old, kept)):
+        if len(_conditions_of_type(new, kept)) < len(_conditions_of_type(old, kept)):
             yield errors.forbidden_field(_CONDITIONS, f'updates may not remove a condition of type "{kept}"')
 
 
-def _conditions(conditions: Sequence[Any], before: Sequence[Any]) -> Errors:
+def _validate_conditions(conditions: Sequence[Any], before: Sequence[Any]) -> Errors:
     types, types_before = ([each.get("type", "") for each in group] for group in (conditions, before))
     both_before = {APPROVED, DENIED} <= set(types_before)
     for index, condition in enumerate(conditions):
@@ -198,7 +198,7 @@ def _conditions(conditions: Sequence[Any], before: Sequence[Any]) -> Errors:
             yield errors.duplicate(f"{path}.type", type_)
 
 
-def _wrong_certificate(obj: Object) -> str:
+def _certificate_problem(obj: Object) -> str:
     encoded = dig(obj, "status", "certificate")
     if not encoded:
         return ""
@@ -219,5 +219,5 @@ def _all_conditions(obj: Object) -> Sequence[Any]:
     return dig(obj, "status", "conditions") or ()
 
 
-def _of_type(obj: Object, type_: str) -> list[Any]:
+def _conditions_of_type(obj: Object, type_: str) -> list[Any]:
     return [each for each in _all_conditions(obj) if each.get("type") == type_]

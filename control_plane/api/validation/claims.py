@@ -21,7 +21,9 @@ Spec = Mapping[str, Any]
 def claim_spec(path: str, spec: Spec) -> Errors:
     yield from access_modes(f"{path}.accessModes", spec.get("accessModes") or [])
     yield from metadata.label_selector(f"{path}.selector", spec.get("selector"))
-    yield from _size(f"{path}.resources[storage]", (spec.get("resources") or {}).get("requests") or {})
+    yield from _validate_size(
+        f"{path}.resources[storage]", (spec.get("resources") or {}).get("requests") or {}
+    )
     if name := spec.get("storageClassName"):
         yield from problems(f"{path}.storageClassName", name, names.dns_subdomain(name))
     if (mode := spec.get("volumeMode")) is not None and mode not in VOLUME_MODES:
@@ -55,7 +57,7 @@ def positive(path: str, amount: Any) -> Errors:
         yield errors.invalid_value(path, str(amount), "must be greater than zero")
 
 
-def _size(path: str, requests: Mapping[str, Any]) -> Errors:
+def _validate_size(path: str, requests: Mapping[str, Any]) -> Errors:
     if "storage" not in requests:
         yield errors.required(path)
         return
@@ -70,18 +72,18 @@ def _sources(path: str, spec: Spec) -> Errors:
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     for key, given in (("dataSource", source), ("dataSourceRef", reference)):
         if given is not None:
-            yield from _source(f"{path}.{key}", given)
+            yield from _validate_source(f"{path}.{key}", given)
     if source is None or reference is None:
         return
     shown = {"name": "dataSource"}
     if reference.get("namespace"):
         why = "may not be specified when dataSourceRef.namespace is specified"
         yield errors.invalid_value(path, shown, why)
-    elif _identity(source) != _identity(reference):
+    elif _source_identity(source) != _source_identity(reference):
         yield errors.invalid_value(path, shown, "must match dataSourceRef")
 
 
-def _source(path: str, source: Mapping[str, Any]) -> Errors:
+def _validate_source(path: str, source: Mapping[str, Any]) -> Errors:
     for key in ("name", "kind"):
         if not source.get(key):
             yield errors.required(f"{path}.{key}")
@@ -95,5 +97,5 @@ def _source(path: str, source: Mapping[str, Any]) -> Errors:
         yield from problems(f"{path}.namespace", namespace, names.dns_label(namespace))
 
 
-def _identity(source: Mapping[str, Any]) -> tuple[Any, ...]:
+def _source_identity(source: Mapping[str, Any]) -> tuple[Any, ...]:
     return source.get("apiGroup"), source.get("kind"), source.get("name")

@@ -33,21 +33,23 @@ def all_containers(path: str, spec: Mapping[str, Any], volumes: Mapping[str, Any
         yield errors.required(f"{path}.containers")
     for index, container in enumerate(listed):
         where = f"{path}.containers[{index}]"
-        yield from _container(where, container, spec, volumes, taken)
+        yield from _validate_container(where, container, spec, volumes, taken)
         yield from probes_and_hooks(where, container, grace_s)
         yield from restart_policy(where, container)
-    yield from _host_ports(f"{path}.containers", listed, bool(spec.get("hostNetwork")))
+    yield from _validate_host_ports(f"{path}.containers", listed, bool(spec.get("hostNetwork")))
     for index, container in enumerate(spec.get("initContainers") or ()):
         where = f"{path}.initContainers[{index}]"
-        yield from _container(where, container, spec, volumes, taken)
+        yield from _validate_container(where, container, spec, volumes, taken)
         yield from restart_policy(where, container, is_init=True)
-        yield from _host_ports(f"{path}.initContainers", (container,), on_host=False)  # they run in turn
-        yield from _init_container(where, container, grace_s)
+        yield from _validate_host_ports(
+            f"{path}.initContainers", (container,), on_host=False
+        )  # they run in turn
+        yield from _validate_init_container(where, container, grace_s)
     known = set(taken)
     for index, container in enumerate(spec.get("ephemeralContainers") or ()):
         where = f"{path}.ephemeralContainers[{index}]"
-        yield from _container(where, container, spec, volumes, taken)
-        yield from _ephemeral(where, container, known)
+        yield from _validate_container(where, container, spec, volumes, taken)
+        yield from _validate_ephemeral(where, container, known)
 
 
 def only_in_pods(path: str, spec: Mapping[str, Any]) -> Errors:
@@ -59,7 +61,7 @@ def only_in_pods(path: str, spec: Mapping[str, Any]) -> Errors:
             yield errors.invalid_value(f"{where}.image", image, why)
 
 
-def _container(
+def _validate_container(
     path: str, container: Container, spec: Mapping[str, Any], volumes: Mapping[str, Any], taken: set[str]
 ) -> Errors:
     name = container.get("name", "")
@@ -77,7 +79,7 @@ def _container(
         yield from one_of(
             f"{path}.terminationMessagePolicy", container["terminationMessagePolicy"], _MESSAGE_POLICIES
         )
-    yield from _ports(f"{path}.ports", container.get("ports") or [])
+    yield from _validate_ports(f"{path}.ports", container.get("ports") or [])
     listed = spec.get("volumes") or ()
     declared = volumes if len(volumes) == len(listed) else {each.get("name", ""): each for each in listed}
     for index, variable in enumerate(container.get("env") or ()):
@@ -88,7 +90,9 @@ def _container(
     yield from one_of(f"{path}.imagePullPolicy", container.get("imagePullPolicy"), _PULL_POLICIES)
     yield from resources.requirements(f"{path}.resources", container.get("resources") or {})
     yield from used_claims(f"{path}.resources.claims", container, spec)
-    yield from _resize(f"{path}.resizePolicy", container.get("resizePolicy") or [], spec.get("restartPolicy"))
+    yield from _validate_resize_policy(
+        f"{path}.resizePolicy", container.get("resizePolicy") or [], spec.get("restartPolicy")
+    )
     yield from security.of_container(f"{path}.securityContext", container.get("securityContext") or {}, spec)
 
 
@@ -114,7 +118,7 @@ def used_claims(path: str, holder: Mapping[str, Any], spec: Mapping[str, Any]) -
             yield replace(errors.not_found_field(where, name), detail=why)
 
 
-def _resize(path: str, policies: Sequence[Mapping[str, Any]], restart: str | None) -> Errors:
+def _validate_resize_policy(path: str, policies: Sequence[Mapping[str, Any]], restart: str | None) -> Errors:
     taken: set[str] = set()
     for index, policy in enumerate(policies):
         name, how = policy.get("resourceName", ""), policy.get("restartPolicy", "")
@@ -127,7 +131,7 @@ def _resize(path: str, policies: Sequence[Mapping[str, Any]], restart: str | Non
             yield errors.invalid_value(path, how, "must be 'NotRequired' when pod `restartPolicy` is 'Never'")
 
 
-def _init_container(path: str, container: Container, grace_s: int | None) -> Errors:
+def _validate_init_container(path: str, container: Container, grace_s: int | None) -> Errors:
     if container.get("restartPolicy") == "Always":
         yield from probes_and_hooks(path, container, grace_s)
         return
@@ -141,7 +145,7 @@ def _init_container(path: str, container: Container, grace_s: int | None) -> Err
             yield errors.invalid_value(where, "RestartContainer", why)
 
 
-def _ephemeral(path: str, container: Container, known: set[str]) -> Errors:
+def _validate_ephemeral(path: str, container: Container, known: set[str]) -> Errors:
     target = container.get("targetContainerName")
     if target and target not in known:
         yield errors.not_found_field(f"{path}.targetContainerName", target)
@@ -154,7 +158,7 @@ def _ephemeral(path: str, container: Container, known: set[str]) -> Errors:
                 yield errors.forbidden_field(f"{path}.volumeMounts[{index}].{key}", _NOT_FOR_EPHEMERAL)
 
 
-def _ports(path: str, ports: list[Mapping[str, Any]]) -> Errors:
+def _validate_ports(path: str, ports: list[Mapping[str, Any]]) -> Errors:
     taken: set[str] = set()
     for index, port in enumerate(ports):
         where = f"{path}[{index}]"
@@ -174,7 +178,7 @@ def _ports(path: str, ports: list[Mapping[str, Any]]) -> Errors:
         yield from one_of(f"{where}.protocol", port.get("protocol"), protocols.NAMES)
 
 
-def _host_ports(path: str, listed: Sequence[Container], on_host: bool) -> Errors:
+def _validate_host_ports(path: str, listed: Sequence[Container], on_host: bool) -> Errors:
     taken: set[tuple[str, str, int]] = set()
     for index, container in enumerate(listed):
         for number, port in enumerate(container.get("ports") or ()):

@@ -81,7 +81,7 @@ def csi_driver(obj: Object) -> Errors:
             yield errors.duplicate(f"{path}.audience", audience)
             continue
         taken.add(audience)
-        yield from _expiration(f"{path}.expirationSeconds", token.get("expirationSeconds"))
+        yield from _validate_expiration(f"{path}.expirationSeconds", token.get("expirationSeconds"))
     period_s, in_secrets = (
         spec.get("nodeAllocatableUpdatePeriodSeconds"),
         spec.get("serviceAccountTokenInSecrets"),
@@ -94,7 +94,7 @@ def csi_driver(obj: Object) -> Errors:
         yield errors.invalid_value("spec.serviceAccountTokenInSecrets", in_secrets, why)
 
 
-def _expiration(path: str, seconds: int | None) -> Errors:
+def _validate_expiration(path: str, seconds: int | None) -> Errors:
     if seconds is None:
         return
     if seconds < _MIN_TOKEN_S:
@@ -126,10 +126,10 @@ def csi_node(obj: Object) -> Errors:
         if name in taken:
             yield errors.duplicate(f"{path}.name", name)
         taken.add(name)
-        yield from _topology_keys(path, driver.get("topologyKeys") or [])
+        yield from _validate_topology_keys(path, driver.get("topologyKeys") or [])
 
 
-def _topology_keys(path: str, keys: list[str]) -> Errors:
+def _validate_topology_keys(path: str, keys: list[str]) -> Errors:
     taken: set[str] = set()
     for key in keys:
         if not key:
@@ -149,11 +149,11 @@ def csi_node_update(new: Object, old: Object) -> Errors:
     had = {driver.get("name"): driver for driver in spec_of(old).get("drivers") or ()}
     for driver in spec_of(new).get("drivers") or ():
         before = had.get(driver.get("name"))
-        if before is not None and _identity(driver) != _identity(before):
+        if before is not None and _immutable_fields(driver) != _immutable_fields(before):
             yield errors.invalid_value("spec.drivers", driver, "field is immutable")
 
 
-def _identity(driver: Mapping[str, Any]) -> dict[str, Any]:
+def _immutable_fields(driver: Mapping[str, Any]) -> dict[str, Any]:
     mutable = "allocatable" if feature_gates.is_switched_on("MutableCSINodeAllocatableCount") else ""
     return {key: value for key, value in driver.items() if key != mutable}
 

@@ -118,7 +118,7 @@ def binding(path: str, device: Object) -> Errors:
     good, bad = "bindingConditions", "bindingFailureConditions"
     for key, other in ((good, bad), (bad, good)):
         listed = device.get(key) or ()
-        yield from each_of(f"{path}.{key}", listed, _MAX_BINDING_CONDITIONS, _condition_type)
+        yield from each_of(f"{path}.{key}", listed, _MAX_BINDING_CONDITIONS, _validate_condition_type)
         yield from repeated(f"{path}.{key}", listed)
         if not listed and device.get(other):
             yield errors.invalid_value(f"{path}.{key}", None, f"{key} are required to use {other}")
@@ -129,5 +129,5 @@ def binding(path: str, device: Object) -> Errors:
             )
 
 
-def _condition_type(path: str, name: str) -> Errors:
+def _validate_condition_type(path: str, name: str) -> Errors:
     return problems(path, name, names.label_key(name))

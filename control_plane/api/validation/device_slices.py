@@ -47,7 +47,7 @@ def spec(given: Object) -> Errors:
             "spec.pool.generation", generation, "must be greater than or equal to zero"
         )
     wanted = f"exactly one of {', '.join(f'`{name}`' for name in WHERE)} is required"
-    yield from _where("spec", given, wanted, f"{wanted}, but multiple fields are set")
+    yield from _validate_node_selection("spec", given, wanted, f"{wanted}, but multiple fields are set")
     if "nodeSelector" in given and len(terms := given["nodeSelector"].get("nodeSelectorTerms") or []) != 1:
         yield errors.invalid_value(
             "spec.nodeSelector.nodeSelectorTerms", terms, "must have exactly one node selector term"
@@ -55,14 +55,14 @@ def spec(given: Object) -> Errors:
     if counters and devices:
         yield errors.invalid_value("spec", "", "only one of `sharedCounters` or `devices` is allowed")
     is_elaborate = any(each.get("taints") or each.get("consumesCounters") for each in devices)
-    limit, rule = _MAX_ELABORATE_DEVICES if is_elaborate else MAX_DEVICES, partial(_device, given)
+    limit, rule = _MAX_ELABORATE_DEVICES if is_elaborate else MAX_DEVICES, partial(_validate_device, given)
     yield from device_parts.set_of("spec.devices", devices, limit, rule, "name")
     yield from device_parts.set_of(
-        "spec.sharedCounters", counters, _MAX_COUNTER_SETS, partial(_counters, "name"), "name"
+        "spec.sharedCounters", counters, _MAX_COUNTER_SETS, partial(_validate_counters, "name"), "name"
     )
 
 
-def _where(path: str, holder: Object, if_none: str, if_several: str) -> Errors:
+def _validate_node_selection(path: str, holder: Object, if_none: str, if_several: str) -> Errors:
     if holder.get("nodeName") == "":
         why = "must be either unset or set to a non-empty string" if path == "spec" else "must not be empty"
         yield errors.invalid_value(f"{path}.nodeName", "", why)
@@ -80,7 +80,7 @@ def _where(path: str, holder: Object, if_none: str, if_several: str) -> Errors:
         yield errors.invalid_value(path, f"{{{', '.join(given)}}}", if_several)
 
 
-def _device(of_slice: Object, path: str, device: Object) -> Errors:
+def _validate_device(of_slice: Object, path: str, device: Object) -> Errors:
     yield from device_parts.label(f"{path}.name", device.get("name", ""))
     attributes, capacities = device.get("attributes") or {}, device.get("capacity") or {}
     if (count := len(attributes) + len(capacities)) > MAX_ATTRIBUTES:
@@ -88,26 +88,26 @@ def _device(of_slice: Object, path: str, device: Object) -> Errors:
         yield errors.invalid_value(path, count, why)
     for name, attribute in attributes.items():
         yield from device_parts.attribute_name(f"{path}.attributes", name)
-        yield from _attribute(f"{path}.attributes[{name}]", attribute)
+        yield from _validate_attribute(f"{path}.attributes[{name}]", attribute)
     for name, capacity in capacities.items():
         yield from device_parts.attribute_name(f"{path}.capacity", name)
         if "requestPolicy" in capacity:
             yield from _policy(f"{path}.capacity[{name}].requestPolicy", capacity, device)
     yield from each_of(f"{path}.taints", device.get("taints"), _MAX_TAINTS, device_parts.taint)
-    consumed, rule = device.get("consumesCounters"), partial(_counters, "counterSet")
+    consumed, rule = device.get("consumesCounters"), partial(_validate_counters, "counterSet")
     yield from device_parts.set_of(
         f"{path}.consumesCounters", consumed, _MAX_CONSUMPTIONS, rule, "counterSet"
     )
     if of_slice.get("perDeviceNodeSelection"):
         why = f"exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when {_PER_DEVICE}"
-        yield from _where(path, device, why, why)
+        yield from _validate_node_selection(path, device, why, why)
     elif any(key in device for key in WHERE):
         why = f"`nodeName`, `nodeSelector` and `allNodes` can only be set if {_PER_DEVICE}"
         yield errors.invalid_value(path, None, why)
     yield from device_parts.binding(path, device)
 
 
-def _attribute(path: str, attribute: Object) -> Errors:
+def _validate_attribute(path: str, attribute: Object) -> Errors:
     if "version" in attribute and not _SEMVER.fullmatch(attribute["version"]):
         why = "must be a string compatible with semver.org spec 2.0.0"
         yield errors.invalid_value(f"{path}.version", attribute["version"], why)
@@ -118,7 +118,7 @@ def _attribute(path: str, attribute: Object) -> Errors:
         yield errors.invalid_value(path, attribute or "", "exactly one value must be specified")
 
 
-def _counters(key: str, path: str, holder: Object) -> Errors:
+def _validate_counters(key: str, path: str, holder: Object) -> Errors:
     counters = holder.get("counters") or {}
     yield from required_name(f"{path}.{key}", holder.get(key), names.dns_label)
     if not counters:
@@ -141,7 +141,7 @@ def _policy(path: str, capacity: Object, device: Object) -> Errors:
     elif keys and "default" not in policy:
         yield errors.required(f"{path}.default", f"required when {keys[0]} is defined")
     elif keys:
-        rule = _options if keys == ["validValues"] else _range
+        rule = _validate_valid_values if keys == ["validValues"] else _validate_range
         yield from rule(f"{path}.{keys[0]}", policy[keys[0]], policy["default"], capacity.get("value", "0"))
 
 
@@ -149,7 +149,7 @@ def _is_above(one: str, other: str) -> bool:
     return parse_or_zero(other) < parse_or_zero(one)
 
 
-def _options(path: str, options: Sequence[str], default: str, whole: str) -> Errors:
+def _validate_valid_values(path: str, options: Sequence[str], default: str, whole: str) -> Errors:
     def fits(where: str, option: str) -> Errors:
         if _is_above(option, whole):
             yield errors.invalid_value(where, option, f"option is larger than capacity value: {whole}")
@@ -163,7 +163,7 @@ def _options(path: str, options: Sequence[str], default: str, whole: str) -> Err
         yield errors.invalid_value(path, default, "default value is not valid according to the requestPolicy")
 
 
-def _range(path: str, valid: Object, default: str, whole: str) -> Errors:
+def _validate_range(path: str, valid: Object, default: str, whole: str) -> Errors:
     low, high, step = (valid.get(key) for key in ("min", "max", "step"))
     if low is None:
         yield errors.required(f"{path}.min", "required when validRange is defined")
@@ -179,10 +179,10 @@ def _range(path: str, valid: Object, default: str, whole: str) -> Errors:
         if value and limit and _is_above(value, limit):
             yield errors.invalid_value(f"{path}.{key}", value, f"{why}: {limit}")
     if step is not None:
-        yield from _steps(f"{path}.step", step, low, (default, high or low), whole)
+        yield from _validate_steps(f"{path}.step", step, low, (default, high or low), whole)
 
 
-def _steps(path: str, step: str, low: str, values: Sequence[str], whole: str) -> Errors:
+def _validate_steps(path: str, step: str, low: str, values: Sequence[str], whole: str) -> Errors:
     size, first = parse_or_zero(step), parse_or_zero(low)
     if size.is_zero:
         yield errors.invalid_value(path, step, device_parts.POSITIVE)

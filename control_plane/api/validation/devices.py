@@ -28,8 +28,6 @@ MAX_REQUESTS = 32
 MAX_ALTERNATIVES = 8
 MAX_SELECTORS = 32
 MAX_CONSTRAINTS = 32
-MAX_DEVICES = device_slices.MAX_DEVICES
-MAX_ATTRIBUTES = device_slices.MAX_ATTRIBUTES
 MAX_EXPRESSION = 10 * 1024
 POSITIVE = device_parts.POSITIVE
 WHERE, EFFECTS, VALUES = device_slices.WHERE, device_parts.EFFECTS, device_slices.VALUES
@@ -39,7 +37,7 @@ _MAX_TOLERATIONS, _MAX_CONFIGS = 16, 32
 @on_create("deviceclasses.resource.k8s.io")
 def device_class(obj: Object) -> Errors:
     spec = spec_of(obj)
-    yield from each_of("spec.selectors", spec.get("selectors"), MAX_SELECTORS, _selector)
+    yield from each_of("spec.selectors", spec.get("selectors"), MAX_SELECTORS, _validate_selector)
     yield from each_of(
         "spec.config", spec.get("config"), _MAX_CONFIGS, partial(device_parts.configuration, set())
     )
@@ -51,7 +49,7 @@ def device_class(obj: Object) -> Errors:
 
 @only_on_create("resourceclaims.resource.k8s.io")
 def claim(obj: Object) -> Errors:
-    yield from _claim("spec.devices", spec_of(obj).get("devices") or {})
+    yield from _validate_claim("spec.devices", spec_of(obj).get("devices") or {})
 
 
 @on_update("resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io")
@@ -62,7 +60,7 @@ def claim_update(new: Object, old: Object) -> Errors:
 @only_on_create("resourceclaimtemplates.resource.k8s.io")
 def template(obj: Object) -> Errors:
     yield from claims.template_metadata("spec.metadata", spec_of(obj).get("metadata") or {})
-    yield from _claim("spec.spec.devices", dig(obj, "spec", "spec", "devices") or {})
+    yield from _validate_claim("spec.spec.devices", dig(obj, "spec", "spec", "devices") or {})
 
 
 @on_create("resourceslices.resource.k8s.io")
@@ -86,20 +84,23 @@ def taint_rule(obj: Object) -> Errors:
     yield from device_parts.taint("spec.taint", spec.get("taint") or {})
 
 
-def _claim(path: str, devices: Object) -> Errors:
+def _validate_claim(path: str, devices: Object) -> Errors:
     known = device_parts.request_names(devices)
     yield from device_parts.set_of(
-        f"{path}.requests", devices.get("requests"), MAX_REQUESTS, _request, "name"
+        f"{path}.requests", devices.get("requests"), MAX_REQUESTS, _validate_request, "name"
     )
     yield from each_of(
-        f"{path}.constraints", devices.get("constraints"), MAX_CONSTRAINTS, partial(_constraint, known)
+        f"{path}.constraints",
+        devices.get("constraints"),
+        MAX_CONSTRAINTS,
+        partial(_validate_constraint, known),
     )
     yield from each_of(
         f"{path}.config", devices.get("config"), _MAX_CONFIGS, partial(device_parts.configuration, known)
     )
 
 
-def _constraint(known: set[str], path: str, constraint: Object) -> Errors:
+def _validate_constraint(known: set[str], path: str, constraint: Object) -> Errors:
     yield from device_parts.requests(known, path, constraint)
     key = next((each for each in ("matchAttribute", "distinctAttribute") if each in constraint), None)
     if key is None:
@@ -114,31 +115,31 @@ def _constraint(known: set[str], path: str, constraint: Object) -> Errors:
         yield errors.invalid_value(f"{path}.{key}", constraint[key], why)
 
 
-def _request(path: str, request: Object) -> Errors:
+def _validate_request(path: str, request: Object) -> Errors:
     yield from device_parts.label(f"{path}.name", request.get("name") or "")
     exactly, first = request.get("exactly"), request.get("firstAvailable")
     wanted = "exactly one of `exactly` or `firstAvailable` is required"
     if exactly is not None and first:
         yield errors.invalid_value(path, None, f"{wanted}, but multiple fields are set")
     elif exactly is not None:
-        yield from _asked(f"{path}.exactly", exactly)
+        yield from _validate_exact_request(f"{path}.exactly", exactly)
     elif first:
         yield from device_parts.set_of(
-            f"{path}.firstAvailable", first, MAX_ALTERNATIVES, _alternative, "name"
+            f"{path}.firstAvailable", first, MAX_ALTERNATIVES, _validate_alternative, "name"
         )
     else:
         yield errors.required(path, wanted)
 
 
-def _alternative(path: str, alternative: Object) -> Errors:
+def _validate_alternative(path: str, alternative: Object) -> Errors:
     yield from device_parts.label(f"{path}.name", alternative.get("name") or "")
-    yield from _asked(path, alternative)
+    yield from _validate_exact_request(path, alternative)
 
 
-def _asked(path: str, asked: Object) -> Errors:
+def _validate_exact_request(path: str, asked: Object) -> Errors:
     mode, count = asked.get("allocationMode", ""), asked.get("count") or 0
     yield from required_name(f"{path}.deviceClassName", asked.get("deviceClassName"), names.dns_subdomain)
-    yield from each_of(f"{path}.selectors", asked.get("selectors"), MAX_SELECTORS, _selector)
+    yield from each_of(f"{path}.selectors", asked.get("selectors"), MAX_SELECTORS, _validate_selector)
     if mode == "All" and count:
         yield errors.invalid_value(
             f"{path}.count", count, "must not be specified when allocationMode is 'All'"
@@ -146,10 +147,12 @@ def _asked(path: str, asked: Object) -> Errors:
     elif mode == "ExactCount" and count <= 0:
         yield errors.invalid_value(f"{path}.count", count, POSITIVE)
     yield from supported(f"{path}.allocationMode", mode, ("All", "ExactCount"))
-    yield from each_of(f"{path}.tolerations", asked.get("tolerations"), _MAX_TOLERATIONS, _toleration)
+    yield from each_of(
+        f"{path}.tolerations", asked.get("tolerations"), _MAX_TOLERATIONS, _validate_toleration
+    )
 
 
-def _toleration(path: str, toleration: Object) -> Errors:
+def _validate_toleration(path: str, toleration: Object) -> Errors:
     key, operator, value = (toleration.get(each, "") for each in ("key", "operator", "value"))
     yield from problems(f"{path}.key", key, names.label_key(key) if key else ())
     if operator == "Exists" and value:
@@ -160,7 +163,7 @@ def _toleration(path: str, toleration: Object) -> Errors:
     yield from supported(f"{path}.effect", toleration.get("effect"), EFFECTS)
 
 
-def _selector(path: str, selector: Object) -> Errors:
+def _validate_selector(path: str, selector: Object) -> Errors:
     from control_plane.cel import devices  # imported late: it loads the CEL compiler
 
     text, where = dig(selector, "cel", "expression") or "", f"{path}.cel.expression"

@@ -48,10 +48,10 @@ def variable(path: str, declared: Mapping[str, Any], volumes: Mapping[str, Any])
     where = f"{path}.valueFrom"
     used = [key for key in _ENV_SOURCES if source.get(key) is not None]
     for key in used:
-        yield from _reference(f"{where}.{key}", key, source[key], volumes)
+        yield from _validate_reference(f"{where}.{key}", key, source[key], volumes)
     if not used:
         offered = _ENV_SOURCES if feature_gates.is_switched_on("EnvFiles") else _ENV_SOURCES[:-1]
-        yield errors.invalid_value(where, "", f"must specify one of: {_listed(offered)}")
+        yield errors.invalid_value(where, "", f"must specify one of: {_join_with_or(offered)}")
     elif declared.get("value"):
         yield errors.invalid_value(where, "", "may not be specified when `value` is not empty")
     elif len(used) > 1:
@@ -63,12 +63,14 @@ def _name_problems(name: str) -> names.Problems:
     return names.env_name(name) if is_relaxed else names.strict_env_name(name)
 
 
-def _listed(keys: tuple[str, ...]) -> str:
+def _join_with_or(keys: tuple[str, ...]) -> str:
     quoted = [f"`{key}`" for key in keys]
     return f"{', '.join(quoted[:-1])} or {quoted[-1]}"
 
 
-def _reference(path: str, kind: str, reference: Mapping[str, Any], volumes: Mapping[str, Any]) -> Errors:
+def _validate_reference(
+    path: str, kind: str, reference: Mapping[str, Any], volumes: Mapping[str, Any]
+) -> Errors:
     if kind == "fieldRef":
         yield from field_reference(path, reference, _FIELD_PATHS)
     elif kind == "resourceFieldRef":
@@ -150,11 +152,11 @@ def _divisor(path: str, field: str, divisor: Any) -> Errors:
     known = _DIVISORS.get(resource, _SIZES)
     if str(divisor) not in known:
         spoken = "hugepages" if resource.startswith("hugepages") else _SPOKEN.get(resource, resource)
-        why = f"only divisor's values {_and(known)} are supported with the {spoken} resource"
+        why = f"only divisor's values {_join_with_and(known)} are supported with the {spoken} resource"
         yield errors.invalid_value(path, field, why)
 
 
-def _and(values: tuple[str, ...]) -> str:
+def _join_with_and(values: tuple[str, ...]) -> str:
     return " and ".join(values) if len(values) == 2 else ", ".join(values)
 
 
@@ -171,6 +173,6 @@ def env_from(path: str, sources: Sequence[Mapping[str, Any]]) -> Errors:
             else:
                 yield from problems(f"{where}.{key}.name", name, names.dns_subdomain(names.as_prefix(name)))
         if not used:
-            yield errors.invalid_value(path, "", f"must specify one of: {_listed(_ENV_FROM_SOURCES)}")
+            yield errors.invalid_value(path, "", f"must specify one of: {_join_with_or(_ENV_FROM_SOURCES)}")
         if len(used) > 1:
             yield errors.invalid_value(path, "", "may not have more than one field specified at a time")

@@ -26,27 +26,27 @@ _FIXED = (
 
 def validate(event: Object, old: Object | None, api_version: str) -> Errors:
     """Validate an Event, given in its stored form, by the rules of the request's `api_version`."""
-    yield from _of_both(event, "reportingComponent" if api_version == "v1" else "reportingController")
+    yield from _validate_common(event, "reportingComponent" if api_version == "v1" else "reportingController")
     if api_version == "v1":
         return
     yield from metadata.finalizers_known(event)
     if old is None or event.get("series") != old.get("series"):
-        yield from _series(event.get("series"))
-    yield from _new(event) if old is None else _unchanged(event, old)
+        yield from _validate_series(event.get("series"))
+    yield from _validate_new_event(event) if old is None else _validate_unchanged(event, old)
 
 
-def _of_both(event: Object, reporter_path: str) -> Errors:
+def _validate_common(event: Object, reporter_path: str) -> Errors:
     namespace, involved = dig(event, "metadata", "namespace"), dig(event, "involvedObject", "namespace") or ""
     if event.get("eventTime"):
         is_at_home = involved or namespace in ("default", "kube-system")
-        yield from _reported(event, reporter_path)
+        yield from _validate_reporter(event, reporter_path)
     else:
         is_at_home = namespace == (involved or "default")
     if not is_at_home:
         yield errors.invalid_value("involvedObject.namespace", involved, "does not match event.namespace")
 
 
-def _reported(event: Object, reporter_path: str) -> Errors:
+def _validate_reporter(event: Object, reporter_path: str) -> Errors:
     reporter = event.get("reportingComponent", "")
     if not reporter:
         yield errors.required(reporter_path)
@@ -58,14 +58,14 @@ def _reported(event: Object, reporter_path: str) -> Errors:
             yield errors.invalid_value(key, "", f"can have at most {limit} characters")
 
 
-def _series(series: Object | None) -> Errors:
+def _validate_series(series: Object | None) -> Errors:
     if series is not None and series.get("count", 0) < 2:
         yield errors.invalid_value("series.count", "", "should be at least 2")
     if series is not None and not series.get("lastObservedTime"):
         yield errors.required("series.lastObservedTime")
 
 
-def _new(event: Object) -> Errors:
+def _validate_new_event(event: Object) -> Errors:
     name, prefix = (dig(event, "metadata", key) for key in ("name", "generateName"))
     yield from problems("metadata.name", name, names.dns_subdomain(name) if name else ())
     yield from problems(
@@ -80,7 +80,7 @@ def _new(event: Object) -> Errors:
             yield errors.invalid_value(key, "", "needs to be unset")
 
 
-def _unchanged(event: Object, old: Object) -> Errors:
+def _validate_unchanged(event: Object, old: Object) -> Errors:
     for key in _FIXED:
         yield from immutable(key, event.get(key), old.get(key))
     yield from immutable(

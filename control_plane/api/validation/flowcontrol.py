@@ -51,8 +51,8 @@ def flow_schema(obj: Object) -> Errors:
     else:
         yield from problems(path, level, names.dns_subdomain(level))
     for index, rule in enumerate(spec.get("rules") or ()):
-        yield from _rule(rule, f"spec.rules[{index}]")
-    yield from _fixed(name, spec, mandatory_schemas())
+        yield from _validate_rule(rule, f"spec.rules[{index}]")
+    yield from _validate_mandatory(name, spec, mandatory_schemas())
 
 
 @on_create(f"prioritylevelconfigurations.{GROUP}")
@@ -66,18 +66,18 @@ def priority_level(obj: Object) -> Errors:
     if kind == "Exempt":
         if spec.get("limited") is not None:
             yield errors.forbidden_field("spec.limited", "must be nil if the type is not Limited")
-        yield from _shares(spec.get("exempt") or {}, "spec.exempt")
+        yield from _validate_shares(spec.get("exempt") or {}, "spec.exempt")
     elif kind == "Limited":
         if spec.get("exempt") is not None:
             yield errors.forbidden_field("spec.exempt", "must be nil if the type is Limited")
         if spec.get("limited") is None:
             yield errors.required("spec.limited", "must not be empty when type is Limited")
         else:
-            yield from _limited(spec["limited"], "spec.limited")
-    yield from _fixed(name, _comparable(name, spec), mandatory_levels())
+            yield from _validate_limited(spec["limited"], "spec.limited")
+    yield from _validate_mandatory(name, _comparable(name, spec), mandatory_levels())
 
 
-def _fixed(name: str, spec: Object, mandatory: Sequence[Object]) -> Errors:
+def _validate_mandatory(name: str, spec: Object, mandatory: Sequence[Object]) -> Errors:
     wanted = next((each["spec"] for each in mandatory if each["metadata"]["name"] == name), None)
     if wanted is not None and spec != wanted:
         yield errors.invalid_value("spec", spec, f"spec of '{name}' must equal the fixed value")
@@ -92,7 +92,7 @@ def _comparable(name: str, spec: Object) -> Object:
     return {**spec, "exempt": wanted["exempt"]}
 
 
-def _shares(part: Object, path: str) -> Errors:
+def _validate_shares(part: Object, path: str) -> Errors:
     shares, lendable = part.get("nominalConcurrencyShares"), part.get("lendablePercent")
     if shares is not None and shares < 0:
         yield errors.invalid_value(
@@ -104,8 +104,8 @@ def _shares(part: Object, path: str) -> Errors:
         )
 
 
-def _limited(limited: Object, path: str) -> Errors:
-    yield from _shares(limited, path)
+def _validate_limited(limited: Object, path: str) -> Errors:
+    yield from _validate_shares(limited, path)
     borrowing = limited.get("borrowingLimitPercent")
     if borrowing is not None and borrowing < 0:
         why = "if specified, must be a non-negative integer"
@@ -120,12 +120,12 @@ def _limited(limited: Object, path: str) -> Errors:
         why = "must not be empty if limited.limitResponse.type is Limited"
         yield errors.required(f"{path}.queuing", why)
     elif kind == "Queue" and queuing is not None:
-        yield from _queuing(queuing, f"{path}.queuing")
+        yield from _validate_queuing(queuing, f"{path}.queuing")
     else:
         yield from supported(f"{path}.type", kind or "", ("Queue", "Reject"))
 
 
-def _queuing(queuing: Object, path: str) -> Errors:
+def _validate_queuing(queuing: Object, path: str) -> Errors:
     queues, hand, length = (queuing.get(key) or 0 for key in ("queues", "handSize", "queueLengthLimit"))
     for key, value in (("queueLengthLimit", length), ("queues", queues), ("handSize", hand)):
         if value <= 0:
@@ -139,24 +139,24 @@ def _queuing(queuing: Object, path: str) -> Errors:
         yield errors.invalid_value(f"{path}.handSize", hand, why)
 
 
-def _rule(rule: Object, path: str) -> Errors:
+def _validate_rule(rule: Object, path: str) -> Errors:
     subjects = rule.get("subjects") or ()
     if not subjects:
         yield errors.required(f"{path}.subjects", "subjects must contain at least one value")
     for index, subject in enumerate(subjects):
-        yield from _subject(subject, f"{path}.subjects[{index}]")
+        yield from _validate_subject(subject, f"{path}.subjects[{index}]")
     resource_rules, path_rules = rule.get("resourceRules") or (), rule.get("nonResourceRules") or ()
     if not resource_rules and not path_rules:
         yield errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty")
     for index, each in enumerate(resource_rules):
-        yield from _resource_rule(each, f"{path}.resourceRules[{index}]")
+        yield from _validate_resource_rule(each, f"{path}.resourceRules[{index}]")
     for index, each in enumerate(path_rules):
         where = f"{path}.nonResourceRules[{index}]"
-        yield from _verbs(each, where)
-        yield from _paths(each.get("nonResourceURLs") or (), f"{where}.nonResourceURLs")
+        yield from _validate_verbs(each, where)
+        yield from _validate_paths(each.get("nonResourceURLs") or (), f"{where}.nonResourceURLs")
 
 
-def _subject(subject: Object, path: str) -> Errors:
+def _validate_subject(subject: Object, path: str) -> Errors:
     kind = subject.get("kind")
     own = _KINDS.get(str(kind))
     if own is None:
@@ -168,14 +168,14 @@ def _subject(subject: Object, path: str) -> Errors:
     elif not part.get("name"):
         yield errors.required(f"{path}.{own}.name")
     if part is not None and own == "serviceAccount":
-        yield from _service_account(part, f"{path}.{own}")
+        yield from _validate_service_account(part, f"{path}.{own}")
     for other, key in _KINDS.items():
         if key != own and subject.get(key) is not None:
             why = f"{key} is forbidden when subject kind is not '{other}'"
             yield errors.forbidden_field(f"{path}.{key}", why)
 
 
-def _service_account(part: Object, path: str) -> Errors:
+def _validate_service_account(part: Object, path: str) -> Errors:
     name, namespace = part.get("name") or "", part.get("namespace") or ""
     if name not in ("", "*"):
         yield from problems(f"{path}.name", name, names.dns_subdomain(name))
@@ -185,15 +185,15 @@ def _service_account(part: Object, path: str) -> Errors:
         yield from problems(f"{path}.namespace", namespace, names.dns_label(namespace))
 
 
-def _verbs(rule: Object, path: str) -> Errors:
+def _validate_verbs(rule: Object, path: str) -> Errors:
     verbs = rule.get("verbs") or ()
     yield from _listed(verbs, f"{path}.verbs", "verbs must contain at least one value", "verbs")
     if "*" not in verbs and not set(verbs) <= set(_VERBS):
         yield errors.not_supported(f"{path}.verbs", list(verbs), _VERBS)
 
 
-def _resource_rule(rule: Object, path: str) -> Errors:
-    yield from _verbs(rule, path)
+def _validate_resource_rule(rule: Object, path: str) -> Errors:
+    yield from _validate_verbs(rule, path)
     for key, one, many in (("apiGroups", "api group", "api groups"), ("resources", "resource", "resources")):
         why = f"resource rules must supply at least one {one}"
         yield from _listed(rule.get(key) or (), f"{path}.{key}", why, many)
@@ -208,7 +208,7 @@ def _resource_rule(rule: Object, path: str) -> Errors:
             yield from problems(f"{path}.namespaces[{index}]", each, found)
 
 
-def _paths(urls: Sequence[str], path: str) -> Errors:
+def _validate_paths(urls: Sequence[str], path: str) -> Errors:
     why = "nonResourceURLs must contain at least one value"
     yield from _listed(urls, path, why, "non-resource URLs")
     for index, url in enumerate(urls):

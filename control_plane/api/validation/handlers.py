@@ -26,14 +26,14 @@ def probes_and_hooks(path: str, container: Mapping[str, Any], grace_s: int | Non
     for moment in ("postStart", "preStop"):
         hook = (container.get("lifecycle") or {}).get(moment)
         if hook is not None:
-            yield from _handler(f"{path}.lifecycle.{moment}", hook, _HOOK_HANDLERS, grace_s)
+            yield from _validate_handler(f"{path}.lifecycle.{moment}", hook, _HOOK_HANDLERS, grace_s)
     for name in ("livenessProbe", "readinessProbe", "startupProbe"):
         if container.get(name) is not None:
-            yield from _probe(f"{path}.{name}", name, container[name], grace_s)
+            yield from _validate_probe(f"{path}.{name}", name, container[name], grace_s)
 
 
-def _probe(path: str, name: str, probe: Mapping[str, Any], grace_s: int | None) -> Errors:
-    yield from _handler(path, probe, _PROBE_HANDLERS, grace_s)
+def _validate_probe(path: str, name: str, probe: Mapping[str, Any], grace_s: int | None) -> Errors:
+    yield from _validate_handler(path, probe, _PROBE_HANDLERS, grace_s)
     for number in _PROBE_NUMBERS:
         yield from not_negative(f"{path}.{number}", probe.get(number))
     own_s = probe.get(_GRACE)
@@ -45,31 +45,33 @@ def _probe(path: str, name: str, probe: Mapping[str, Any], grace_s: int | None) 
         yield errors.invalid_value(f"{path}.{_GRACE}", own_s, "must not be set for readinessProbes")
 
 
-def _handler(path: str, handler: Mapping[str, Any], known: tuple[str, ...], grace_s: int | None) -> Errors:
+def _validate_handler(
+    path: str, handler: Mapping[str, Any], known: tuple[str, ...], grace_s: int | None
+) -> Errors:
     used = [key for key in known if handler.get(key) is not None]
     if not used:
         yield errors.required(path, "must specify a handler type")
     for key in used[:1]:
-        yield from _action(f"{path}.{key}", key, handler[key], grace_s)
+        yield from _validate_action(f"{path}.{key}", key, handler[key], grace_s)
     for extra in used[1:]:
         yield errors.forbidden_field(f"{path}.{extra}", "may not specify more than 1 handler type")
 
 
-def _action(path: str, kind: str, action: Mapping[str, Any], grace_s: int | None) -> Errors:
+def _validate_action(path: str, kind: str, action: Mapping[str, Any], grace_s: int | None) -> Errors:
     match kind:
         case "exec":
             if not action.get("command"):
                 yield errors.required(f"{path}.command")
         case "sleep":
             if grace_s is not None:
-                yield from _sleep(path, action.get("seconds", 0), grace_s)
+                yield from _validate_sleep(path, action.get("seconds", 0), grace_s)
         case "httpGet":
-            yield from _http(path, action)
+            yield from _validate_http(path, action)
         case _:
             yield from port(f"{path}.port", action.get("port", 0))
 
 
-def _sleep(path: str, seconds: int, grace_s: int) -> Errors:
+def _validate_sleep(path: str, seconds: int, grace_s: int) -> Errors:
     limit = f"less than terminationGracePeriodSeconds ({grace_s})"
     if feature_gates.is_switched_on("PodLifecycleSleepActionAllowZero"):
         if not 0 <= seconds <= grace_s:
@@ -79,7 +81,7 @@ def _sleep(path: str, seconds: int, grace_s: int) -> Errors:
         yield errors.invalid_value(path, seconds, f"must be greater than 0 and {limit}. {hint}")
 
 
-def _http(path: str, action: Mapping[str, Any]) -> Errors:
+def _validate_http(path: str, action: Mapping[str, Any]) -> Errors:
     if not action.get("path"):
         yield errors.required(f"{path}.path")
     yield from port(f"{path}.port", action.get("port", 0))

@@ -33,12 +33,12 @@ def ingress(obj: Object) -> Errors:
     if not rules and default is None:
         yield errors.invalid_value("spec", None, "either `defaultBackend` or `rules` must be specified")
     if default is not None:
-        yield from _backend("spec.defaultBackend", default)
+        yield from _validate_backend("spec.defaultBackend", default)
     for index, rule in enumerate(rules):
-        yield from _rule(f"spec.rules[{index}]", rule)
+        yield from _validate_rule(f"spec.rules[{index}]", rule)
     for index, tls in enumerate(spec.get("tls") or ()):
         for number, host in enumerate(tls.get("hosts") or ()):
-            yield from _host(f"spec.tls[{index}].hosts[{number}]", host)
+            yield from _validate_host(f"spec.tls[{index}].hosts[{number}]", host)
         if secret := tls.get("secretName"):
             yield from problems(f"spec.tls[{index}].secretName", secret, names.dns_subdomain(secret))
     if name is not None:
@@ -57,26 +57,26 @@ def one_class(obj: Object) -> Errors:
         )
 
 
-def _host(path: str, host: str) -> Errors:
+def _validate_host(path: str, host: str) -> Errors:
     rule = names.wildcard_subdomain if "*" in host else names.dns_subdomain
     yield from problems(path, host, rule(host))
 
 
-def _rule(path: str, rule: Mapping[str, Any]) -> Errors:
+def _validate_rule(path: str, rule: Mapping[str, Any]) -> Errors:
     if host := rule.get("host"):
         if names.is_ip(host):
             yield errors.invalid_value(f"{path}.host", host, "must be a DNS name, not an IP address")
-        yield from _host(f"{path}.host", host)
+        yield from _validate_host(f"{path}.host", host)
     http = rule.get("http")
     if http is None:
         return
     if not http.get("paths"):
         yield errors.required(f"{path}.http.paths")
     for index, item in enumerate(http.get("paths") or ()):
-        yield from _path(f"{path}.http.paths[{index}]", item)
+        yield from _validate_path(f"{path}.http.paths[{index}]", item)
 
 
-def _path(path: str, item: Mapping[str, Any]) -> Errors:
+def _validate_path(path: str, item: Mapping[str, Any]) -> Errors:
     kind, text = item.get("pathType"), item.get("path", "")
     if not kind:
         yield errors.required(f"{path}.pathType", "pathType must be specified")
@@ -92,22 +92,22 @@ def _path(path: str, item: Mapping[str, Any]) -> Errors:
         for suffix in _BAD_SUFFIXES:
             if text.endswith(suffix):
                 yield errors.invalid_value(f"{path}.path", text, f"cannot end with '{suffix}'")
-    yield from _backend(f"{path}.backend", item.get("backend") or {})
+    yield from _validate_backend(f"{path}.backend", item.get("backend") or {})
 
 
-def _backend(path: str, backend: Mapping[str, Any]) -> Errors:
+def _validate_backend(path: str, backend: Mapping[str, Any]) -> Errors:
     service, resource = backend.get("service"), backend.get("resource")
     if service is not None and resource is not None:
         yield errors.invalid_value(path, "", "cannot set both resource and service backends")
     elif resource is not None:
         yield from _reference(f"{path}.resource", resource)
     elif service is not None:
-        yield from _service(path, service)
+        yield from _validate_service(path, service)
     else:
         yield errors.invalid_value(path, "", "resource or service backend is required")
 
 
-def _service(path: str, service: Mapping[str, Any]) -> Errors:
+def _validate_service(path: str, service: Mapping[str, Any]) -> Errors:
     name, port = service.get("name", ""), service.get("port") or {}
     if not name:
         yield errors.required(f"{path}.service.name")
@@ -143,7 +143,7 @@ def ingress_class(obj: Object) -> Errors:
         yield errors.too_long("spec.controller", _MAX_CONTROLLER)
     yield from domain_prefixed_path("spec.controller", controller)
     if reference is not None:
-        yield from _parameters("spec.parameters", reference)
+        yield from _validate_parameters("spec.parameters", reference)
 
 
 def domain_prefixed_path(path: str, value: str) -> Errors:
@@ -161,7 +161,7 @@ def domain_prefixed_path(path: str, value: str) -> Errors:
             )
 
 
-def _parameters(path: str, reference: Mapping[str, Any]) -> Errors:
+def _validate_parameters(path: str, reference: Mapping[str, Any]) -> Errors:
     yield from _reference(path, reference)
     scope, namespace = reference.get("scope"), reference.get("namespace")
     if scope is None:

@@ -20,22 +20,22 @@ _MAX_FAILED_INDEXES, _MANY_COMPLETIONS, _MANY_PARALLEL = 100_000, 100_000, 10_00
 
 
 def job_policies(path: str, spec: Mapping[str, Any]) -> Errors:
-    yield from _per_index(path, spec)
+    yield from _validate_per_index_limits(path, spec)
     policy = spec.get("podFailurePolicy")
     if policy is not None:
-        yield from _failure_policy(f"{path}.podFailurePolicy", policy, spec)
-    yield from _replacement(path, spec)
+        yield from _validate_failure_policy(f"{path}.podFailurePolicy", policy, spec)
+    yield from _validate_replacement(path, spec)
     success = spec.get("successPolicy")
     if success is not None:
         if spec.get("completionMode") != "Indexed":
             yield errors.invalid_value(f"{path}.successPolicy", success, "requires indexed completion mode")
         else:
-            yield from _success_policy(f"{path}.successPolicy", success, spec)
+            yield from _validate_success_policy(f"{path}.successPolicy", success, spec)
     if (managed_by := spec.get("managedBy")) is not None:
-        yield from _managed_by(f"{path}.managedBy", managed_by)
+        yield from _validate_managed_by(f"{path}.managedBy", managed_by)
 
 
-def _per_index(path: str, spec: Mapping[str, Any]) -> Errors:
+def _validate_per_index_limits(path: str, spec: Mapping[str, Any]) -> Errors:
     limit, failed = spec.get("backoffLimitPerIndex"), spec.get("maxFailedIndexes")
     if failed is not None and limit is None:
         yield errors.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified")
@@ -66,7 +66,7 @@ def _per_index(path: str, spec: Mapping[str, Any]) -> Errors:
             )
 
 
-def _failure_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any]) -> Errors:
+def _validate_failure_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any]) -> Errors:
     pod = (spec.get("template") or {}).get("spec") or {}
     if pod.get("restartPolicy") == "OnFailure":  # other wrong policies are refused for every Job
         yield errors.invalid_value(
@@ -79,10 +79,10 @@ def _failure_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any
         yield errors.too_many(f"{path}.rules", len(rules), _MAX_RULES)
     containers = {each.get("name") for key in ("containers", "initContainers") for each in pod.get(key) or ()}
     for index, rule in enumerate(rules):
-        yield from _failure_rule(f"{path}.rules[{index}]", rule, spec, containers)
+        yield from _validate_failure_rule(f"{path}.rules[{index}]", rule, spec, containers)
 
 
-def _failure_rule(
+def _validate_failure_rule(
     path: str, rule: Mapping[str, Any], spec: Mapping[str, Any], containers: set[str | None]
 ) -> Errors:
     action, codes = rule.get("action", ""), rule.get("onExitCodes")
@@ -94,7 +94,7 @@ def _failure_rule(
     elif action not in _ACTIONS:
         yield errors.not_supported(f"{path}.action", action, _ACTIONS)
     if codes is not None:
-        yield from _exit_codes(f"{path}.onExitCodes", codes, containers)
+        yield from _validate_exit_codes(f"{path}.onExitCodes", codes, containers)
     if len(conditions) > _MAX_CONDITIONS:
         yield errors.too_many(f"{path}.onPodConditions", len(conditions), _MAX_CONDITIONS)
     for index, pattern in enumerate(conditions):
@@ -118,7 +118,7 @@ def _failure_rule(
         )
 
 
-def _exit_codes(path: str, codes: Mapping[str, Any], containers: set[str | None]) -> Errors:
+def _validate_exit_codes(path: str, codes: Mapping[str, Any], containers: set[str | None]) -> Errors:
     operator, values, name = codes.get("operator", ""), codes.get("values") or [], codes.get("containerName")
     if not operator:
         yield errors.required(f"{path}.operator", f"valid values: {_quoted(_OPERATORS)}")
@@ -146,7 +146,7 @@ def _exit_codes(path: str, codes: Mapping[str, Any], containers: set[str | None]
         yield errors.invalid_value(f"{path}.values", values, "must be ordered")
 
 
-def _replacement(path: str, spec: Mapping[str, Any]) -> Errors:
+def _validate_replacement(path: str, spec: Mapping[str, Any]) -> Errors:
     policy = spec.get("podReplacementPolicy")
     if policy is None:
         return
@@ -157,7 +157,7 @@ def _replacement(path: str, spec: Mapping[str, Any]) -> Errors:
         yield errors.not_supported(f"{path}.podReplacementPolicy", policy, _REPLACEMENTS)
 
 
-def _success_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any]) -> Errors:
+def _validate_success_policy(path: str, policy: Mapping[str, Any], spec: Mapping[str, Any]) -> Errors:
     rules, completions = policy.get("rules") or [], spec.get("completions")
     if not rules:
         yield errors.required(
@@ -226,7 +226,7 @@ def parse_indexes(text: str, completions: int) -> list[tuple[int, int]] | str:
     return spans
 
 
-def _managed_by(path: str, value: str) -> Errors:
+def _validate_managed_by(path: str, value: str) -> Errors:
     yield from domain_prefixed_path(path, value)
     if len(value) > 63:
         yield errors.too_long(path, 63)

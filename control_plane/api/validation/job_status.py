@@ -22,19 +22,19 @@ _EXCLUSIVE = ((_COMPLETE, _FAILED), (_COMPLETE, _TARGET), (_MET, _FAILED), (_MET
 
 
 @on_status("jobs.batch")
-def _status(new: Object, old: Object) -> Errors:
+def _validate_status_update(new: Object, old: Object) -> Errors:
     if not feature_gates.is_switched_on("JobManagedBy"):
         return  # these rules came with controllers other than Kubernetes' own
-    yield from newly_wrong(_consistent, new, old)
+    yield from newly_wrong(_validate_status, new, old)
     status, before, spec = new.get("status") or {}, old.get("status") or {}, spec_of(new)
-    now, then = _true(status), _true(before)
+    now, then = _true_conditions(status), _true_conditions(before)
     for type_ in (_FAILED, _COMPLETE, _TARGET, _MET):
         if type_ in then - now:
-            yield _of_conditions(
+            yield _conditions_error(
                 f"cannot disable the {'' if type_ == _MET else 'terminal '}{type_}=True condition"
             )
     if _COMPLETE in then and _MET in now - then:
-        yield _of_conditions(f"cannot set {_MET}=True for Job already has Complete=true conditions")
+        yield _conditions_error(f"cannot set {_MET}=True for Job already has Complete=true conditions")
     is_elastic = spec.get("completionMode") == "Indexed" and spec.get("completions") == spec.get(
         "parallelism"
     )
@@ -52,27 +52,27 @@ def _status(new: Object, old: Object) -> Errors:
         yield errors.invalid_value("status.startTime", status.get("startTime"), why)
 
 
-def _consistent(job: Object) -> Errors:
+def _validate_status(job: Object) -> Errors:
     status, spec = job.get("status") or {}, spec_of(job)
     for key in ("active", "succeeded", "failed", "ready", "terminating"):
         yield from not_negative(f"status.{key}", status.get(key))
     if "ready" in status and status["ready"] > status.get("active", 0):
         yield errors.invalid_value("status.ready", status["ready"], "cannot set more ready pods than active")
-    yield from _uncounted(status.get("uncountedTerminatedPods") or {})
-    yield from _conditions(_true(status), spec)
-    yield from _end(status, spec)
-    yield from _indexes(status, spec)
+    yield from _validate_uncounted(status.get("uncountedTerminatedPods") or {})
+    yield from _validate_conditions(_true_conditions(status), spec)
+    yield from _validate_finish(status, spec)
+    yield from _validate_indexes(status, spec)
 
 
-def _true(status: Object) -> set[str]:
+def _true_conditions(status: Object) -> set[str]:
     return {each.get("type", "") for each in status.get("conditions") or () if each.get("status") == "True"}
 
 
-def _of_conditions(why: str) -> errors.FieldError:
+def _conditions_error(why: str) -> errors.FieldError:
     return errors.invalid_value("status.conditions", NO_VALUE, why)
 
 
-def _uncounted(pods: Object) -> Errors:
+def _validate_uncounted(pods: Object) -> Errors:
     seen: set[str] = set()
     for key in ("succeeded", "failed"):
         for index, uid in enumerate(pods.get(key) or ()):
@@ -85,19 +85,19 @@ def _uncounted(pods: Object) -> Errors:
             seen.add(uid)
 
 
-def _conditions(true: set[str], spec: Object) -> Errors:
+def _validate_conditions(true: set[str], spec: Object) -> Errors:
     for one, other in _EXCLUSIVE:
         if {one, other} <= true:
-            yield _of_conditions(f"cannot set {one}=True and {other}=true conditions")
+            yield _conditions_error(f"cannot set {one}=True and {other}=true conditions")
     for last, first in ((_FAILED, _TARGET), (_COMPLETE, _MET)):
         if last in true and first not in true:
-            yield _of_conditions(f"cannot set {last}=True condition without the {first}=true condition")
+            yield _conditions_error(f"cannot set {last}=True condition without the {first}=true condition")
     if "successPolicy" in spec and _COMPLETE in true and _MET not in true:
-        yield _of_conditions(f"cannot set Complete=True for Job with SuccessPolicy unless {_MET}=True")
+        yield _conditions_error(f"cannot set Complete=True for Job with SuccessPolicy unless {_MET}=True")
 
 
-def _end(status: Object, spec: Object) -> Errors:
-    true, began, ended = _true(status), status.get("startTime"), status.get("completionTime")
+def _validate_finish(status: Object, spec: Object) -> Errors:
+    true, began, ended = _true_conditions(status), status.get("startTime"), status.get("completionTime")
     if ended and _COMPLETE not in true:
         why = "cannot set completionTime when there is no Complete=True condition"
         yield errors.invalid_value("status.completionTime", ended, why)
@@ -118,7 +118,7 @@ def _end(status: Object, spec: Object) -> Errors:
         )
 
 
-def _indexes(status: Object, spec: Object) -> Errors:
+def _validate_indexes(status: Object, spec: Object) -> Errors:
     completed, failed = status.get("completedIndexes", ""), status.get("failedIndexes")
     if completed and spec.get("completionMode") != "Indexed":
         why = "cannot set non-empty completedIndexes when non-indexed completion mode"

@@ -43,10 +43,10 @@ def limit_range(obj: Object) -> Errors:
         if kind in taken:
             yield errors.duplicate(f"{path}.type", kind)
         taken.add(kind)
-        yield from _limits(path, kind, item)
+        yield from _validate_limits(path, kind, item)
 
 
-def _limits(path: str, kind: str, item: Mapping[str, Any]) -> Errors:
+def _validate_limits(path: str, kind: str, item: Mapping[str, Any]) -> Errors:
     known = resources.container_name if kind in ("Pod", "Container") else resources.resource_name
     sides = {key: item.get(key) or {} for key in ("max", "min", "default", "defaultRequest")}
     if kind == "Pod":
@@ -63,11 +63,13 @@ def _limits(path: str, kind: str, item: Mapping[str, Any]) -> Errors:
             f"{path}.limits", "either minimum or maximum storage value is required, but neither was provided"
         )
     for name in sorted({name for amounts in sides.values() for name in amounts}):
-        yield from _in_order(path, name, {key: amounts.get(name) for key, amounts in sides.items()})
-    yield from _ratios(f"{path}.maxLimitRequestRatio", ratios, sides)
+        yield from _validate_limit_order(
+            path, name, {key: amounts.get(name) for key, amounts in sides.items()}
+        )
+    yield from _validate_ratios(f"{path}.maxLimitRequestRatio", ratios, sides)
 
 
-def _in_order(path: str, name: str, values: Mapping[str, Any]) -> Errors:
+def _validate_limit_order(path: str, name: str, values: Mapping[str, Any]) -> Errors:
     for low, high, message, shown in _ORDER:
         less, more = values[low], values[high]
         if less is not None and more is not None and parse_or_zero(less) > parse_or_zero(more):
@@ -88,7 +90,7 @@ def _in_order(path: str, name: str, values: Mapping[str, Any]) -> Errors:
         )
 
 
-def _ratios(path: str, ratios: Mapping[str, Any], sides: Mapping[str, Mapping[str, Any]]) -> Errors:
+def _validate_ratios(path: str, ratios: Mapping[str, Any], sides: Mapping[str, Mapping[str, Any]]) -> Errors:
     for name, ratio in ratios.items():
         value = parse_or_zero(ratio).nanos / NANO
         if value < 1:

@@ -86,7 +86,7 @@ def validate(resource: Resource, obj: Object, updated: str | None = None) -> Err
             yield from problems("metadata.name", name, wrong)
     else:
         yield errors.required("metadata.name", "name or generateName is required")
-    yield from _namespace(resource, metadata.get("namespace"))
+    yield from _validate_namespace(resource, metadata.get("namespace"))
     if "generation" in metadata and metadata["generation"] < 0:
         yield from not_negative("metadata.generation", metadata["generation"])
     if pairs := metadata.get("labels"):
@@ -94,9 +94,9 @@ def validate(resource: Resource, obj: Object, updated: str | None = None) -> Err
     if pairs := metadata.get("annotations"):
         yield from annotations("metadata.annotations", pairs)
     if owners := metadata.get("ownerReferences"):
-        yield from _owners(owners)
+        yield from _validate_owners(owners)
     if finalizers := metadata.get("finalizers"):
-        yield from _finalizers(finalizers)
+        yield from _validate_finalizers(finalizers)
     yield from _managed_fields(metadata.get("managedFields") or ())
 
 
@@ -124,7 +124,7 @@ def validate_update(new: Object, old: Object) -> Errors:
         )
 
 
-def _namespace(resource: Resource, namespace: str | None) -> Errors:
+def _validate_namespace(resource: Resource, namespace: str | None) -> Errors:
     if not resource.namespaced:
         if namespace:
             yield errors.forbidden_field("metadata.namespace", "not allowed on this type")
@@ -150,7 +150,7 @@ def annotations(path: str, pairs: dict[str, str] | None) -> Errors:
         yield errors.too_long(path, TOTAL_ANNOTATIONS_BYTES)
 
 
-def _owners(owners: list[dict[str, Any]]) -> Errors:
+def _validate_owners(owners: list[dict[str, Any]]) -> Errors:
     controller = ""
     path = "metadata.ownerReferences"
     for owner in owners:
@@ -173,7 +173,7 @@ def _owners(owners: list[dict[str, Any]]) -> Errors:
             controller = controller or shown
 
 
-def _finalizers(finalizers: list[str]) -> Errors:
+def _validate_finalizers(finalizers: list[str]) -> Errors:
     for name in finalizers:
         yield from problems("metadata.finalizers", name, names.label_key(name))
     if _ORPHAN in finalizers and _FOREGROUND in finalizers:

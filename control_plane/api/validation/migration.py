@@ -32,7 +32,7 @@ def migration_update(new: Object, old: Object) -> Errors:
 
 
 @on_status("storageversionmigrations.storagemigration.k8s.io")
-def _status(new: Object, old: Object) -> Errors:
+def _validate_status(new: Object, old: Object) -> Errors:
     conditions = dig(new, "status", "conditions")
     yield from metadata.conditions("status.conditions", conditions)
     if version := dig(old, "status", "resourceVersion"):

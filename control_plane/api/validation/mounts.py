@@ -34,9 +34,9 @@ def mounts(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any]) 
             yield errors.invalid_value(f"{where}.mountPath", target, why)
         yield from _part(path, where, mount)
         if (propagation := mount.get("mountPropagation")) is not None:
-            yield from _propagation(f"{path}.mountPropagation", propagation, container)
+            yield from _validate_propagation(f"{path}.mountPropagation", propagation, container)
         if (recursive := mount.get("recursiveReadOnly")) is not None:
-            yield from _recursive(f"{path}.recursiveReadOnly", recursive, mount)
+            yield from _validate_recursive(f"{path}.recursiveReadOnly", recursive, mount)
 
 
 def _part(path: str, where: str, mount: Mapping[str, Any]) -> Errors:
@@ -51,7 +51,7 @@ def _part(path: str, where: str, mount: Mapping[str, Any]) -> Errors:
         yield from relative_path(f"{path}.subPathExpr", expression)
 
 
-def _propagation(path: str, propagation: str, container: Mapping[str, Any]) -> Errors:
+def _validate_propagation(path: str, propagation: str, container: Mapping[str, Any]) -> Errors:
     if propagation not in _PROPAGATION:
         yield errors.not_supported(path, propagation, _PROPAGATION)
     if propagation == "Bidirectional" and not (container.get("securityContext") or {}).get("privileged"):
@@ -60,7 +60,7 @@ def _propagation(path: str, propagation: str, container: Mapping[str, Any]) -> E
         )
 
 
-def _recursive(path: str, recursive: str, mount: Mapping[str, Any]) -> Errors:
+def _validate_recursive(path: str, recursive: str, mount: Mapping[str, Any]) -> Errors:
     if recursive not in _RECURSIVE:
         yield errors.not_supported(path, recursive, _RECURSIVE)
     elif recursive != "Disabled":
@@ -99,7 +99,7 @@ def devices(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any])
             yield errors.not_found_field(f"{where}.name", name)
         elif "persistentVolumeClaim" not in volume and "ephemeral" not in volume:
             yield errors.invalid_value(f"{where}.name", name, _BLOCK_ONLY)
-        yield from _device_path(f"{where}.devicePath", target, targets)
+        yield from _validate_device_path(f"{where}.devicePath", target, targets)
         if ".." not in target.split("/"):
             targets.add(target)
         if any(mount.get("name") == name for mount in mounted):
@@ -109,7 +109,7 @@ def devices(path: str, container: Mapping[str, Any], volumes: Mapping[str, Any])
             yield errors.invalid_value(f"{where}.devicePath", target, why)
 
 
-def _device_path(path: str, target: str, taken: set[str]) -> Errors:
+def _validate_device_path(path: str, target: str, taken: set[str]) -> Errors:
     if not target:
         yield errors.required(path)
     if target in taken:

@@ -45,7 +45,7 @@ def endpoints(obj: Object) -> Errors:
                     yield errors.invalid_value(
                         f"{path}.{key}[{number}].ip", text, "must be a valid IP address"
                     )
-                yield from _who(f"{path}.{key}[{number}]", item)
+                yield from _validate_host_and_node(f"{path}.{key}[{number}]", item)
         several = len(subset.get("ports") or ()) > 1
         for number, port in enumerate(subset.get("ports") or ()):
             where = f"{path}.ports[{number}]"
@@ -55,7 +55,7 @@ def endpoints(obj: Object) -> Errors:
                 yield from problems(f"{where}.name", port["name"], names.dns_label(port["name"]))
             yield from problems(f"{where}.port", port.get("port", 0), names.port_number(port.get("port", 0)))
             yield from one_of(f"{where}.protocol", port.get("protocol"), protocols.NAMES)
-            yield from _app_protocol(where, port)
+            yield from _validate_app_protocol(where, port)
 
 
 def _is_usual(endpoint: Mapping[str, Any], text: str) -> bool:
@@ -69,7 +69,7 @@ def _is_usual(endpoint: Mapping[str, Any], text: str) -> bool:
     )
 
 
-def _who(path: str, endpoint: Mapping[str, Any]) -> Errors:
+def _validate_host_and_node(path: str, endpoint: Mapping[str, Any]) -> Errors:
     host, node = endpoint.get("hostname"), endpoint.get("nodeName")
     if host:
         yield from problems(f"{path}.hostname", host, names.dns_label(host))
@@ -77,7 +77,7 @@ def _who(path: str, endpoint: Mapping[str, Any]) -> Errors:
         yield from problems(f"{path}.nodeName", node, names.dns_subdomain(node))
 
 
-def _app_protocol(path: str, port: Mapping[str, Any]) -> Errors:
+def _validate_app_protocol(path: str, port: Mapping[str, Any]) -> Errors:
     if (protocol := port.get("appProtocol")) is not None:
         yield from problems(f"{path}.appProtocol", protocol, names.label_key(protocol))
 
@@ -122,9 +122,9 @@ def endpoint_slice(obj: Object) -> Errors:
         if len(addresses) > _MAX_ADDRESSES:
             yield errors.too_many(path, len(addresses), _MAX_ADDRESSES)
         for number, text in enumerate(addresses):
-            yield from _slice_address(path, number, text, obj.get("addressType", ""))
-        yield from _who(f"endpoints[{index}]", endpoint)
-        yield from _topology(f"endpoints[{index}]", endpoint)
+            yield from _validate_slice_address(path, number, text, obj.get("addressType", ""))
+        yield from _validate_host_and_node(f"endpoints[{index}]", endpoint)
+        yield from _validate_topology(f"endpoints[{index}]", endpoint)
     if len(ports) > _MAX_SLICE_PORTS:
         yield errors.too_many("ports", len(ports), _MAX_SLICE_PORTS)
     taken: set[str] = set()
@@ -136,10 +136,10 @@ def endpoint_slice(obj: Object) -> Errors:
             yield errors.duplicate(f"ports[{index}].name", name)
         taken.add(name)
         yield from supported(f"ports[{index}].protocol", port.get("protocol", ""), protocols.NAMES)
-        yield from _app_protocol(f"ports[{index}]", port)
+        yield from _validate_app_protocol(f"ports[{index}]", port)
 
 
-def _slice_address(path: str, number: int, text: str, kind: str) -> Errors:
+def _validate_slice_address(path: str, number: int, text: str, kind: str) -> Errors:
     where = f"{path}[{number}]"
     if kind == "FQDN":
         found = names.dns_subdomain(text.removesuffix("."))
@@ -157,7 +157,7 @@ def _slice_address(path: str, number: int, text: str, kind: str) -> Errors:
         yield from address(where, text)
 
 
-def _topology(path: str, endpoint: Mapping[str, Any]) -> Errors:
+def _validate_topology(path: str, endpoint: Mapping[str, Any]) -> Errors:
     topology, hints = endpoint.get("deprecatedTopology") or {}, endpoint.get("hints") or {}
     if len(topology) > _MAX_TOPOLOGY:
         yield errors.too_many(f"{path}.deprecatedTopology", len(topology), _MAX_TOPOLOGY)
@@ -187,9 +187,9 @@ def network_policy(obj: Object) -> Errors:
         for index, rule in enumerate(spec.get(side) or ()):
             path = f"spec.{side}[{index}]"
             for number, port in enumerate(rule.get("ports") or ()):
-                yield from _policy_port(f"{path}.ports[{number}]", port)
+                yield from _validate_policy_port(f"{path}.ports[{number}]", port)
             for number, peer in enumerate(rule.get(peers) or ()):
-                yield from _peer(f"{path}.{peers}[{number}]", peer)
+                yield from _validate_peer(f"{path}.{peers}[{number}]", peer)
     kinds = spec.get("policyTypes") or []
     if len(kinds) > 2:
         yield errors.invalid_value("spec.policyTypes", kinds, "may not specify more than two policyTypes")
@@ -199,7 +199,7 @@ def network_policy(obj: Object) -> Errors:
             yield errors.not_supported(f"spec.policyTypes[{index}]", kind, ("Ingress", "Egress"))
 
 
-def _policy_port(path: str, port: Mapping[str, Any]) -> Errors:
+def _validate_policy_port(path: str, port: Mapping[str, Any]) -> Errors:
     if port.get("protocol") not in protocols.NAMES:
         yield errors.not_supported(f"{path}.protocol", port.get("protocol", ""), tuple(protocols.PROTOCOLS))
     value, end = port.get("port"), port.get("endPort")
@@ -221,7 +221,7 @@ def _policy_port(path: str, port: Mapping[str, Any]) -> Errors:
         )
 
 
-def _peer(path: str, peer: Mapping[str, Any]) -> Errors:
+def _validate_peer(path: str, peer: Mapping[str, Any]) -> Errors:
     block = peer.get("ipBlock")
     selects = [key for key in ("podSelector", "namespaceSelector") if peer.get(key) is not None]
     for key in selects:
@@ -233,12 +233,12 @@ def _peer(path: str, peer: Mapping[str, Any]) -> Errors:
             yield errors.required(f"{path}.ipBlock.cidr")
         else:
             yield from problems(f"{path}.ipBlock.cidr", block["cidr"], names.cidr(block["cidr"]))
-            yield from _exceptions(f"{path}.ipBlock.except", block)
+            yield from _validate_exceptions(f"{path}.ipBlock.except", block)
     elif not selects:
         yield errors.required(path, "must specify a peer")
 
 
-def _exceptions(path: str, block: Mapping[str, Any]) -> Errors:
+def _validate_exceptions(path: str, block: Mapping[str, Any]) -> Errors:
     for index, text in enumerate(block.get("except") or ()):
         where, found = f"{path}[{index}]", names.cidr(text)
         yield from problems(where, text, found)

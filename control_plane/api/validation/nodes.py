@@ -45,14 +45,14 @@ def amounts(status: Object) -> Errors:
 
 
 @only_on_create("nodes")
-def _swap(obj: Object) -> Errors:
+def _validate_swap(obj: Object) -> Errors:
     capacity = dig(obj, "status", "nodeInfo", "swap", "capacity")
     if capacity is not None and capacity <= 0:
         yield errors.invalid_value("metadata.nodeSwapStatus.capacity", capacity, "must be greater than zero")
 
 
 @on_status("nodes")
-def _status(new: Object, old: Object) -> Errors:
+def _validate_status(new: Object, old: Object) -> Errors:
     status, before = new.get("status") or {}, old.get("status") or {}
     if any(status.get(key) != before.get(key) for key in ("capacity", "allocatable")):
         yield from amounts(status)

@@ -21,31 +21,33 @@ class File(NamedTuple):
 def overlapping_paths(volumes: Iterable[Source]) -> Iterator[str]:
     for volume in volumes:
         shown = quote(volume.get("name", ""))
-        for what, files in _plain(volume):
-            yield from (f"volume {shown} ({what}): overlapping paths: {each}" for each in _overlaps(files))
+        for what, files in _files_by_source(volume):
+            yield from (
+                f"volume {shown} ({what}): overlapping paths: {each}" for each in _overlapping_paths(files)
+            )
         projected: list[File] = []
         for source in (volume.get("projected") or {}).get("sources") or ():
             if not source:
                 yield f"volume {shown} (Projected) has no sources provided"
-            projected += _projected(source)
-        for each in _overlaps(projected):
+            projected += _projected_files(source)
+        for each in _overlapping_paths(projected):
             yield f"volume {shown} (Projected): overlapping paths: {each}"
 
 
-def _plain(volume: Source) -> Iterator[tuple[str, list[File]]]:
+def _files_by_source(volume: Source) -> Iterator[tuple[str, list[File]]]:
     for key, name, kind in (("configMap", "name", "ConfigMap"), ("secret", "secretName", "Secret")):
         if source := volume.get(key):
-            yield f"{kind} {quote(source.get(name, ''))}", _files(source)
+            yield f"{kind} {quote(source.get(name, ''))}", _item_files(source)
     if source := volume.get("downwardAPI"):
-        yield "DownwardAPI", _files(source)
+        yield "DownwardAPI", _item_files(source)
 
 
-def _projected(source: Source) -> list[File]:
+def _projected_files(source: Source) -> list[File]:
     match next(iter(source.items()), ("", {})):
         case ("configMap" | "secret") as kind, part:
-            return _files(part, f"{kind[0].upper()}{kind[1:]} {quote(part.get('name', ''))}")
+            return _item_files(part, f"{kind[0].upper()}{kind[1:]} {quote(part.get('name', ''))}")
         case "downwardAPI", part:
-            return _files(part, "DownwardAPI")
+            return _item_files(part, "DownwardAPI")
         case "serviceAccountToken", part:
             return [File(part.get("path", ""), "ServiceAccountToken")]
         case "clusterTrustBundle", part:
@@ -61,11 +63,11 @@ def _projected(source: Source) -> list[File]:
     return []
 
 
-def _files(source: Source, of: str = "") -> list[File]:
+def _item_files(source: Source, of: str = "") -> list[File]:
     return [File(item.get("path", ""), of) for item in source.get("items") or ()]
 
 
-def _overlaps(files: Iterable[File]) -> Iterator[str]:
+def _overlapping_paths(files: Iterable[File]) -> Iterator[str]:
     seen: list[File] = []
     for given in files:
         file = given._replace(path=given.path.rstrip("/"))

@@ -99,7 +99,7 @@ def _label_keys(path: str, owner: Mapping[str, Any]) -> Errors:
         key = requirement.get("key", "")
         if key in match and key in seen:
             why = "exists in both matchLabelKeys and labelSelector"
-            yield errors.invalid_value(f"{path}[{_last(match, key)}]", key, why)
+            yield errors.invalid_value(f"{path}[{_last_index(match, key)}]", key, why)
         seen.add(key)
     for index, key in enumerate(match):
         if key in mismatch:
@@ -123,7 +123,7 @@ def _unmerged_label_keys(path: str, constraint: Mapping[str, Any]) -> Errors:
             yield errors.invalid_value(where, key, "exists in both matchLabelKeys and labelSelector")
 
 
-def _last(items: Sequence[str], item: str) -> int:
+def _last_index(items: Sequence[str], item: str) -> int:
     return max(index for index, each in enumerate(items) if each == item)
 
 
@@ -136,28 +136,28 @@ def affinity(path: str, rules: Mapping[str, Any]) -> Errors:
         )
     for index, preferred in enumerate(node.get("preferredDuringSchedulingIgnoredDuringExecution") or ()):
         where = f"{path}.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[{index}]"
-        yield from _weight(where, preferred)
+        yield from _validate_weight(where, preferred)
         yield from _node_term(f"{where}.preference", preferred.get("preference") or {})
     for kind in ("podAffinity", "podAntiAffinity"):
         of_pods = rules.get(kind) or {}
         for index, term in enumerate(of_pods.get("requiredDuringSchedulingIgnoredDuringExecution") or ()):
-            yield from _pod_term(
+            yield from _validate_pod_term(
                 f"{path}.{kind}.requiredDuringSchedulingIgnoredDuringExecution[{index}]", term
             )
         for index, preferred in enumerate(
             of_pods.get("preferredDuringSchedulingIgnoredDuringExecution") or ()
         ):
             where = f"{path}.{kind}.preferredDuringSchedulingIgnoredDuringExecution[{index}]"
-            yield from _weight(where, preferred)
-            yield from _pod_term(f"{where}.podAffinityTerm", preferred.get("podAffinityTerm") or {})
+            yield from _validate_weight(where, preferred)
+            yield from _validate_pod_term(f"{where}.podAffinityTerm", preferred.get("podAffinityTerm") or {})
 
 
-def _weight(path: str, preferred: Mapping[str, Any]) -> Errors:
+def _validate_weight(path: str, preferred: Mapping[str, Any]) -> Errors:
     if not 1 <= preferred.get("weight", 0) <= 100:
         yield errors.invalid_value(f"{path}.weight", preferred.get("weight", 0), "must be in the range 1-100")
 
 
-def _pod_term(path: str, term: Mapping[str, Any]) -> Errors:
+def _validate_pod_term(path: str, term: Mapping[str, Any]) -> Errors:
     yield from metadata.label_selector(f"{path}.labelSelector", term.get("labelSelector"))
     yield from metadata.label_selector(f"{path}.namespaceSelector", term.get("namespaceSelector"))
     for namespace in term.get("namespaces") or ():

@@ -37,12 +37,12 @@ def meanings(path: str, given: Annotations, spec: Spec) -> Errors:
         yield errors.invalid_value(f"{path}[{_DELETION_COST}]", cost, "must be a 32bit integer")
     for key, value in given.items():
         if key == SECCOMP_POD or key.startswith(SECCOMP_PREFIX):
-            yield from _seccomp(f"{path}.{key}", value)
+            yield from _validate_seccomp(f"{path}.{key}", value)
         elif key.startswith(APPARMOR_PREFIX):
-            yield from _apparmor(f"{path}[{key}]", key.removeprefix(APPARMOR_PREFIX), value, spec)
+            yield from _validate_apparmor(f"{path}[{key}]", key.removeprefix(APPARMOR_PREFIX), value, spec)
 
 
-def _seccomp(path: str, value: str) -> Errors:
+def _validate_seccomp(path: str, value: str) -> Errors:
     profile = seccomp_profile(value)
     if profile is None:
         yield errors.invalid_value(path, value, "must be a valid seccomp profile")
@@ -50,7 +50,7 @@ def _seccomp(path: str, value: str) -> Errors:
         yield from relative_path(path, local)
 
 
-def _apparmor(path: str, container: str, value: str, spec: Spec) -> Errors:
+def _validate_apparmor(path: str, container: str, value: str, spec: Spec) -> Errors:
     if container not in (each.get("name") for _, each in each_container("", spec)):
         yield errors.invalid_value(path, container, "container not found")
     if value and apparmor_profile(value) is None and value != LOCALHOST:
@@ -64,22 +64,22 @@ def contradictions(root: str, given: Annotations, spec: Spec) -> Errors:
     if not any(key.startswith((SECCOMP_POD, SECCOMP_PREFIX, APPARMOR_PREFIX)) for key in given):
         return
     seccomp, apparmor = "seccompProfile", "appArmorProfile"
-    yield from _contradiction(root, _field(spec, seccomp), "seccomp", given.get(SECCOMP_POD))
+    yield from _validate_agreement(root, _security_field(spec, seccomp), "seccomp", given.get(SECCOMP_POD))
     for path, container in each_container(root, spec):
         name = container.get("name", "")
         annotated = given.get(SECCOMP_PREFIX + name)
-        yield from _contradiction(path, _field(container, seccomp), "seccomp", annotated)
-        field = _field(container, apparmor) or _field(spec, apparmor)
+        yield from _validate_agreement(path, _security_field(container, seccomp), "seccomp", annotated)
+        field = _security_field(container, apparmor) or _security_field(spec, apparmor)
         if (spec.get("os") or {}).get("name") != "windows":
-            yield from _contradiction(path, field, "apparmor", given.get(APPARMOR_PREFIX + name))
+            yield from _validate_agreement(path, field, "apparmor", given.get(APPARMOR_PREFIX + name))
 
 
-def _field(holder: Spec, key: str) -> Spec | None:
+def _security_field(holder: Spec, key: str) -> Spec | None:
     found: Spec | None = (holder.get("securityContext") or {}).get(key)
     return found
 
 
-def _contradiction(path: str, field: Spec | None, what: str, annotation: str | None) -> Errors:
+def _validate_agreement(path: str, field: Spec | None, what: str, annotation: str | None) -> Errors:
     key = {"seccomp": "seccompProfile", "apparmor": "appArmorProfile"}[what]
     if annotation is None or field is None or field.get("type") not in _TYPES:
         return

@@ -63,7 +63,7 @@ def projection(path: str, source: Mapping[str, Any]) -> Errors:
 
 
 @on_create(_REQUESTS)
-def _request(obj: Object) -> Errors:
+def _validate_request(obj: Object) -> Errors:
     spec = spec_of(obj)
     yield from _for_signer("spec", spec, "unverifiedUserAnnotations")
     for part in ("pod", "serviceAccount", "node"):
@@ -86,10 +86,10 @@ def _update(new: Object, old: Object) -> Errors:
 
 
 @on_status(_REQUESTS)
-def _status(new: Object, old: Object) -> Errors:
+def _validate_status(new: Object, old: Object) -> Errors:
     status, before = new.get("status") or {}, old.get("status") or {}
     ends = status.get("conditions") or []
-    if wrong := [*_ends(ends), *metadata.conditions("status.conditions", ends)]:
+    if wrong := [*_validate_final_conditions(ends), *metadata.conditions("status.conditions", ends)]:
         yield from wrong
     elif before.get("conditions") or not ends:
         if status != before:
@@ -98,7 +98,7 @@ def _status(new: Object, old: Object) -> Errors:
                 why = 'status is immutable unless transitioning to "Issued", "Denied", or "Failed"'
             yield errors.invalid_value("status", _OMITTED, why)
     elif ends[0]["type"] == "Issued":
-        yield from _issued(spec_of(old), status)
+        yield from _validate_issued(spec_of(old), status)
     elif any(value for key, value in status.items() if key != "conditions"):
         why = "non-condition status fields must be empty when denying or failing the PodCertificateRequest"
         yield errors.invalid_value("status", _OMITTED, why)
@@ -128,11 +128,11 @@ def _stub(der: bytes) -> Errors:
         yield errors.invalid_value("spec", _OMITTED, why)
     elif len(der) > _MAX_REQUEST_BYTES:
         yield errors.too_long(_STUB, _MAX_REQUEST_BYTES)
-    elif why := _wrong_stub(der):
+    elif why := _stub_request_problem(der):
         yield errors.invalid_value(_STUB, _OMITTED, why)
 
 
-def _wrong_stub(der: bytes) -> str:
+def _stub_request_problem(der: bytes) -> str:
     try:
         request = x509.load_der_x509_csr(der)
         key, is_signed = request.public_key(), request.is_signature_valid
@@ -149,7 +149,7 @@ def _wrong_stub(der: bytes) -> str:
     return "" if is_signed else "invalid signature"
 
 
-def _ends(conditions: list[Object]) -> Errors:
+def _validate_final_conditions(conditions: list[Object]) -> Errors:
     for index, each in enumerate(conditions):
         path = f"status.conditions[{index}]"
         if each.get("type") not in _ENDS:
@@ -160,11 +160,11 @@ def _ends(conditions: list[Object]) -> Errors:
         yield from supported(f"{path}.status", each.get("status", ""), ("True",))
 
 
-def _issued(spec: Object, status: Object) -> Errors:
+def _validate_issued(spec: Object, status: Object) -> Errors:
     chain = status.get("certificateChain") or ""
     if len(chain.encode()) > _MAX_CHAIN_BYTES:
         yield errors.too_long(_CHAIN, _MAX_CHAIN_BYTES)
-    elif why := _wrong_chain(list(pem.blocks(chain)), spec):
+    elif why := _chain_problem(list(pem.blocks(chain)), spec):
         yield errors.invalid_value(_CHAIN, _OMITTED, why)
     elif missing := [key for key in ("notBefore", "notAfter", "beginRefreshAt") if not status.get(key)]:
         for key in missing:
@@ -172,10 +172,10 @@ def _issued(spec: Object, status: Object) -> Errors:
                 f"status.{key}", "must be present and consistent with the issued certificate"
             )
     else:
-        yield from _times(x509.load_der_x509_certificate(next(pem.blocks(chain)).data), status)
+        yield from _validate_times(x509.load_der_x509_certificate(next(pem.blocks(chain)).data), status)
 
 
-def _wrong_chain(blocks: list[pem.Block], spec: Object) -> str:
+def _chain_problem(blocks: list[pem.Block], spec: Object) -> str:
     if not blocks:
         return "issued certificate chain must contain at least one certificate"
     if any(each.label != "CERTIFICATE" for each in blocks):
@@ -202,7 +202,7 @@ def _wrong_chain(blocks: list[pem.Block], spec: Object) -> str:
     return ""
 
 
-def _times(leaf: x509.Certificate, status: Object) -> Errors:
+def _validate_times(leaf: x509.Certificate, status: Object) -> Errors:
     start_s, end_s = leaf.not_valid_before_utc.timestamp(), leaf.not_valid_after_utc.timestamp()
     now_s = meta.parse_time(meta.now_rfc3339()) or 0.0
     refresh_s = meta.parse_time(status["beginRefreshAt"]) or 0.0

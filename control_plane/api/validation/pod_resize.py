@@ -38,17 +38,17 @@ def resize(new: Object, old: Object) -> Errors:
     yield from _resize_pod_level(spec, before)
     if (old.get("status") or {}).get("nodeAllocatableResourceClaimStatuses"):
         yield errors.forbidden_field("spec", "pods with node allocatable resource claims cannot be resized")
-    if reordered := list(_reordered(spec, before)):
+    if reordered := list(_validate_same_order(spec, before)):
         yield from reordered
         return
-    for index, (container, was) in enumerate(_pairs(spec, before, "initContainers")):
-        yield from _removed(f"spec.initContainers[{index}].resources", container, was)
-    for index, (container, was) in enumerate(_pairs(spec, before, "containers")):
-        yield from _removed(f"spec.containers[{index}].resources", container, was)
+    for index, (container, was) in enumerate(_new_and_old_pairs(spec, before, "initContainers")):
+        yield from _validate_none_removed(f"spec.initContainers[{index}].resources", container, was)
+    for index, (container, was) in enumerate(_new_and_old_pairs(spec, before, "containers")):
+        yield from _validate_none_removed(f"spec.containers[{index}].resources", container, was)
         if _rest(container) != _rest(was):
             yield errors.forbidden_field("spec", _RESIZE_ONLY)
-    for index, (container, was) in enumerate(_pairs(spec, before, "initContainers")):
-        yield from _resize_init(f"spec.initContainers[{index}]", container, was)
+    for index, (container, was) in enumerate(_new_and_old_pairs(spec, before, "initContainers")):
+        yield from _validate_init_resize(f"spec.initContainers[{index}]", container, was)
 
 
 def _resize_pod_level(spec: Spec, before: Spec) -> Errors:
@@ -64,7 +64,7 @@ def _resize_pod_level(spec: Spec, before: Spec) -> Errors:
         yield errors.forbidden_field("spec", "only cpu and memory resources are mutable at pod-level")
 
 
-def _resize_init(path: str, container: Spec, was: Spec) -> Errors:
+def _validate_init_resize(path: str, container: Spec, was: Spec) -> Errors:
     is_sidecar = container.get("restartPolicy") == "Always"
     if not is_sidecar and not feature_gates.is_switched_on("InPlacePodVerticalScalingInitContainers"):
         if container != was:
@@ -77,22 +77,22 @@ def _resize_init(path: str, container: Spec, was: Spec) -> Errors:
         yield errors.forbidden_field(path, _NO_RESTART)
 
 
-def _reordered(spec: Spec, before: Spec) -> Errors:
+def _validate_same_order(spec: Spec, before: Spec) -> Errors:
     for key in ("containers", "initContainers"):
         if len(spec.get(key) or ()) != len(before.get(key) or ()):
             yield errors.forbidden_field(f"spec.{key}", f"{key} may not be added or removed on resize")
             continue
-        for index, (container, was) in enumerate(_pairs(spec, before, key)):
+        for index, (container, was) in enumerate(_new_and_old_pairs(spec, before, key)):
             if container.get("name") != was.get("name"):
                 text = f"{key} may not be renamed or reordered on resize"
                 yield errors.forbidden_field(f"spec.{key}[{index}].name", text)
 
 
-def _pairs(spec: Spec, before: Spec, key: str) -> list[tuple[dict[str, Any], dict[str, Any]]]:
+def _new_and_old_pairs(spec: Spec, before: Spec, key: str) -> list[tuple[dict[str, Any], dict[str, Any]]]:
     return list(zip(spec.get(key) or (), before.get(key) or (), strict=True))
 
 
-def _removed(path: str, container: Spec, was: Spec) -> Errors:
+def _validate_none_removed(path: str, container: Spec, was: Spec) -> Errors:
     for kind in ("requests", "limits"):
         now, then = ((each.get("resources") or {}).get(kind) or {} for each in (container, was))
         if then.keys() - now.keys():

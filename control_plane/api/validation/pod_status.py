@@ -27,7 +27,7 @@ _OWN_CONDITIONS = {"PodScheduled", "PodReadyToStartContainers", "Initialized", "
 
 
 @on_status("pods")
-def _status(new: Object, old: Object) -> Errors:
+def _validate_status(new: Object, old: Object) -> Errors:
     annotations, had = meta.annotations(new), meta.annotations(old)
     if annotations != had:
         yield from pod_annotations.changes(annotations, had)
@@ -44,7 +44,7 @@ def _status(new: Object, old: Object) -> Errors:
         )
 
 
-def _conditions(path: str, status: Object, _: Object) -> Errors:
+def _validate_conditions(path: str, status: Object, _: Object) -> Errors:
     for index, condition in enumerate(status["conditions"]):
         if (generation := condition.get("observedGeneration", 0)) < 0:
             yield errors.invalid_value(f"{path}[{index}].observedGeneration", generation, _NOT_NEGATIVE)
@@ -52,18 +52,18 @@ def _conditions(path: str, status: Object, _: Object) -> Errors:
             yield from problems(f"{path}[{index}].Type", type_, names.label_key(type_))
 
 
-def _generation(path: str, status: Object, _: Object) -> Errors:
+def _validate_generation(path: str, status: Object, _: Object) -> Errors:
     if status["observedGeneration"] < 0:
         yield errors.invalid_value(path, status["observedGeneration"], _NOT_NEGATIVE)
 
 
-def _nominated(path: str, status: Object, spec: Object) -> Errors:
+def _validate_nominated(path: str, status: Object, spec: Object) -> Errors:
     yield from problems(path, status["nominatedNodeName"], names.dns_subdomain(status["nominatedNodeName"]))
     if spec.get("nodeName") and feature_gates.is_switched_on("ClearingNominatedNodeNameAfterBinding"):
         yield errors.forbidden_field(path, "may not be set on pods that are already bound to a node")
 
 
-def _addresses(key: str, path: str, status: Object, _: Object) -> Errors:
+def _validate_addresses(key: str, path: str, status: Object, _: Object) -> Errors:
     addresses = [each.get("ip", "") for each in status[key]]
     for index, address in enumerate(addresses):
         yield from problems(f"{path}[{index}]", address, names.ip(address))
@@ -71,7 +71,7 @@ def _addresses(key: str, path: str, status: Object, _: Object) -> Errors:
         yield errors.invalid_value(path, status[key], "may specify no more than one IP for each IP family")
 
 
-def _claims(path: str, status: Object, spec: Object) -> Errors:
+def _validate_claims(path: str, status: Object, spec: Object) -> Errors:
     listed, known = (
         status["resourceClaimStatuses"],
         {each.get("name") for each in spec.get("resourceClaims") or ()},
@@ -85,7 +85,7 @@ def _claims(path: str, status: Object, spec: Object) -> Errors:
             yield from problems(f"{path}[{index}].resourceClaimName", name, names.dns_subdomain(name))
 
 
-def _extended_claim(path: str, status: Object, spec: Object) -> Errors:
+def _validate_extended_claim(path: str, status: Object, spec: Object) -> Errors:
     claim, containers = status["extendedResourceClaimStatus"], _by_name(spec, "initContainers", "containers")
     if not claim.get("requestMappings"):
         yield errors.required(f"{path}.requestMappings", "at least one request mapping is required")
@@ -112,10 +112,10 @@ def _extended_claim(path: str, status: Object, spec: Object) -> Errors:
     yield from required_name(f"{path}.resourceClaimName", claim.get("resourceClaimName"), names.dns_subdomain)
 
 
-def _containers(key: str, listed_in: str, path: str, status: Object, spec: Object) -> Errors:
+def _validate_containers(key: str, listed_in: str, path: str, status: Object, spec: Object) -> Errors:
     for index, container in enumerate(status[key]):
         if user := dig(container, "user", "linux"):
-            yield from _user(f"{path}[{index}].user.linux", user, spec)
+            yield from _validate_user(f"{path}[{index}].user.linux", user, spec)
         if not (allocated := container.get("allocatedResourcesStatus")):
             continue
         where = f"{path}[{index}].allocatedResourcesStatus"
@@ -123,12 +123,12 @@ def _containers(key: str, listed_in: str, path: str, status: Object, spec: Objec
             yield errors.forbidden_field(where, "must not be specified in container status")
             continue
         for number, resource in enumerate(allocated):
-            yield from _health(
+            yield from _validate_health(
                 f"{where}[{number}]", resource, _by_name(spec, listed_in).get(container["name"])
             )
 
 
-def _user(path: str, user: Object, spec: Object) -> Errors:
+def _validate_user(path: str, user: Object, spec: Object) -> Errors:
     if dig(spec, "os", "name") == "windows":
         yield errors.forbidden_field(path, "cannot be set for a windows pod")
         return
@@ -139,7 +139,7 @@ def _user(path: str, user: Object, spec: Object) -> Errors:
             yield errors.invalid_value(f"{path}.{key}", value, names.in_range(0, most))
 
 
-def _health(path: str, resource: Object, container: Object | None) -> Errors:
+def _validate_health(path: str, resource: Object, container: Object | None) -> Errors:
     name, asked, devices = (
         resource["name"],
         dig(container, "resources") or {},
@@ -166,14 +166,16 @@ def _by_name(spec: Object, *keys: str) -> dict[str, Object]:
 
 
 _RULES: Mapping[str, Callable[[str, Object, Object], Errors]] = {
-    "conditions": _conditions,
-    "observedGeneration": _generation,
-    "nominatedNodeName": _nominated,
-    "podIPs": partial(_addresses, "podIPs"),
-    "hostIPs": partial(_addresses, "hostIPs"),
-    "resourceClaimStatuses": _claims,
-    "extendedResourceClaimStatus": _extended_claim,
-    "containerStatuses": partial(_containers, "containerStatuses", "containers"),
-    "initContainerStatuses": partial(_containers, "initContainerStatuses", "initContainers"),
-    "ephemeralContainerStatuses": partial(_containers, "ephemeralContainerStatuses", "ephemeralContainers"),
+    "conditions": _validate_conditions,
+    "observedGeneration": _validate_generation,
+    "nominatedNodeName": _validate_nominated,
+    "podIPs": partial(_validate_addresses, "podIPs"),
+    "hostIPs": partial(_validate_addresses, "hostIPs"),
+    "resourceClaimStatuses": _validate_claims,
+    "extendedResourceClaimStatus": _validate_extended_claim,
+    "containerStatuses": partial(_validate_containers, "containerStatuses", "containers"),
+    "initContainerStatuses": partial(_validate_containers, "initContainerStatuses", "initContainers"),
+    "ephemeralContainerStatuses": partial(
+        _validate_containers, "ephemeralContainerStatuses", "ephemeralContainers"
+    ),
 }

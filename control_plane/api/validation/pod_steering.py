@@ -22,7 +22,7 @@ def narrower(spec: Spec, before: Spec) -> Errors:
     if not (before.get("nodeSelector") or {}).items() <= selector.items():
         why = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         yield errors.invalid_value("spec.nodeSelector", selector, why)
-    terms, had = _terms(spec), _terms(before)
+    terms, had = _required_node_terms(spec), _required_node_terms(before)
     if had and len(terms) != len(had):
         why = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
         yield errors.invalid_value(_TERMS, terms, why)
@@ -51,7 +51,7 @@ def as_before(spec: Spec, before: Spec) -> dict[str, Any]:
     return same
 
 
-def _terms(spec: Spec) -> list[Spec]:
+def _required_node_terms(spec: Spec) -> list[Spec]:
     return dig(spec, "affinity", "nodeAffinity", _REQUIRED, "nodeSelectorTerms") or []
 
 

@@ -26,19 +26,19 @@ def pod(new: Object, old: Object) -> Errors:
         if len(spec.get(key) or ()) != len(before.get(key) or ()):
             yield errors.forbidden_field(f"spec.{key}", "pod updates may not add or remove containers")
             return
-    yield from _deadline(spec, before)
+    yield from _validate_deadline(spec, before)
     deadline_s = spec.get("activeDeadlineSeconds")
     if deadline_s is not None and not 0 <= deadline_s <= before.get("activeDeadlineSeconds", _MAX_DEADLINE_S):
         return
-    yield from _tolerations(spec, before)
-    yield from _gates(spec, before)
+    yield from _validate_tolerations(spec, before)
+    yield from _validate_gates(spec, before)
     if before.get("schedulingGates"):
         yield from pod_steering.narrower(spec, before)
     if _neutral(spec, before) != before:
         yield errors.forbidden_field("spec", f"{_ALLOWED}\n{_difference(spec, before)}")
 
 
-def _deadline(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
+def _validate_deadline(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
     new_s, old_s = spec.get("activeDeadlineSeconds"), before.get("activeDeadlineSeconds")
     if new_s is None and old_s is not None:
         yield errors.invalid_value(
@@ -52,19 +52,19 @@ def _deadline(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
         )
 
 
-def _tolerations(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
-    kept = [_key(t) for t in spec.get("tolerations") or ()]
-    if any(_key(toleration) not in kept for toleration in before.get("tolerations") or ()):
+def _validate_tolerations(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
+    kept = [_without_seconds(t) for t in spec.get("tolerations") or ()]
+    if any(_without_seconds(toleration) not in kept for toleration in before.get("tolerations") or ()):
         yield errors.forbidden_field(
             "spec.tolerations", "existing toleration can not be modified except its tolerationSeconds"
         )
 
 
-def _key(toleration: dict[str, Any]) -> dict[str, Any]:
+def _without_seconds(toleration: dict[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in toleration.items() if key != "tolerationSeconds"}
 
 
-def _gates(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
+def _validate_gates(spec: dict[str, Any], before: dict[str, Any]) -> Errors:
     had = {gate.get("name") for gate in before.get("schedulingGates") or ()}
     places = {gate.get("name"): index for index, gate in enumerate(spec.get("schedulingGates") or ())}
     for name, index in places.items():
@@ -84,13 +84,13 @@ def _neutral(spec: dict[str, Any], before: dict[str, Any]) -> dict[str, Any]:
             pairs = zip(spec[key], before.get(key) or (), strict=False)
             same[key] = [c | {"image": was.get("image", "")} for c, was in pairs]
     for key in ("activeDeadlineSeconds", "tolerations", "schedulingGates"):
-        _restore(same, before, key)
+        _copy_or_clear(same, before, key)
     if same.get("terminationGracePeriodSeconds") == 1 and before.get("terminationGracePeriodSeconds", 0) < 0:
         same["terminationGracePeriodSeconds"] = before["terminationGracePeriodSeconds"]
     return pod_steering.as_before(same, before) if before.get("schedulingGates") else same
 
 
-def _restore(same: dict[str, Any], before: dict[str, Any], key: str) -> None:
+def _copy_or_clear(same: dict[str, Any], before: dict[str, Any], key: str) -> None:
     if key in before:
         same[key] = before[key]
     else:

@@ -37,18 +37,18 @@ _EXISTS_ONLY_WORDS = (
 def resource_quota(obj: Object) -> Errors:
     spec = spec_of(obj)
     hard = spec.get("hard") or {}
-    yield from _amounts("spec.hard", hard)
-    yield from _scopes(spec.get("scopes") or [], hard)
+    yield from _validate_amounts("spec.hard", hard)
+    yield from _validate_scopes(spec.get("scopes") or [], hard)
     path, selected = "spec.scopeSelector.matchExpressions", set()
     for requirement in (spec.get("scopeSelector") or {}).get("matchExpressions") or ():
-        yield from _requirement(path, requirement, spec, hard)
+        yield from _validate_requirement(path, requirement, spec, hard)
         selected.add(requirement.get("scopeName"))
     for pair in _CONFLICTS:
         if pair <= selected:
             yield errors.invalid_value(path, spec.get("scopes"), "conflicting scopes")
 
 
-def _amounts(path: str, amounts: Mapping[str, Any]) -> Errors:
+def _validate_amounts(path: str, amounts: Mapping[str, Any]) -> Errors:
     for name, amount in amounts.items():
         where = f"{path}[{name}]"
         yield from resources.resource_name(where, name)
@@ -61,21 +61,21 @@ def _amounts(path: str, amounts: Mapping[str, Any]) -> Errors:
 def resource_quota_status(new: Object, _: Object) -> Errors:
     status = new.get("status") or {}
     for key in ("hard", "used"):
-        yield from _amounts(f"status.{key}", status.get(key) or {})
+        yield from _validate_amounts(f"status.{key}", status.get(key) or {})
 
 
-def _scopes(scopes: list[str], hard: Mapping[str, Any]) -> Errors:
+def _validate_scopes(scopes: list[str], hard: Mapping[str, Any]) -> Errors:
     for scope in scopes:
         if scope not in _SCOPES:
             yield errors.invalid_value("spec.scopes", scopes, "unsupported scope")
-        for _ in _unfit(scope, hard):
+        for _ in _unfit_for_scope(scope, hard):
             yield errors.invalid_value("spec.scopes", scopes, "unsupported scope applied to resource")
     for pair in _CONFLICTS:
         if pair <= set(scopes):
             yield errors.invalid_value("spec.scopes", scopes, "conflicting scopes")
 
 
-def _unfit(scope: str, hard: Mapping[str, Any]) -> Iterator[str]:
+def _unfit_for_scope(scope: str, hard: Mapping[str, Any]) -> Iterator[str]:
     return (
         name
         for name in hard
@@ -83,14 +83,14 @@ def _unfit(scope: str, hard: Mapping[str, Any]) -> Iterator[str]:
     )
 
 
-def _requirement(
+def _validate_requirement(
     path: str, requirement: Mapping[str, Any], spec: Mapping[str, Any], hard: Mapping[str, Any]
 ) -> Errors:
     scope, operator = requirement.get("scopeName", ""), requirement.get("operator", "")
     values = requirement.get("values") or []
     if scope not in _SCOPES:
         yield errors.invalid_value(f"{path}.scopeName", scope, "unsupported scope")
-    for _ in _unfit(scope, hard):
+    for _ in _unfit_for_scope(scope, hard):
         yield errors.invalid_value(path, spec["scopeSelector"], "unsupported scope applied to resource")
     if scope in _EXISTS_ONLY and operator != "Exists":
         yield errors.invalid_value(f"{path}.operator", operator, _EXISTS_ONLY_WORDS)

@@ -33,10 +33,10 @@ def restart_policy(path: str, container: Mapping[str, Any], is_init: bool = Fals
     if len(rules) > _MAX_RULES:
         yield errors.too_many(f"{path}.restartPolicyRules", len(rules), _MAX_RULES)
     for index, rule in enumerate(rules):
-        yield from _rule(f"{path}.restartPolicyRules[{index}]", rule)
+        yield from _validate_rule(f"{path}.restartPolicyRules[{index}]", rule)
 
 
-def _rule(path: str, rule: Mapping[str, Any]) -> Errors:
+def _validate_rule(path: str, rule: Mapping[str, Any]) -> Errors:
     action, codes = rule.get("action", ""), rule.get("exitCodes")
     actions = _ACTIONS if feature_gates.is_switched_on(_RESTART_ALL) else _ACTIONS[:1]
     if action not in actions:

@@ -22,9 +22,9 @@ def access(review: Object) -> Errors:
         yield errors.invalid_value("spec.user", "", "at least one of user or group must be specified")
     for key in ("fieldSelector", "labelSelector"):
         if key in (resource or {}):
-            yield from _selector(f"spec.resourceAttributes.{key}", spec["resourceAttributes"][key])
+            yield from _validate_selector(f"spec.resourceAttributes.{key}", spec["resourceAttributes"][key])
     if kind.startswith("Local"):
-        yield from _local(meta, resource, path)
+        yield from _validate_local(meta, resource, path)
     elif meta.keys() - {"managedFields"}:
         yield errors.invalid_value("metadata", meta, "must be empty")
 
@@ -33,14 +33,14 @@ def ignored_selectors(attributes: Object) -> str:
     """Return the `evaluationError` that names the selectors of which all or a part cannot be read."""
     found = []
     for key in ("fieldSelector", "labelSelector"):
-        readable = _readable(key, attributes.get(key) or {})
+        readable = _readability_of_terms(key, attributes.get(key) or {})
         if not all(readable):
             how = "partially ignored" if any(readable) else "ignored"
             found.append(f"spec.resourceAttributes.{key} {how} due to parse error")
     return "; ".join(found)
 
 
-def _readable(key: str, selector: Object) -> list[bool]:
+def _readability_of_terms(key: str, selector: Object) -> list[bool]:
     requirements = selector.get("requirements") or ()
     if raw := selector.get("rawSelector"):
         try:
@@ -55,7 +55,7 @@ def _readable(key: str, selector: Object) -> list[bool]:
     return [not any(metadata.requirement("", each)) for each in requirements]
 
 
-def _local(meta: Object, resource: Object | None, path: Object | None) -> Errors:
+def _validate_local(meta: Object, resource: Object | None, path: Object | None) -> Errors:
     if meta.keys() - {"managedFields", "namespace"}:
         yield errors.invalid_value("metadata", meta, "must be empty except for namespace")
     if resource is not None and (namespace := resource.get("namespace", "")) != meta["namespace"]:
@@ -66,7 +66,7 @@ def _local(meta: Object, resource: Object | None, path: Object | None) -> Errors
         yield errors.invalid_value("spec.nonResourceAttributes", path, "disallowed on this kind of request")
 
 
-def _selector(path: str, selector: Object) -> Errors:
+def _validate_selector(path: str, selector: Object) -> Errors:
     raw, requirements = selector.get("rawSelector"), selector.get("requirements") or ()
     if raw and requirements:
         yield errors.invalid_value(

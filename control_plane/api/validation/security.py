@@ -38,13 +38,13 @@ Context = Mapping[str, Any]
 
 
 def of_pod(path: str, context: Context, spec: Mapping[str, Any]) -> Errors:
-    yield from _identifiers(path, context, ("runAsUser", "runAsGroup", "fsGroup"))
+    yield from _validate_identifiers(path, context, ("runAsUser", "runAsGroup", "fsGroup"))
     for index, group in enumerate(context.get("supplementalGroups") or ()):
         if not 0 <= group <= _MAX_ID:
             yield errors.invalid_value(
                 f"{path}.supplementalGroups[{index}]", group, names.in_range(0, _MAX_ID)
             )
-    yield from _sysctls(f"{path}.sysctls", context.get("sysctls") or [], spec)
+    yield from _validate_sysctls(f"{path}.sysctls", context.get("sysctls") or [], spec)
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         why = "ShareProcessNamespace and HostPID cannot both be enabled"
         yield errors.invalid_value(f"{path}.shareProcessNamespace", True, why)
@@ -55,19 +55,19 @@ def of_pod(path: str, context: Context, spec: Mapping[str, Any]) -> Errors:
     ):
         if key in context:
             yield from supported(f"{path}.{key}", context[key], known)
-    yield from _profiles(path, context)
+    yield from _validate_profiles(path, context)
     yield from windows.options(f"{path}.windowsOptions", context.get("windowsOptions"))
 
 
 def of_container(path: str, context: Context, spec: Mapping[str, Any]) -> Errors:
-    yield from _identifiers(path, context, ("runAsUser", "runAsGroup"))
+    yield from _validate_identifiers(path, context, ("runAsUser", "runAsGroup"))
     mount = context.get("procMount")
     if mount is not None:
         yield from supported(f"{path}.procMount", mount, _PROC_MOUNTS)
         if mount == "Unmasked" and spec.get("hostUsers") is not False:
             why = "`hostUsers` must be false to use `Unmasked`"
             yield errors.invalid_value(f"{path}.procMount", mount, why)
-    yield from _profiles(path, context)
+    yield from _validate_profiles(path, context)
     yield from windows.options(f"{path}.windowsOptions", context.get("windowsOptions"))
     if context.get("allowPrivilegeEscalation") is False:
         if context.get("privileged"):
@@ -113,14 +113,14 @@ def _contexts(path: str, spec: Mapping[str, Any]) -> Iterator[tuple[str, Context
         yield f"{where}.securityContext", container.get("securityContext") or {}
 
 
-def _identifiers(path: str, context: Context, keys: Sequence[str]) -> Errors:
+def _validate_identifiers(path: str, context: Context, keys: Sequence[str]) -> Errors:
     for key in keys:
         value = context.get(key)
         if value is not None and not 0 <= value <= _MAX_ID:
             yield errors.invalid_value(f"{path}.{key}", value, names.in_range(0, _MAX_ID))
 
 
-def _sysctls(path: str, sysctls: Sequence[Mapping[str, Any]], spec: Mapping[str, Any]) -> Errors:
+def _validate_sysctls(path: str, sysctls: Sequence[Mapping[str, Any]], spec: Mapping[str, Any]) -> Errors:
     taken: set[str] = set()
     for index, sysctl in enumerate(sysctls):
         where, name = f"{path}[{index}].name", sysctl.get("name", "")
@@ -131,34 +131,34 @@ def _sysctls(path: str, sysctls: Sequence[Mapping[str, Any]], spec: Mapping[str,
         elif name in taken:
             yield errors.duplicate(where, name)
         taken.add(name)
-        shared = _HOST_NAMESPACES.get(_namespace_of(name), "")
+        shared = _HOST_NAMESPACES.get(_kernel_namespace(name), "")
         if shared and spec.get(shared):
             why = f"may not be specified when '{shared}' is true"
             yield errors.invalid_value(f"{path}[{index}].name", name, why)
 
 
-def _namespace_of(sysctl: str) -> str:
+def _kernel_namespace(sysctl: str) -> str:
     plain = sysctl.replace("/", ".")
     if plain.startswith("net."):
         return "net"
     return "ipc" if plain.startswith(_IPC_SYSCTLS) else ""
 
 
-def _profiles(path: str, context: Context) -> Errors:
+def _validate_profiles(path: str, context: Context) -> Errors:
     seccomp, apparmor = context.get("seccompProfile"), context.get("appArmorProfile")
     if seccomp is not None:
-        yield from _profile(f"{path}.seccompProfile", seccomp, "seccompProfile", "seccomp")
+        yield from _validate_profile(f"{path}.seccompProfile", seccomp, "seccompProfile", "seccomp")
         local = seccomp.get("localhostProfile")
         if seccomp.get("type") == "Localhost" and local is not None:
             yield from relative_path(f"{path}.seccompProfile.localhostProfile", local)
     if apparmor is not None:
-        yield from _profile(f"{path}.appArmorProfile", apparmor, "appArmorProfile", "AppArmor")
+        yield from _validate_profile(f"{path}.appArmorProfile", apparmor, "appArmorProfile", "AppArmor")
         local = apparmor.get("localhostProfile")
         if apparmor.get("type") == "Localhost" and local is not None:
-            yield from _apparmor_name(f"{path}.appArmorProfile.localhostProfile", local)
+            yield from _validate_apparmor_name(f"{path}.appArmorProfile.localhostProfile", local)
 
 
-def _profile(path: str, profile: Mapping[str, Any], field: str, what: str) -> Errors:
+def _validate_profile(path: str, profile: Mapping[str, Any], field: str, what: str) -> Errors:
     kind, local = profile.get("type", ""), profile.get("localhostProfile")
     if not kind:
         yield errors.required(f"{path}.type", f"type is required when {field} is set")
@@ -173,7 +173,7 @@ def _profile(path: str, profile: Mapping[str, Any], field: str, what: str) -> Er
         )
 
 
-def _apparmor_name(path: str, local: str) -> Errors:
+def _validate_apparmor_name(path: str, local: str) -> Errors:
     if not local:
         yield errors.required(path, "must be set when AppArmor type is Localhost")
     elif local != local.strip():

@@ -42,7 +42,7 @@ _FIXED = "may not change once set"
 def service(obj: Object) -> Errors:
     spec = spec_of(obj)
     ports, kind = spec.get("ports") or [], spec.get("type", "")
-    headless = _headless(spec)
+    headless = _is_headless(spec)
     annotations = (obj.get("metadata") or {}).get("annotations") or {}
     mode, hints = annotations.get(_TOPOLOGY_MODE), annotations.get(_TOPOLOGY_HINTS)
     if None not in (mode, hints) and mode != hints:
@@ -53,25 +53,25 @@ def service(obj: Object) -> Errors:
         )
     if not ports and not headless and kind != "ExternalName":
         yield errors.required("spec.ports")
-    yield from _by_type(spec, kind, headless)
-    yield from _ports(ports, kind)
+    yield from _validate_by_type(spec, kind, headless)
+    yield from _validate_ports(ports, kind)
     yield from metadata.labels("spec.selector", spec.get("selector"))
-    yield from _affinity(spec)
+    yield from _validate_affinity(spec)
     if kind != "ExternalName":
-        yield from _addresses(spec)
+        yield from _validate_cluster_ips(spec)
     for index, external in enumerate(spec.get("externalIPs") or ()):
         yield from networking.address(f"spec.externalIPs[{index}]", external, on_loopback=False)
     yield from one_of("spec.type", kind, _TYPES)
     yield from _source_ranges(spec, kind, annotations)
-    yield from _policies(spec, kind)
+    yield from _validate_policies(spec, kind)
 
 
-def _headless(spec: Mapping[str, Any]) -> bool:
+def _is_headless(spec: Mapping[str, Any]) -> bool:
     addresses: list[str | None] = spec.get("clusterIPs", [spec.get("clusterIP")])
     return addresses == [_HEADLESS]
 
 
-def _by_type(spec: Mapping[str, Any], kind: str, headless: bool) -> Errors:
+def _validate_by_type(spec: Mapping[str, Any], kind: str, headless: bool) -> Errors:
     if kind in ("NodePort", "LoadBalancer") and headless:
         yield errors.invalid_value(
             "spec.clusterIPs[0]", _HEADLESS, f"may not be set to 'None' for {kind} services"
@@ -87,7 +87,7 @@ def _by_type(spec: Mapping[str, Any], kind: str, headless: bool) -> Errors:
             yield errors.required("spec.externalName")
 
 
-def _ports(ports: list[Mapping[str, Any]], kind: str) -> Errors:
+def _validate_ports(ports: list[Mapping[str, Any]], kind: str) -> Errors:
     taken_names: set[str] = set()
     taken: set[tuple[Any, Any]] = set()
     taken_node_ports: set[tuple[Any, Any]] = set()
@@ -120,7 +120,7 @@ def _ports(ports: list[Mapping[str, Any]], kind: str) -> Errors:
             taken_node_ports.add(pair)
 
 
-def _affinity(spec: Mapping[str, Any]) -> Errors:
+def _validate_affinity(spec: Mapping[str, Any]) -> Errors:
     affinity, config = spec.get("sessionAffinity"), spec.get("sessionAffinityConfig")
     yield from one_of("spec.sessionAffinity", affinity, _AFFINITIES)
     where = "spec.sessionAffinityConfig"
@@ -139,7 +139,7 @@ def _affinity(spec: Mapping[str, Any]) -> Errors:
         yield errors.forbidden_field(where, "must not be set when session affinity is None")
 
 
-def _addresses(spec: Mapping[str, Any]) -> Errors:
+def _validate_cluster_ips(spec: Mapping[str, Any]) -> Errors:
     first, given, path = spec.get("clusterIP"), spec.get("clusterIPs") or [], "spec.clusterIPs"
     if first and not given:
         yield errors.required(path)
@@ -156,7 +156,7 @@ def _addresses(spec: Mapping[str, Any]) -> Errors:
     policy = spec.get("ipFamilyPolicy")
     if policy is not None and policy not in _FAMILY_POLICIES:
         yield errors.not_supported("spec.ipFamilyPolicy", policy, _FAMILY_POLICIES)
-    if _headless(spec):
+    if _is_headless(spec):
         return
     wrong = False
     for index, address in enumerate(given):
@@ -199,7 +199,7 @@ def _source_ranges(spec: Mapping[str, Any], kind: str, annotations: Mapping[str,
             yield from problems(path, text.strip(), names.cidr(text.strip()))
 
 
-def _policies(spec: Mapping[str, Any], kind: str) -> Errors:
+def _validate_policies(spec: Mapping[str, Any], kind: str) -> Errors:
     external, internal = spec.get("externalTrafficPolicy"), spec.get("internalTrafficPolicy")
     exposed = kind in ("NodePort", "LoadBalancer") or (kind == "ClusterIP" and spec.get("externalIPs"))
     if exposed:
@@ -234,10 +234,10 @@ def service_update(new: Object, old: Object) -> Errors:
     """
     spec, before = spec_of(new), spec_of(old)
     if "ExternalName" not in (spec.get("type"), before.get("type")):
-        if not (_headless(spec) and _headless(before)):
-            yield from _kept("spec.clusterIPs", "clusterIP", spec, before)
-        if not _headless(spec) and not _headless(before):
-            yield from _kept("spec.ipFamilies", "ipFamily", spec, before)
+        if not (_is_headless(spec) and _is_headless(before)):
+            yield from _validate_unchanged("spec.clusterIPs", "clusterIP", spec, before)
+        if not _is_headless(spec) and not _is_headless(before):
+            yield from _validate_unchanged("spec.ipFamilies", "ipFamily", spec, before)
     balancer, had = spec.get("loadBalancerClass"), before.get("loadBalancerClass")
     if before.get("type") == "LoadBalancer" == spec.get("type") and balancer != had:
         yield errors.invalid_value("spec.loadBalancerClass", balancer, _FIXED)
@@ -246,7 +246,7 @@ def service_update(new: Object, old: Object) -> Errors:
         yield errors.forbidden_field("spec.healthCheckNodePort", IMMUTABLE)
 
 
-def _kept(path: str, what: str, spec: Mapping[str, Any], before: Mapping[str, Any]) -> Errors:
+def _validate_unchanged(path: str, what: str, spec: Mapping[str, Any], before: Mapping[str, Any]) -> Errors:
     key = path.removeprefix("spec.")
     has, had = spec.get(key) or [], before.get(key) or []
     if not had:

@@ -52,7 +52,7 @@ def stateful_set(obj: Object) -> Errors:
         yield errors.required("spec.podManagementPolicy")
     elif policy not in ("OrderedReady", "Parallel"):
         yield errors.invalid_value("spec.podManagementPolicy", policy, "must be 'OrderedReady' or 'Parallel'")
-    yield from _strategy("spec.updateStrategy", spec.get("updateStrategy") or {})
+    yield from _validate_strategy("spec.updateStrategy", spec.get("updateStrategy") or {})
     retention = spec.get("persistentVolumeClaimRetentionPolicy") or {}
     for key, value in retention.items():
         if value not in _RETENTION:
@@ -63,7 +63,7 @@ def stateful_set(obj: Object) -> Errors:
 
 
 @only_on_create("statefulsets.apps")
-def _fixed_parts(obj: Object) -> Errors:
+def _validate_fixed_parts(obj: Object) -> Errors:
     spec = spec_of(obj)
     for index, claim in enumerate(spec.get("volumeClaimTemplates") or ()):
         yield from claim_spec(f"spec.volumeClaimTemplates[{index}].spec", claim.get("spec") or {})
@@ -71,7 +71,7 @@ def _fixed_parts(obj: Object) -> Errors:
         yield from problems("spec.serviceName", name, names.dns_label(name))
 
 
-def _strategy(path: str, strategy: Mapping[str, Any]) -> Errors:
+def _validate_strategy(path: str, strategy: Mapping[str, Any]) -> Errors:
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
     if not kind:
         yield errors.required(path)

@@ -73,7 +73,7 @@ _PARTS: Mapping[str, tuple[str, ...]] = {
 """Counts that are parts of status.replicas."""
 
 
-def _counts(resource: str, obj: Object) -> Errors:
+def _validate_counts(resource: str, obj: Object) -> Errors:
     status = obj.get("status") or {}
     for key in _COUNTS[resource]:
         yield from not_negative(f"status.{key}", status.get(key))
@@ -86,9 +86,9 @@ def _counts(resource: str, obj: Object) -> Errors:
         yield errors.invalid_value("status.availableReplicas", status.get("availableReplicas", 0), words)
 
 
-def _rule(resource: str) -> UpdateRule:
+def _status_validator(resource: str) -> UpdateRule:
     def validate(new: Object, old: Object) -> Errors:
-        yield from _counts(resource, new)
+        yield from _validate_counts(resource, new)
         if resource == "poddisruptionbudgets.policy":
             yield from metadata.conditions("status.conditions", dig(new, "status", "conditions"))
         if resource == "horizontalpodautoscalers.autoscaling":
@@ -103,7 +103,7 @@ def _rule(resource: str) -> UpdateRule:
     return validate
 
 
-STATUS.update({name: _rule(name) for name in _COUNTS})
+STATUS.update({name: _status_validator(name) for name in _COUNTS})
 
 
 @on_status("services", "ingresses.networking.k8s.io")
@@ -134,7 +134,7 @@ def load_balancer(new: Object, old: Object) -> Errors:
 
 
 @on_status("apiservices.apiregistration.k8s.io")
-def _api_service(new: Object, _: Object) -> Errors:
+def _validate_api_service_status(new: Object, _: Object) -> Errors:
     for index, condition in enumerate(dig(new, "status", "conditions") or ()):
         path = f"status.conditions[{index}].status"
         yield from supported(path, condition.get("status", ""), ("True", "False", "Unknown"))
@@ -143,7 +143,7 @@ def _api_service(new: Object, _: Object) -> Errors:
 @on_status(
     "flowschemas.flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io"
 )
-def _flow_control(new: Object, _: Object) -> Errors:
+def _validate_flow_control_status(new: Object, _: Object) -> Errors:
     types = [each.get("type", "") for each in dig(new, "status", "conditions") or ()]
     yield from repeated("status.conditions", types, ".type")
     yield from (
@@ -152,7 +152,7 @@ def _flow_control(new: Object, _: Object) -> Errors:
 
 
 @on_status("validatingadmissionpolicies.admissionregistration.k8s.io")
-def _admission_policy(new: Object, _: Object) -> Errors:
+def _validate_policy_status(new: Object, _: Object) -> Errors:
     for index, warning in enumerate(dig(new, "status", "typeChecking", "expressionWarnings") or ()):
         path = f"status.typeChecking.expressionWarnings[{index}]"
         if not warning.get("warning"):

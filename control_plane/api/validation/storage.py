@@ -47,12 +47,12 @@ _CLAIM_IMMUTABLE = "spec is immutable after creation except resources.requests a
 def persistent_volume(obj: Object) -> Errors:
     spec = spec_of(obj)
     yield from claims.access_modes("spec.accessModes", spec.get("accessModes") or [], why="")
-    yield from _capacity("spec.capacity", spec.get("capacity") or {})
+    yield from _validate_capacity("spec.capacity", spec.get("capacity") or {})
     if policy := spec.get("persistentVolumeReclaimPolicy"):
         yield from one_of("spec.persistentVolumeReclaimPolicy", policy, _RECLAIM_POLICIES)
     affinity = spec.get("nodeAffinity")
     if affinity is not None:
-        yield from _node_affinity("spec.nodeAffinity", affinity)
+        yield from _validate_node_affinity("spec.nodeAffinity", affinity)
     yield from volume_specs.sources("spec", spec, (obj.get("metadata") or {}).get("name", ""))
     if name := spec.get("storageClassName"):
         yield from problems("spec.storageClassName", name, names.dns_subdomain(name))
@@ -60,7 +60,7 @@ def persistent_volume(obj: Object) -> Errors:
         yield errors.not_supported("spec.volumeMode", mode, claims.VOLUME_MODES)
 
 
-def _capacity(path: str, capacity: Mapping[str, Any]) -> Errors:
+def _validate_capacity(path: str, capacity: Mapping[str, Any]) -> Errors:
     if not capacity:
         yield errors.required(path)
     if set(capacity) != {"storage"}:
@@ -75,7 +75,7 @@ def _not_below_zero(path: str, amount: Any) -> Errors:
         yield errors.invalid_value(path, value, "must be a valid resource quantity")
 
 
-def _node_affinity(path: str, affinity: Mapping[str, Any]) -> Errors:
+def _validate_node_affinity(path: str, affinity: Mapping[str, Any]) -> Errors:
     if affinity.get("required") is None:
         yield errors.required(f"{path}.required", "must specify required node constraints")
     else:
@@ -94,7 +94,7 @@ def persistent_volume_update(new: Object, old: Object) -> Errors:
     if had is not None and not _is_same_affinity(affinity, had):
         why = "field is immutable, except for updating from beta label to GA"
         yield errors.invalid_value("nodeAffinity", affinity, why)
-    yield from _attributes_stay(spec, before)
+    yield from _validate_attributes_class_kept(spec, before)
 
 
 def _is_same_affinity(new: Any, old: Any, key: str = "") -> bool:
@@ -120,7 +120,7 @@ def _fixed_source(spec: Mapping[str, Any], before: Mapping[str, Any]) -> dict[st
     return source
 
 
-def _attributes_stay(spec: Mapping[str, Any], before: Mapping[str, Any]) -> Errors:
+def _validate_attributes_class_kept(spec: Mapping[str, Any], before: Mapping[str, Any]) -> Errors:
     if before.get("volumeAttributesClassName") is not None and spec.get("volumeAttributesClassName") is None:
         why = "update from non-nil value to nil is forbidden"
         yield errors.forbidden_field("spec.volumeAttributesClassName", why)
@@ -168,20 +168,20 @@ def _annotated_class(new: Object, old: Object) -> Errors:
 
 
 @on_status("persistentvolumeclaims")
-def _claim_status(new: Object, _: Object) -> Errors:
+def _validate_claim_status(new: Object, _: Object) -> Errors:
     status = new.get("status") or {}
     for name, amount in (status.get("capacity") or {}).items():
         yield from _not_below_zero(f"status.capacity[{name}]", amount)
     for name, state in (status.get("allocatedResourceStatuses") or {}).items():
-        yield from _allocated_name("status.allocatedResourceStatuses", name)
+        yield from _validate_allocated_name("status.allocatedResourceStatuses", name)
         if state not in _RESIZE_STATES:
             yield errors.not_supported("status.allocatedResourceStatuses", name, _RESIZE_STATES)
     for name, amount in (status.get("allocatedResources") or {}).items():
-        found = list(_allocated_name("status.allocatedResources", name))
+        found = list(_validate_allocated_name("status.allocatedResources", name))
         yield from found or _not_below_zero(f"status.allocatedResources[{name}]", amount)
 
 
-def _allocated_name(path: str, name: str) -> Errors:
+def _validate_allocated_name(path: str, name: str) -> Errors:
     yield from problems(path, name, found := names.label_key(name))
     if not found and name != "storage" and ("/" not in name or "kubernetes.io/" in name):
         yield errors.not_supported(path, name, ("storage",))
@@ -220,16 +220,16 @@ def storage_class(obj: Object) -> Errors:
     yield from supported(
         "volumeBindingMode", obj.get("volumeBindingMode"), ("Immediate", "WaitForFirstConsumer")
     )
-    yield from _topologies("allowedTopologies", obj.get("allowedTopologies") or [])
+    yield from _validate_topologies("allowedTopologies", obj.get("allowedTopologies") or [])
 
 
-def _topologies(path: str, terms: Sequence[Mapping[str, Any]]) -> Errors:
+def _validate_topologies(path: str, terms: Sequence[Mapping[str, Any]]) -> Errors:
     seen: list[dict[str, set[str]]] = [{}]  # upstream takes an empty term for a repeated one
     for index, term in enumerate(terms):
         where, asked = f"{path}[{index}].matchLabelExpressions", {}
         for number, expression in enumerate(term.get("matchLabelExpressions") or ()):
             key = expression.get("key", "")
-            yield from _topology(f"{where}[{number}]", key, expression.get("values") or [])
+            yield from _validate_topology(f"{where}[{number}]", key, expression.get("values") or [])
             if key in asked:
                 yield errors.duplicate(f"{where}[{number}].key", key)
             asked[key] = set(expression.get("values") or ())
@@ -238,7 +238,7 @@ def _topologies(path: str, terms: Sequence[Mapping[str, Any]]) -> Errors:
         seen.append(asked)
 
 
-def _topology(path: str, key: str, values: Sequence[str]) -> Errors:
+def _validate_topology(path: str, key: str, values: Sequence[str]) -> Errors:
     if not values:
         yield errors.required(f"{path}.values")
     for index, value in enumerate(values):

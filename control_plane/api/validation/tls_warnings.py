@@ -15,25 +15,25 @@ _CERTIFICATE, _KEY = "CERTIFICATE", "PRIVATE KEY"
 
 def key_pair_problem(data: Mapping[str, str]) -> str:
     """Return what is wrong with the key pair in a TLS secret's `data`, or "" if nothing is."""
-    certificate, key = (_text(data.get(name)) for name in ("tls.crt", "tls.key"))
-    labels = _labels(certificate)
+    certificate, key = (_decode_base64(data.get(name)) for name in ("tls.crt", "tls.key"))
+    labels = _pem_labels(certificate)
     if _CERTIFICATE not in labels:
-        return f"tls: failed to find {_no_certificate(labels)}"
-    labels = _labels(key)
+        return f"tls: failed to find {_missing_certificate_text(labels)}"
+    labels = _pem_labels(key)
     if not any(label.endswith(_KEY) for label in labels):
-        return f"tls: {_no_key(labels)}"
-    return _mismatch(certificate, key)
+        return f"tls: {_missing_key_text(labels)}"
+    return _key_mismatch(certificate, key)
 
 
-def _text(encoded: str | None) -> str:
+def _decode_base64(encoded: str | None) -> str:
     return b64decode(encoded or "").decode("utf-8", "replace")
 
 
-def _labels(text: str) -> list[str]:
+def _pem_labels(text: str) -> list[str]:
     return [block.label for block in pem.blocks(text)]
 
 
-def _no_certificate(labels: Sequence[str]) -> str:
+def _missing_certificate_text(labels: Sequence[str]) -> str:
     if not labels:
         return "any PEM data in certificate input"
     if len(labels) == 1 and labels[0].endswith(_KEY):
@@ -42,7 +42,7 @@ def _no_certificate(labels: Sequence[str]) -> str:
     return f'"{_CERTIFICATE}" PEM block in certificate input after skipping PEM blocks of the following types: [{skipped}]'
 
 
-def _no_key(labels: Sequence[str]) -> str:
+def _missing_key_text(labels: Sequence[str]) -> str:
     if not labels:
         return "failed to find any PEM data in key input"
     if list(labels) == [_CERTIFICATE]:
@@ -54,7 +54,7 @@ def _no_key(labels: Sequence[str]) -> str:
     )
 
 
-def _mismatch(certificate: str, key: str) -> str:
+def _key_mismatch(certificate: str, key: str) -> str:
     from cryptography import x509  # imported late: it is large, and few Secrets need it
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key

@@ -30,7 +30,7 @@ _OMITTED = "<value omitted>"
 @on_create(BUNDLES)
 def bundle(obj: Object) -> Errors:
     yield from _named_after_its_signer(obj)
-    yield from _anchors(spec_of(obj).get("trustBundle") or "")
+    yield from _validate_anchors(spec_of(obj).get("trustBundle") or "")
 
 
 @on_update(BUNDLES)
@@ -54,7 +54,7 @@ def _named_after_its_signer(obj: Object) -> Errors:
         yield from signer_name("spec.signerName", signer)
 
 
-def _anchors(text: str) -> Errors:
+def _validate_anchors(text: str) -> Errors:
     path = "spec.trustBundle"
     if len(text.encode()) > MAX_BUNDLE_BYTES:
         yield errors.too_long(path, MAX_BUNDLE_BYTES)
@@ -62,7 +62,7 @@ def _anchors(text: str) -> Errors:
     found: dict[bytes, list[int]] = {}
     wrong = []
     for index, block in enumerate(pem.blocks(text)):
-        if why := _wrong_anchor(block):
+        if why := _anchor_problem(block):
             wrong.append(f"entry {index} {why}")
         found.setdefault(block.data, []).append(index)
     yield from problems(path, _OMITTED, wrong)
@@ -76,7 +76,7 @@ def _anchors(text: str) -> Errors:
             yield errors.invalid_value(path, _OMITTED, f"duplicate trust anchor (indices [{shown}])")
 
 
-def _wrong_anchor(block: pem.Block) -> str:
+def _anchor_problem(block: pem.Block) -> str:
     if block.label != _ANCHOR:
         return f"has bad block type: {block.label}"
     if block.has_headers:

@@ -112,7 +112,7 @@ def iscsi_length(path: str, volume: str, given: Source, blames_name: bool = Fals
         )
 
 
-def _host_path(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_host_path(path: str, given: Source, _volume: str | None) -> Errors:
     if not given.get("path"):
         return
     yield from no_backsteps(f"{path}.path", given.get("path", ""))
@@ -120,30 +120,30 @@ def _host_path(path: str, given: Source, _volume: str | None) -> Errors:
         yield errors.not_supported(f"{path}.type", given["type"], _HOST_PATH_TYPES)
 
 
-def _local(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_local(path: str, given: Source, _volume: str | None) -> Errors:
     yield from no_backsteps(f"{path}.path", given.get("path", ""))
 
 
-def _nfs(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_nfs(path: str, given: Source, _volume: str | None) -> Errors:
     if not given.get("path", "").startswith("/"):
         yield errors.invalid_value(f"{path}.path", given.get("path", ""), "must be an absolute path")
 
 
-def _git_repo(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_git_repo(path: str, given: Source, _volume: str | None) -> Errors:
     yield from relative_path(f"{path}.directory", given.get("directory", ""))
 
 
-def _partition(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_partition(path: str, given: Source, _volume: str | None) -> Errors:
     if not 0 <= given.get("partition", 0) <= 255:
         yield errors.invalid_value(f"{path}.partition", given["partition"], _PARTITION)
 
 
-def _iscsi(path: str, given: Source, volume: str | None) -> Errors:
+def _validate_iscsi(path: str, given: Source, volume: str | None) -> Errors:
     initiator = given.get("initiatorName")
     if volume is not None:
         yield from iscsi_length(f"{path}.targetportal", volume, given)
     if given.get("iqn"):
-        yield from _iscsi_name(f"{path}.iqn", given["iqn"], volume)
+        yield from _validate_iscsi_name(f"{path}.iqn", given["iqn"], volume)
     if not 0 <= given.get("lun", 0) <= 255:
         yield errors.invalid_value(f"{path}.lun", given["lun"], _BYTE)
     secret = given.get("secretRef")
@@ -152,10 +152,10 @@ def _iscsi(path: str, given: Source, volume: str | None) -> Errors:
     if secret is not None and volume is not None and not secret.get("name"):
         yield errors.required(f"{path}.secretRef.name")
     if initiator is not None:
-        yield from _iscsi_name(f"{path}.initiatorname", initiator, volume)
+        yield from _validate_iscsi_name(f"{path}.initiatorname", initiator, volume)
 
 
-def _iscsi_name(path: str, name: str, volume: str | None) -> Errors:
+def _validate_iscsi_name(path: str, name: str, volume: str | None) -> Errors:
     pattern = _ISCSI_NAMES.get(name[:3])
     if pattern is None:
         known = "" if volume is not None else " starting with iqn, eui, or naa"
@@ -164,7 +164,7 @@ def _iscsi_name(path: str, name: str, volume: str | None) -> Errors:
         yield errors.invalid_value(path, name, "must be valid format")
 
 
-def _fibre_channel(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_fibre_channel(path: str, given: Source, _volume: str | None) -> Errors:
     targets, ids, lun = given.get("targetWWNs") or [], given.get("wwids") or [], given.get("lun")
     if not targets and not ids:
         why = "must specify either targetWWNs or wwids, but not both"
@@ -178,7 +178,7 @@ def _fibre_channel(path: str, given: Source, _volume: str | None) -> Errors:
         yield errors.invalid_value(f"{path}.lun", lun, _BYTE)
 
 
-def _flex_volume(path: str, given: Source, volume: str | None) -> Errors:
+def _validate_flex_volume(path: str, given: Source, volume: str | None) -> Errors:
     for key in given.get("options") or ():
         if f".{key.partition('/')[0].lower()}".endswith(_RESERVED):
             why = "kubernetes.io and k8s.io namespaces are reserved"
@@ -194,14 +194,14 @@ def _secret(path: str, given: Source, volume: str | None) -> Errors:
                 yield errors.required(f"{path}.secretRef.{key}")
 
 
-def _storage_os(path: str, given: Source, volume: str | None) -> Errors:
+def _validate_storage_os(path: str, given: Source, volume: str | None) -> Errors:
     for key in ("volumeName", "volumeNamespace"):
         if value := given.get(key):
             yield from problems(f"{path}.{key}", value, names.dns_label(value))
     yield from _secret(path, given, volume)
 
 
-def _flocker(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_flocker(path: str, given: Source, _volume: str | None) -> Errors:
     name, uuid = given.get("datasetName", ""), given.get("datasetUUID")
     if not name and not uuid:
         yield errors.required(path, "one of datasetName and datasetUUID is required")
@@ -212,7 +212,7 @@ def _flocker(path: str, given: Source, _volume: str | None) -> Errors:
         yield errors.invalid_value(f"{path}.datasetName", name, "must not contain '/'")
 
 
-def _quobyte(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_quobyte(path: str, given: Source, _volume: str | None) -> Errors:
     registry = given.get("registry", "")
     if not registry:
         yield errors.required(f"{path}.registry", _PAIR)
@@ -225,7 +225,7 @@ def _quobyte(path: str, given: Source, _volume: str | None) -> Errors:
                 yield errors.invalid_value(f"{path}.registry", registry, _PAIR)
 
 
-def _azure_disk(path: str, given: Source, _volume: str | None) -> Errors:
+def _validate_azure_disk(path: str, given: Source, _volume: str | None) -> Errors:
     kind, uri = given.get("kind"), given.get("diskURI", "")
     for key, known in (("cachingMode", _CACHING_MODES), ("kind", _DISK_KINDS)):
         if given.get(key) not in (None, *known):
@@ -236,12 +236,12 @@ def _azure_disk(path: str, given: Source, _volume: str | None) -> Errors:
             yield errors.not_supported(f"{path}.diskURI", uri, (form,))
 
 
-def _azure_file(path: str, given: Source, volume: str | None) -> Errors:
+def _validate_azure_file(path: str, given: Source, volume: str | None) -> Errors:
     if volume is not None and given.get("secretNamespace") == "":
         yield errors.required(f"{path}.secretNamespace")
 
 
-def _glusterfs(path: str, given: Source, volume: str | None) -> Errors:
+def _validate_glusterfs(path: str, given: Source, volume: str | None) -> Errors:
     namespace = given.get("endpointsNamespace")
     if volume is None or namespace is None:
         return
@@ -252,7 +252,7 @@ def _glusterfs(path: str, given: Source, volume: str | None) -> Errors:
         yield from problems(f"{path}.endpointsNamespace", namespace, names.dns_label(namespace))
 
 
-def _csi(path: str, given: Source, volume: str | None) -> Errors:
+def _validate_csi(path: str, given: Source, volume: str | None) -> Errors:
     if driver := given.get("driver", ""):
         if len(driver) > _MAX_DRIVER_CHARS:
             yield errors.too_long(f"{path}.driver", _MAX_DRIVER_CHARS)
@@ -268,10 +268,10 @@ def _csi(path: str, given: Source, volume: str | None) -> Errors:
         yield errors.required(f"{path}.volumeHandle")
     for key in _CSI_SECRETS:
         if given.get(key) is not None:
-            yield from _secret_reference(f"{path}.{key}", given[key])
+            yield from _validate_secret_reference(f"{path}.{key}", given[key])
 
 
-def _secret_reference(path: str, reference: Source) -> Errors:
+def _validate_secret_reference(path: str, reference: Source) -> Errors:
     for key, check in (("name", names.dns_subdomain), ("namespace", names.dns_label)):
         value = reference.get(key, "")
         if not value:
@@ -281,21 +281,21 @@ def _secret_reference(path: str, reference: Source) -> Errors:
 
 
 _CHECKS: dict[str, Callable[[str, Source, str | None], Errors]] = {
-    "awsElasticBlockStore": _partition,
-    "azureDisk": _azure_disk,
-    "azureFile": _azure_file,
+    "awsElasticBlockStore": _validate_partition,
+    "azureDisk": _validate_azure_disk,
+    "azureFile": _validate_azure_file,
     "cinder": _secret,
-    "csi": _csi,
-    "fc": _fibre_channel,
-    "flexVolume": _flex_volume,
-    "flocker": _flocker,
-    "gcePersistentDisk": _partition,
-    "gitRepo": _git_repo,
-    "glusterfs": _glusterfs,
-    "hostPath": _host_path,
-    "iscsi": _iscsi,
-    "local": _local,
-    "nfs": _nfs,
-    "quobyte": _quobyte,
-    "storageos": _storage_os,
+    "csi": _validate_csi,
+    "fc": _validate_fibre_channel,
+    "flexVolume": _validate_flex_volume,
+    "flocker": _validate_flocker,
+    "gcePersistentDisk": _validate_partition,
+    "gitRepo": _validate_git_repo,
+    "glusterfs": _validate_glusterfs,
+    "hostPath": _validate_host_path,
+    "iscsi": _validate_iscsi,
+    "local": _validate_local,
+    "nfs": _validate_nfs,
+    "quobyte": _validate_quobyte,
+    "storageos": _validate_storage_os,
 }

@@ -46,7 +46,7 @@ def volumes(path: str, listed: list[Mapping[str, Any]], sound: dict[str, Any] | 
     sound = {} if sound is None else sound
     for index, volume in enumerate(listed):
         where, name = f"{path}[{index}]", volume.get("name", "")
-        found = [*required_name(f"{where}.name", name, names.dns_label), *_source(where, volume)]
+        found = [*required_name(f"{where}.name", name, names.dns_label), *_validate_source(where, volume)]
         if name in sound:
             found.append(errors.duplicate(f"{where}.name", name))
         if not found:
@@ -54,7 +54,7 @@ def volumes(path: str, listed: list[Mapping[str, Any]], sound: dict[str, Any] | 
         yield from found
 
 
-def _source(path: str, volume: Mapping[str, Any]) -> Errors:
+def _validate_source(path: str, volume: Mapping[str, Any]) -> Errors:
     kinds = [key for key, value in volume.items() if key != "name" and isinstance(value, Mapping)]
     if not kinds:
         yield errors.required(path, "must specify a volume type")
@@ -74,20 +74,20 @@ def _source(path: str, volume: Mapping[str, Any]) -> Errors:
                     f"{where}.sizeLimit", "SizeLimit field must be a valid resource quantity"
                 )
         case "secret" | "configMap":
-            yield from _mode(f"{where}.defaultMode", source.get("defaultMode"))
-            yield from _items(f"{where}.items", source.get("items") or [])
+            yield from _validate_mode(f"{where}.defaultMode", source.get("defaultMode"))
+            yield from _validate_items(f"{where}.items", source.get("items") or [])
         case "downwardAPI":
-            yield from _mode(f"{where}.defaultMode", source.get("defaultMode"))
+            yield from _validate_mode(f"{where}.defaultMode", source.get("defaultMode"))
             yield from _downward(where, source.get("items") or [])
         case "projected":
-            yield from _projected(where, source)
+            yield from _validate_projected(where, source)
         case "ephemeral":
-            yield from _ephemeral(where, source)
+            yield from _validate_ephemeral(where, source)
         case "image":
-            yield from _image(where, source)
+            yield from _validate_image(where, source)
 
 
-def _ephemeral(path: str, source: Mapping[str, Any]) -> Errors:
+def _validate_ephemeral(path: str, source: Mapping[str, Any]) -> Errors:
     template = source.get("volumeClaimTemplate")
     if template is None:
         yield errors.required(f"{path}.volumeClaimTemplate")
@@ -97,16 +97,16 @@ def _ephemeral(path: str, source: Mapping[str, Any]) -> Errors:
     yield from claims.claim_spec(f"{where}.spec", template.get("spec") or {})
 
 
-def _image(path: str, source: Mapping[str, Any]) -> Errors:
+def _validate_image(path: str, source: Mapping[str, Any]) -> Errors:
     yield from one_of(f"{path}.pullPolicy", source.get("pullPolicy"), ("Always", "IfNotPresent", "Never"))
 
 
-def _mode(path: str, mode: int | None) -> Errors:
+def _validate_mode(path: str, mode: int | None) -> Errors:
     if mode is not None and not 0 <= mode <= _MAX_MODE:
         yield errors.invalid_value(path, mode, _MODE_MESSAGE)
 
 
-def _items(path: str, items: list[Mapping[str, Any]]) -> Errors:
+def _validate_items(path: str, items: list[Mapping[str, Any]]) -> Errors:
     for index, item in enumerate(items):
         where = f"{path}[{index}]"
         if not item.get("key"):
@@ -115,7 +115,7 @@ def _items(path: str, items: list[Mapping[str, Any]]) -> Errors:
             yield errors.required(f"{where}.path")
         else:
             yield from _target(f"{where}.path", item["path"])
-        yield from _mode(f"{where}.mode", item.get("mode"))
+        yield from _validate_mode(f"{where}.mode", item.get("mode"))
 
 
 def _target(path: str, value: str) -> Errors:
@@ -132,7 +132,7 @@ def _downward(where: str, items: list[Mapping[str, Any]]) -> Errors:
             yield errors.required(f"{where}.path")
         else:
             yield from _target(f"{where}.path", item["path"])
-        yield from _mode(f"{where}.mode", item.get("mode"))
+        yield from _validate_mode(f"{where}.mode", item.get("mode"))
         field, resource = item.get("fieldRef"), item.get("resourceFieldRef")
         if field is not None:
             yield from field_reference(f"{where}.fieldRef", field, _DOWNWARD_FIELDS)
@@ -146,8 +146,8 @@ def _downward(where: str, items: list[Mapping[str, Any]]) -> Errors:
             yield errors.required(where, "one of fieldRef and resourceFieldRef is required")
 
 
-def _projected(path: str, source: Mapping[str, Any]) -> Errors:
-    yield from _mode(f"{path}.defaultMode", source.get("defaultMode"))
+def _validate_projected(path: str, source: Mapping[str, Any]) -> Errors:
+    yield from _validate_mode(f"{path}.defaultMode", source.get("defaultMode"))
     taken: set[str] = set()
     for index, part in enumerate(source.get("sources") or ()):
         where = f"{path}.sources[{index}]"
@@ -155,7 +155,7 @@ def _projected(path: str, source: Mapping[str, Any]) -> Errors:
         if len(kinds) > 1:
             yield errors.forbidden_field(where, "may not specify more than 1 volume type per source")
         for kind in kinds:
-            yield from _projection(f"{where}.{kind}", kind, part[kind], path)
+            yield from _validate_projection(f"{where}.{kind}", kind, part[kind], path)
             for target, of in _targets(kind, part[kind]):
                 if target in taken:
                     yield errors.invalid_value(path, of, "conflicting duplicate paths")
@@ -177,12 +177,12 @@ def _targets(kind: str, part: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
             yield target, target if kind == "downwardAPI" else part.get("name", "")
 
 
-def _projection(path: str, kind: str, part: Mapping[str, Any], volume_path: str) -> Errors:
+def _validate_projection(path: str, kind: str, part: Mapping[str, Any], volume_path: str) -> Errors:
     match kind:
         case "secret" | "configMap":
             if not part.get("name"):
                 yield errors.required(f"{path}.name")
-            yield from _items(f"{path}.items", part.get("items") or [])
+            yield from _validate_items(f"{path}.items", part.get("items") or [])
         case "downwardAPI":
             yield from _downward(path, part.get("items") or [])
         case "clusterTrustBundle":

@@ -47,13 +47,13 @@ def warnings(resource: Resource, obj: Object, old: Object | None = None) -> list
     name = resource.group_resource
     found = [_DEPRECATED_KINDS[name]] if name in _DEPRECATED_KINDS else []
     if old is None and name in _NAMES_IN:
-        found += _surprising_name(obj, _NAMES_IN[name])
+        found += _name_warnings(obj, _NAMES_IN[name])
     if name == "pods":
         if old is None:
             found += pod_warnings.of_pod("", obj.get("metadata") or {}, obj.get("spec") or {})
     elif path := TEMPLATES.get(name):
-        template = _at(obj, path)
-        if old is None or template != _at(old, path) or _is_new_generation(name, obj, old):
+        template = _object_at_path(obj, path)
+        if old is None or template != _object_at_path(old, path) or _is_new_generation(name, obj, old):
             where = ".".join(path)
             found += pod_warnings.of_pod(where, template.get("metadata") or {}, template.get("spec") or {})
     if resource.custom_kind is not None:
@@ -78,20 +78,20 @@ def _is_new_generation(name: str, obj: Object, old: Object) -> bool:
     return now != before and name != "daemonsets.apps"
 
 
-def _at(obj: Any, path: tuple[str, ...]) -> dict[str, Any]:
+def _object_at_path(obj: Any, path: tuple[str, ...]) -> dict[str, Any]:
     for step in path:
         obj = obj.get(step) if isinstance(obj, Mapping) else None
     return obj or {}
 
 
-def _surprising_name(obj: Object, where: str) -> Iterator[str]:
+def _name_warnings(obj: Object, where: str) -> Iterator[str]:
     name = (obj.get("metadata") or {}).get("name", "")
     problems = names.dns_label(name)
     if problems:
         yield "metadata.name: " + _SURPRISING.format(where, f"[{' '.join(problems)}]")
 
 
-def _annotation(obj: Object, key: str) -> bool:
+def _has_annotation(obj: Object, key: str) -> bool:
     return key in ((obj.get("metadata") or {}).get("annotations") or {})
 
 
@@ -110,11 +110,11 @@ def _finalizers(obj: Object, old: Object) -> Iterator[str]:
             )
 
 
-def _service(obj: Object, _: Object | None) -> Iterator[str]:
+def _service_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
     kind, external = spec.get("type"), spec.get("externalIPs")
     headless = kind == "ClusterIP" and spec.get("clusterIP") == "None"
-    if _annotation(obj, _TOPOLOGY_HINTS):
+    if _has_annotation(obj, _TOPOLOGY_HINTS):
         yield f"annotation {_TOPOLOGY_HINTS} is deprecated, please use service.kubernetes.io/topology-mode instead"
     if headless:
         if spec.get("loadBalancerIP"):
@@ -148,22 +148,22 @@ def _unchecked_address(path: str, text: str) -> Iterator[str]:
         yield from pod_warnings.address(path, text)
 
 
-def _ingress(obj: Object, old: Object | None) -> Iterator[str]:
-    if old is None and _annotation(obj, _INGRESS_CLASS):
+def _ingress_warnings(obj: Object, old: Object | None) -> Iterator[str]:
+    if old is None and _has_annotation(obj, _INGRESS_CLASS):
         yield f"annotation {errors.quote(_INGRESS_CLASS)} is deprecated, please use 'spec.ingressClassName' instead"
 
 
-def _claim(obj: Object, _: Object | None) -> Iterator[str]:
-    if _annotation(obj, _STORAGE_CLASS):
+def _claim_warnings(obj: Object, _: Object | None) -> Iterator[str]:
+    if _has_annotation(obj, _STORAGE_CLASS):
         yield f'metadata.annotations[{_STORAGE_CLASS}]: deprecated since v1.8; use "storageClassName" attribute instead'
     yield from pod_warnings.fractional(
         "spec.resources", (obj.get("spec") or {}).get("resources") or {}, "storage"
     )
 
 
-def _volume(obj: Object, _: Object | None) -> Iterator[str]:
-    yield from _volume_source(obj.get("spec") or {})
-    if _annotation(obj, _STORAGE_CLASS):
+def _volume_warnings(obj: Object, _: Object | None) -> Iterator[str]:
+    yield from _volume_source_warnings(obj.get("spec") or {})
+    if _has_annotation(obj, _STORAGE_CLASS):
         yield f'metadata.annotations[{_STORAGE_CLASS}]: deprecated since v1.8; use "storageClassName" attribute instead'
     if (obj.get("spec") or {}).get("persistentVolumeReclaimPolicy") == "Recycle":
         yield (
@@ -172,7 +172,7 @@ def _volume(obj: Object, _: Object | None) -> Iterator[str]:
         )
 
 
-def _volume_source(spec: Object) -> Iterator[str]:
+def _volume_source_warnings(spec: Object) -> Iterator[str]:
     for key, words in _OLD_VOLUMES.items():
         if spec.get(key) is not None:
             yield f"spec.{pod_warnings.SPELLED.get(key, key)}: {words}"
@@ -180,32 +180,32 @@ def _volume_source(spec: Object) -> Iterator[str]:
     yield from node_labels.required("spec.nodeAffinity.required", affinity)
 
 
-def _secret(obj: Object, _: Object | None) -> Iterator[str]:
+def _secret_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     if obj.get("type") == "kubernetes.io/tls" and (problem := key_pair_problem(obj.get("data") or {})):
         yield problem
 
 
-def _account(obj: Object, old: Object | None) -> Iterator[str]:
-    if _annotation(obj, _SECRETS) and not _annotation(old or {}, _SECRETS):
+def _service_account_warnings(obj: Object, old: Object | None) -> Iterator[str]:
+    if _has_annotation(obj, _SECRETS) and not _has_annotation(old or {}, _SECRETS):
         yield (
             f"metadata.annotations[{_SECRETS}]: deprecated in v1.32+; prefer separate namespaces to isolate access to "
             "mounted secrets"
         )
 
 
-def _storage_class(obj: Object, _: Object | None) -> Iterator[str]:
+def _storage_class_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     for index, term in enumerate(obj.get("allowedTopologies") or ()):
         for number, expression in enumerate(term.get("matchLabelExpressions") or ()):
             where = f"allowedTopologies[{index}].matchLabelExpressions[{number}].key"
             yield from node_labels.key(where, expression.get("key", ""))
 
 
-def _runtime_class(obj: Object, _: Object | None) -> Iterator[str]:
+def _runtime_class_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     chosen = (obj.get("scheduling") or {}).get("nodeSelector")
     yield from node_labels.selector("scheduling.nodeSelector", chosen, by_key=False)
 
 
-def _node(obj: Object, _: Object | None) -> Iterator[str]:
+def _node_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
     if spec.get("configSource") is not None:
         yield "spec.configSource: the feature is no longer supported"
@@ -213,7 +213,7 @@ def _node(obj: Object, _: Object | None) -> Iterator[str]:
         yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
 
 
-def _stateful_set(obj: Object, old: Object | None) -> Iterator[str]:
+def _stateful_set_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     spec = obj.get("spec") or {}
     if (spec.get("revisionHistoryLimit") or 0) < 0:
         yield "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended"
@@ -226,7 +226,7 @@ def _stateful_set(obj: Object, old: Object | None) -> Iterator[str]:
         )
 
 
-def _cron_job(obj: Object, _: Object | None) -> Iterator[str]:
+def _cron_job_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     if "TZ" in (obj.get("spec") or {}).get("schedule", ""):
         yield (
             "CRON_TZ or TZ used in spec.schedule is not officially supported, see "
@@ -234,7 +234,7 @@ def _cron_job(obj: Object, _: Object | None) -> Iterator[str]:
         )
 
 
-def _csi_driver(obj: Object, old: Object | None) -> Iterator[str]:
+def _csi_driver_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     spec, before = obj.get("spec") or {}, (old or {}).get("spec") or {}
     asked = spec.get("tokenRequests")
     is_unset = spec.get("serviceAccountTokenInSecrets") is None
@@ -246,7 +246,7 @@ def _csi_driver(obj: Object, old: Object | None) -> Iterator[str]:
         )
 
 
-def _endpoints(obj: Object, _: Object | None) -> Iterator[str]:
+def _endpoints_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     if ((obj.get("metadata") or {}).get("labels") or {}).get(_MANAGED_BY) == "endpoint-controller":
         return  # the controller writes many addresses, all in canonical form
     for index, subset in enumerate(obj.get("subsets") or ()):
@@ -256,12 +256,12 @@ def _endpoints(obj: Object, _: Object | None) -> Iterator[str]:
                     yield from pod_warnings.address(f"subsets[{index}].{key}[{number}].ip", each["ip"])
 
 
-def _endpoint_slice(obj: Object, old: Object | None) -> Iterator[str]:
+def _endpoint_slice_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     if old is None and obj.get("addressType") == "FQDN":
         yield "spec.addressType: FQDN endpoints are deprecated"
 
 
-def _capacity(obj: Object, _: Object | None) -> Iterator[str]:
+def _capacity_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     selector = obj.get("nodeTopology") or {}
     for index, expression in enumerate(selector.get("matchExpressions") or ()):
         yield from node_labels.key(f"nodeTopology.matchExpressions[{index}].key", expression.get("key", ""))
@@ -269,7 +269,7 @@ def _capacity(obj: Object, _: Object | None) -> Iterator[str]:
         yield from node_labels.selector(f"nodeTopology.matchLabels.{key}", {key: ""}, by_key=False)
 
 
-def _definition(obj: Object, old: Object | None) -> Iterator[str]:
+def _crd_warnings(obj: Object, old: Object | None) -> Iterator[str]:
     for name in sorted(_unknown_formats(obj) - _unknown_formats(old or {})):
         yield f"unrecognized format {errors.quote(name)}"
 
@@ -277,11 +277,13 @@ def _definition(obj: Object, old: Object | None) -> Iterator[str]:
 def _unknown_formats(definition: Object) -> set[str]:
     versions = (definition.get("spec") or {}).get("versions") or ()
     return {
-        name for each in versions for name in formats.unknown_in(_at(each, ("schema", "openAPIV3Schema")))
+        name
+        for each in versions
+        for name in formats.unknown_in(_object_at_path(each, ("schema", "openAPIV3Schema")))
     }
 
 
-def _webhooks(obj: Object, _: Object | None) -> Iterator[str]:
+def _webhook_warnings(obj: Object, _: Object | None) -> Iterator[str]:
     if not feature_gates.is_at_least(37):
         return
     for number, webhook in enumerate(obj.get("webhooks") or ()):
@@ -296,22 +298,22 @@ def _webhooks(obj: Object, _: Object | None) -> Iterator[str]:
 
 
 _RULES: Mapping[str, Callable[[Object, Object | None], Iterator[str]]] = {
-    "services": _service,
-    "endpoints": _endpoints,
-    "customresourcedefinitions.apiextensions.k8s.io": _definition,
-    "endpointslices.discovery.k8s.io": _endpoint_slice,
-    "csistoragecapacities.storage.k8s.io": _capacity,
-    "ingresses.networking.k8s.io": _ingress,
-    "persistentvolumeclaims": _claim,
-    "persistentvolumes": _volume,
-    "mutatingwebhookconfigurations.admissionregistration.k8s.io": _webhooks,
-    "validatingwebhookconfigurations.admissionregistration.k8s.io": _webhooks,
-    "nodes": _node,
-    "runtimeclasses.node.k8s.io": _runtime_class,
-    "secrets": _secret,
-    "serviceaccounts": _account,
-    "storageclasses.storage.k8s.io": _storage_class,
-    "statefulsets.apps": _stateful_set,
-    "cronjobs.batch": _cron_job,
-    "csidrivers.storage.k8s.io": _csi_driver,
+    "services": _service_warnings,
+    "endpoints": _endpoints_warnings,
+    "customresourcedefinitions.apiextensions.k8s.io": _crd_warnings,
+    "endpointslices.discovery.k8s.io": _endpoint_slice_warnings,
+    "csistoragecapacities.storage.k8s.io": _capacity_warnings,
+    "ingresses.networking.k8s.io": _ingress_warnings,
+    "persistentvolumeclaims": _claim_warnings,
+    "persistentvolumes": _volume_warnings,
+    "mutatingwebhookconfigurations.admissionregistration.k8s.io": _webhook_warnings,
+    "validatingwebhookconfigurations.admissionregistration.k8s.io": _webhook_warnings,
+    "nodes": _node_warnings,
+    "runtimeclasses.node.k8s.io": _runtime_class_warnings,
+    "secrets": _secret_warnings,
+    "serviceaccounts": _service_account_warnings,
+    "storageclasses.storage.k8s.io": _storage_class_warnings,
+    "statefulsets.apps": _stateful_set_warnings,
+    "cronjobs.batch": _cron_job_warnings,
+    "csidrivers.storage.k8s.io": _csi_driver_warnings,
 }

@@ -36,13 +36,13 @@ def webhooks(obj: Object) -> Errors:
             yield errors.invalid_value(
                 f"{path}.name", name, "should be a domain with at least three segments separated by dots"
             )
-        yield from _webhook(path, webhook)
+        yield from _validate_webhook(path, webhook)
         if name and name in taken:
             yield errors.duplicate(f"{path}.name", name)
         taken.add(name)
 
 
-def _webhook(path: str, webhook: Mapping[str, Any]) -> Errors:
+def _validate_webhook(path: str, webhook: Mapping[str, Any]) -> Errors:
     for index, rule in enumerate(webhook.get("rules") or ()):
         yield from rule_with_operations(f"{path}.rules[{index}]", rule)
     yield from supported(f"{path}.failurePolicy", webhook.get("failurePolicy"), FAILURE_POLICIES)
@@ -64,10 +64,12 @@ def _webhook(path: str, webhook: Mapping[str, Any]) -> Errors:
     yield from supported(f"{path}.reinvocationPolicy", webhook.get("reinvocationPolicy"), REINVOCATION)
     yield from client_config(f"{path}.clientConfig", webhook.get("clientConfig") or {})
     yield from match_conditions(f"{path}.matchConditions", webhook.get("matchConditions") or ())
-    yield from _review_versions(f"{path}.admissionReviewVersions", webhook.get("admissionReviewVersions"))
+    yield from _validate_review_versions(
+        f"{path}.admissionReviewVersions", webhook.get("admissionReviewVersions")
+    )
 
 
-def _review_versions(path: str, versions: Sequence[str] | None) -> Errors:
+def _validate_review_versions(path: str, versions: Sequence[str] | None) -> Errors:
     known = ", ".join(_REVIEW_VERSIONS)
     if not versions:
         yield errors.required(path, f"must specify one of {known}")
@@ -86,12 +88,12 @@ def client_config(path: str, client: Mapping[str, Any]) -> Errors:
     if (url is None) == (service is None):
         yield errors.required(path, "exactly one of url or service is required")
     elif url is not None:
-        yield from _url(f"{path}.url", url)
+        yield from _validate_url(f"{path}.url", url)
     elif service is not None:
         yield from service_reference(f"{path}.service", service)
 
 
-def _url(path: str, url: str) -> Errors:
+def _validate_url(path: str, url: str) -> Errors:
     try:
         parts = urlsplit(url)
         _ = parts.port
@@ -118,10 +120,10 @@ def service_reference(path: str, service: Mapping[str, Any]) -> Errors:
     port = service.get("port", 443)
     if found := names.port_number(port):
         yield errors.invalid_value(f"{path}.port", port, f"port is not valid: {', '.join(found)}")
-    yield from _url_path(f"{path}.path", service.get("path") or "/")
+    yield from _validate_url_path(f"{path}.path", service.get("path") or "/")
 
 
-def _url_path(path: str, text: str) -> Errors:
+def _validate_url_path(path: str, text: str) -> Errors:
     if text == "/":
         return
     if not text.startswith("/"):
@@ -140,32 +142,32 @@ def rule_with_operations(path: str, rule: Mapping[str, Any]) -> Errors:
     operations = rule.get("operations") or []
     if not operations:
         yield errors.required(f"{path}.operations")
-    yield from _alone(f"{path}.operations", operations, "operations")
+    yield from _validate_lone_wildcard(f"{path}.operations", operations, "operations")
     for index, operation in enumerate(operations):
         if operation not in _OPERATIONS:
             yield errors.not_supported(f"{path}.operations[{index}]", operation, _OPERATIONS)
     groups, versions = rule.get("apiGroups") or [], rule.get("apiVersions") or []
     if not groups:
         yield errors.required(f"{path}.apiGroups")
-    yield from _alone(f"{path}.apiGroups", groups, "API groups")
+    yield from _validate_lone_wildcard(f"{path}.apiGroups", groups, "API groups")
     if not versions:
         yield errors.required(f"{path}.apiVersions")
-    yield from _alone(f"{path}.apiVersions", versions, "API versions")
+    yield from _validate_lone_wildcard(f"{path}.apiVersions", versions, "API versions")
     for index, version in enumerate(versions):
         if not version:
             yield errors.required(f"{path}.apiVersions[{index}]")
-    yield from _resources(f"{path}.resources", rule.get("resources") or [])
+    yield from _validate_resources(f"{path}.resources", rule.get("resources") or [])
     scope = rule.get("scope")
     if scope is not None and scope not in _SCOPES:
         yield errors.not_supported(f"{path}.scope", scope, _SCOPES)
 
 
-def _alone(path: str, values: Sequence[str], what: str) -> Errors:
+def _validate_lone_wildcard(path: str, values: Sequence[str], what: str) -> Errors:
     if len(values) > 1 and "*" in values:
         yield errors.invalid_value(path, values, f"if '*' is present, must not specify other {what}")
 
 
-def _resources(path: str, resources: Sequence[str]) -> Errors:
+def _validate_resources(path: str, resources: Sequence[str]) -> Errors:
     if not resources:
         yield errors.required(path)
     covered: list[str] = []

@@ -92,7 +92,7 @@ def deployment(obj: Object) -> Errors:
     spec = spec_of(obj)
     yield from numbers(spec, "replicas")
     yield from selector_and_template("deployment", spec)
-    yield from _strategy(spec.get("strategy") or {})
+    yield from _validate_strategy(spec.get("strategy") or {})
     yield from numbers(spec, "minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
     deadline_s = spec.get("progressDeadlineSeconds")
     if deadline_s is not None and deadline_s <= spec.get("minReadySeconds", 0):
@@ -101,7 +101,7 @@ def deployment(obj: Object) -> Errors:
         )
 
 
-def _strategy(strategy: Mapping[str, Any]) -> Errors:
+def _validate_strategy(strategy: Mapping[str, Any]) -> Errors:
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
     if kind == "Recreate":
         if rolling is not None:
@@ -109,12 +109,12 @@ def _strategy(strategy: Mapping[str, Any]) -> Errors:
                 "spec.strategy.rollingUpdate", "may not be specified when strategy `type` is 'Recreate'"
             )
     elif kind == "RollingUpdate":
-        yield from _rolling("spec.strategy.rollingUpdate", rolling)
+        yield from _validate_rolling("spec.strategy.rollingUpdate", rolling)
     else:
         yield errors.not_supported("spec.strategy", dict(strategy), ("Recreate", "RollingUpdate"))
 
 
-def _rolling(path: str, rolling: Mapping[str, Any] | None) -> Errors:
+def _validate_rolling(path: str, rolling: Mapping[str, Any] | None) -> Errors:
     if rolling is None:
         yield errors.required(path, "this should be defaulted and never be nil")
         return

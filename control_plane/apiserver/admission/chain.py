@@ -102,9 +102,11 @@ class UnknownPlugin(ValueError):
 class AdmissionChain:
     def __init__(self, plugins: Sequence[AdmissionPlugin]) -> None:
         self._plugins = tuple(plugins)
-        mutating = [(each.name, each.mutate, _concerns(each)) for each in plugins if _has(each, "mutate")]
+        mutating = [
+            (each.name, each.mutate, _kinds_handled_by(each)) for each in plugins if _has(each, "mutate")
+        ]
         validating = [
-            (each.name, each.validate, _concerns(each)) for each in plugins if _has(each, "validate")
+            (each.name, each.validate, _kinds_handled_by(each)) for each in plugins if _has(each, "validate")
         ]
         self._admit, self._validate = Step(ADMIT, mutating), Step(VALIDATE, validating)
 
@@ -126,7 +128,7 @@ def build_admission(
     dependencies: Dependencies, enable: Sequence[str] = (), disable: Sequence[str] = ()
 ) -> AdmissionChain:
     """Build the chain of the default and the enabled plugins, without the disabled ones. Raises UnknownPlugin."""
-    known = {_name(factory) for factory, _ in PLUGINS}
+    known = {_plugin_name(factory) for factory, _ in PLUGINS}
     for name in (*enable, *disable):
         if name not in known:
             raise UnknownPlugin(f'enable-admission-plugins plugin "{name}" is unknown')
@@ -139,7 +141,7 @@ def build_admission(
         factory(dependencies)
         for factory, default in PLUGINS
         if default is ALWAYS
-        or (_name(factory) not in disable and (default is ON or _name(factory) in enable))
+        or (_plugin_name(factory) not in disable and (default is ON or _plugin_name(factory) in enable))
     ]
     return AdmissionChain(chosen)
 
@@ -149,11 +151,11 @@ def _has(plugin: AdmissionPlugin, step: str) -> bool:
     return getattr(type(plugin), step, None) is not getattr(Plugin, step)
 
 
-def _concerns(plugin: AdmissionPlugin) -> frozenset[Kind] | None:
+def _kinds_handled_by(plugin: AdmissionPlugin) -> frozenset[Kind] | None:
     concerns: frozenset[Kind] | None = getattr(plugin, "concerns", None)
     return concerns
 
 
-def _name(factory: Factory) -> str:
+def _plugin_name(factory: Factory) -> str:
     name: str = getattr(factory, "name")  # noqa: B009 - a class attribute that a callable's type does not show
     return name

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Protocol
 
+import orjson
+
 from control_plane.api.meta import Object
 from control_plane.apiserver.authn.user import UserInfo
 
@@ -36,6 +38,20 @@ class Reinvocation:
 
 
 @dataclass(slots=True)
+class Calls:
+    """What a mutating plugin keeps between the first run of its webhooks or policies and their reinvocation."""
+
+    invoked: set[str] = field(default_factory=set)  # those that want to be called again
+    again: set[str] = field(default_factory=set)  # those whose call was followed by a change
+    output: bytes = b""  # the object as the first run left it
+
+    def changed(self) -> None:
+        """Mark those that were called so far for reinvocation."""
+        self.again |= self.invoked
+        self.invoked = set()
+
+
+@dataclass(slots=True)
 class AdmissionRequest:
     operation: Operation
     group: str
@@ -53,6 +69,10 @@ class AdmissionRequest:
     warnings: list[str] = field(default_factory=list)
     annotations: dict[str, str] = field(default_factory=dict)  # for the audit log
     reinvocation: Reinvocation = field(default_factory=Reinvocation)
+
+    def snapshot(self) -> bytes:
+        """Encode the object with sorted keys, so that a comparison shows whether it has changed."""
+        return orjson.dumps(self.object, option=orjson.OPT_SORT_KEYS)
 
 
 class Reader(Protocol):

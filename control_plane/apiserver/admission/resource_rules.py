@@ -53,9 +53,9 @@ def matches(rule: Rule, request: AdmissionRequest, gvr: GVR) -> bool:
     group, version, resource = gvr
     return (
         _scope_matches(rule.get("scope") or "*", request)
-        and _names(rule.get("operations"), request.operation.value)
-        and _names(rule.get("apiGroups"), group)
-        and _names(rule.get("apiVersions"), version)
+        and _lists_or_wildcard(rule.get("operations"), request.operation.value)
+        and _lists_or_wildcard(rule.get("apiGroups"), group)
+        and _lists_or_wildcard(rule.get("apiVersions"), version)
         and any(
             _resource_matches(each, resource, request.subresource) for each in rule.get("resources") or ()
         )
@@ -67,7 +67,7 @@ def name_matches(names: Sequence[str] | None, name: str) -> bool:
     return not names or name in names
 
 
-def _names(values: Sequence[str] | None, wanted: str) -> bool:
+def _lists_or_wildcard(values: Sequence[str] | None, wanted: str) -> bool:
     return any(value in ("*", wanted) for value in values or ())
 
 
@@ -94,24 +94,26 @@ class Equivalents:
         self._known: dict[tuple[GVR, str], tuple[GVR, ...]] = {}
 
     def of(self, gvr: GVR, subresource: str) -> tuple[GVR, ...]:
+        """Return the resources that serve the same stored objects as this one."""
         if self._generation != self._registry.generation:
             self._known.clear()
             self._generation = self._registry.generation
         key = (gvr, subresource)
         if key not in self._known:
-            self._known[key] = self._find(gvr, subresource)
+            self._known[key] = self._find_equivalents(gvr, subresource)
         return self._known[key]
 
-    def _find(self, gvr: GVR, subresource: str) -> tuple[GVR, ...]:
+    def _find_equivalents(self, gvr: GVR, subresource: str) -> tuple[GVR, ...]:
         own = self._registry.get(*gvr)
         if own is None:
             return ()
         return tuple(
             each.gvr
             for each in self._registry
-            if _place(each) == _place(own) and (not subresource or subresource in each.subresources)
+            if _storage_identity(each) == _storage_identity(own)
+            and (not subresource or subresource in each.subresources)
         )
 
 
-def _place(resource: Resource) -> tuple[str, str]:
+def _storage_identity(resource: Resource) -> tuple[str, str]:
     return (resource.storage_group, resource.resource)

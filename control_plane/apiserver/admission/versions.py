@@ -19,8 +19,6 @@ from control_plane.api.strategy import from_scale, to_scale
 from control_plane.apiserver import conversion
 from control_plane.apiserver.admission.interface import AdmissionRequest
 
-SCALE_GVK = ("autoscaling", "v1", "Scale")
-
 GVR = tuple[str, str, str]
 GVK = tuple[str, str, str]
 
@@ -39,6 +37,7 @@ class Versions:
         self.registry = registry
 
     def view(self, request: AdmissionRequest, gvr: GVR) -> View:
+        """Return the kind and resource in which a request is shown to a policy or webhook that matched `gvr`."""
         resource = self.registry.get(*gvr)
         if resource is None:
             return View(gvr, (gvr[0], gvr[1], request.kind), None)
@@ -70,7 +69,7 @@ class Versions:
         changed = _decoded(changed, view)
         if resource is not None and target.get("kind") == resource.kind:
             if request.subresource == "scale":
-                changed = _scaled(resource, target, changed)
+                changed = _with_scale_applied(resource, target, changed)
             elif resource.custom:
                 changed = await _converted(changed, self.request_view(request).resource or resource)
             else:
@@ -94,7 +93,7 @@ def _scale_of(resource: Resource, obj: Object) -> Object:
     return to_scale(resource, obj) if custom is None else custom.scale_of(obj)
 
 
-def _scaled(resource: Resource, obj: Object, scale: Object) -> Object:
+def _with_scale_applied(resource: Resource, obj: Object, scale: Object) -> Object:
     custom = resource.custom_kind
     return from_scale(resource, obj, scale) if custom is None else custom.scaled(obj, scale)
 

@@ -71,6 +71,7 @@ class Remotes:
         self._by_version: dict[tuple[str, str], Remote] = {}
 
     def current(self) -> dict[tuple[str, str], Remote]:
+        """Return the aggregated API servers by group and version, parsing them again after a change."""
         objects = self._core.feed.cache(registration.GROUP, registration.RESOURCE).objects()
         if objects is not self._objects:
             found = [remote for each in objects if (remote := parse(each)) is not None]
@@ -119,7 +120,7 @@ class Controller:
                 await asyncio.sleep(RETRY_MIN_S)
                 continue
             if marks == (definitions.changed_at, services.changed_at):
-                await _any_change((definitions, services), RESYNC_S)
+                await _wait_for_any_change((definitions, services), RESYNC_S)
 
     async def _sync_definitions(self, wanted: Mapping[str, Object]) -> None:
         """Create the `wanted` APIServices of custom resources, given by name, and delete those that are no longer
@@ -143,20 +144,20 @@ class Controller:
 
     async def _follow_services(self) -> None:
         while True:
-            marks = self._marks()
+            marks = self._cache_revisions()
             remotes = list(self.remotes.current().values())
             for name in self._states.keys() - {each.name for each in remotes}:
                 self._states.pop(name)
                 self._known.pop(name, None)
             gate = asyncio.Semaphore(MAX_CHECKS_AT_ONCE)
             await asyncio.gather(*(self._check_if_due(remote, gate) for remote in remotes))
-            self._publish()
+            self._publish_discovery()
             await asyncio.sleep(COALESCE_S)
-            if marks != self._marks():
+            if marks != self._cache_revisions():
                 continue  # something has changed while we looked
             wait_s = min((each.due_s for each in self._states.values()), default=float("inf"))
             wait_s = min(max(wait_s - self.core.monotonic(), 0.0), RESYNC_S)
-            await _any_change(self._watched(), wait_s)
+            await _wait_for_any_change(self._watched_caches(), wait_s)
 
     async def _follow_conditions(self) -> None:
         """Republish aggregated discovery whenever an APIService changes, since other API
@@ -164,16 +165,16 @@ class Controller:
         services = self._cache(registration.GROUP, registration.RESOURCE)
         while True:
             if self._known:
-                self._publish()
+                self._publish_discovery()
             await services.wait(RESYNC_S)
 
     def _cache(self, group: str, resource: str) -> ResourceCache:
         return self.core.feed.cache(group, resource)
 
-    def _marks(self) -> list[int]:
-        return [cache.changed_at for cache in self._watched()]
+    def _cache_revisions(self) -> list[int]:
+        return [cache.changed_at for cache in self._watched_caches()]
 
-    def _watched(self) -> tuple[ResourceCache, ...]:
+    def _watched_caches(self) -> tuple[ResourceCache, ...]:
         services = self._cache(registration.GROUP, registration.RESOURCE)
         if not self.remotes.current():
             return (services,)
@@ -186,7 +187,7 @@ class Controller:
         """
         state = self._states.setdefault(remote.name, _State())
         service = self._cache("", "services").object(f"{remote.namespace}/{remote.service}")
-        slices = self._slices(remote)
+        slices = self._endpoint_slices_of(remote)
         seen = orjson.dumps([repr((remote.base_url, remote.ca_bundle, remote.insecure)), service, slices])
         if seen == state.seen and self.core.monotonic() < state.due_s:
             return
@@ -207,7 +208,7 @@ class Controller:
             state.due_s = self.core.monotonic() + delay_s
             state.seen = seen
 
-    def _slices(self, remote: Remote) -> list[Object]:
+    def _endpoint_slices_of(self, remote: Remote) -> list[Object]:
         return [
             each
             for each in self._cache("discovery.k8s.io", "endpointslices").objects(f"{remote.namespace}/")
@@ -271,7 +272,7 @@ class Controller:
             log.warning("no discovery of an aggregated server", apiservice=remote.name, reason=error)
             return False
         self._known[remote.name] = replace(self._known.get(remote.name, Known()), resources=resources)
-        self._publish()
+        self._publish_discovery()
         return True
 
     async def _fetch_openapi(self, remote: Remote) -> bool:
@@ -285,13 +286,13 @@ class Controller:
             return False
         return True
 
-    def _publish(self) -> None:
+    def _publish_discovery(self) -> None:
         remotes = list(self.remotes.current().values())
         documents.publish(self.discovery, remotes, self._known, set(self.core.registry.groups()))
         self.openapi.change(remotes, self._known)
 
 
-async def _any_change(caches: Sequence[ResourceCache], timeout_s: float) -> None:
+async def _wait_for_any_change(caches: Sequence[ResourceCache], timeout_s: float) -> None:
     tasks = [asyncio.create_task(cache.wait(timeout_s)) for cache in caches]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

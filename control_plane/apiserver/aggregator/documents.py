@@ -59,18 +59,22 @@ class Fetcher:
         known = Known(resources)
         key = remote.path[1:]
         with suppress(NoDocument, orjson.JSONDecodeError):
-            body = await self._get(remote, f"/openapi/v3/{key}", JSON)
+            body = await self._fetch_document(remote, f"/openapi/v3/{key}", JSON)
             orjson.loads(body)
             known.openapi_v3 = Rendered(body, f'"{hashlib.sha512(body).hexdigest().upper()}"')
         with suppress(NoDocument):
-            known.openapi_v2 = own_part(_object(await self._get(remote, "/openapi/v2", JSON)), remote)
+            known.openapi_v2 = own_part(
+                _parse_object(await self._fetch_document(remote, "/openapi/v2", JSON)), remote
+            )
         return known
 
     async def resources(self, remote: Remote) -> list[Object]:
         """Fetch the resources that an aggregated server lists in discovery for its group version.
         Raises NoDocument."""
         try:
-            listed = _object(await self._get(remote, "/apis", f"{AGGREGATED_DISCOVERY},{JSON}"))
+            listed = _parse_object(
+                await self._fetch_document(remote, "/apis", f"{AGGREGATED_DISCOVERY},{JSON}")
+            )
         except NoDocument:
             listed = {}
         for item in listed.get("items") or () if listed.get("kind") == "APIGroupDiscoveryList" else ():
@@ -79,9 +83,9 @@ class Fetcher:
             for version in item.get("versions") or ():
                 if version.get("version") == remote.version:
                     return list(version.get("resources") or ())
-        return from_legacy(_object(await self._get(remote, remote.path, JSON)), remote)
+        return from_legacy(_parse_object(await self._fetch_document(remote, remote.path, JSON)), remote)
 
-    async def _get(self, remote: Remote, path: str, accept: str) -> bytes:
+    async def _fetch_document(self, remote: Remote, path: str, accept: str) -> bytes:
         headers = user_headers(AGGREGATOR)
         headers["Accept"] = accept
         try:
@@ -97,7 +101,7 @@ class Fetcher:
         return body
 
 
-def _object(body: bytes) -> Object:
+def _parse_object(body: bytes) -> Object:
     try:
         value = orjson.loads(body)
     except orjson.JSONDecodeError as error:
@@ -200,6 +204,7 @@ class OpenAPIAdditions:
         self._v2: list[Piece] = []
 
     def change(self, remotes: Sequence[Remote], known: Mapping[str, Known]) -> None:
+        """Replace the OpenAPI documents that the aggregated API servers contribute."""
         self._v3 = {
             remote.path[1:]: document
             for remote in remotes
@@ -218,9 +223,11 @@ class OpenAPIAdditions:
         return {**self._inner.v3_hashes(), **others}
 
     def v3(self, key: str) -> Rendered | None:
+        """Return the OpenAPI v3 document of a group version, preferring an aggregated server's."""
         return self._v3.get(key) or self._inner.v3(key)
 
     def v2(self) -> Sequence[Piece]:
+        """Return the additions to the OpenAPI v2 document, followed by those of aggregated servers."""
         return [*self._inner.v2(), *self._v2]
 
 
@@ -236,8 +243,8 @@ def _pieces(parts: Sequence[Object]) -> Iterator[Piece]:
         for section, names in seen.items():
             names.update(new[section])
         digest = hashlib.sha512(orjson.dumps(new)).hexdigest()
-        yield Piece(digest, partial(_both, new))
+        yield Piece(digest, partial(_paths_and_definitions, new))
 
 
-def _both(part: Object) -> tuple[Object, Object]:
+def _paths_and_definitions(part: Object) -> tuple[Object, Object]:
     return part["paths"], part["definitions"]

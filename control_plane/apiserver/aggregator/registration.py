@@ -33,7 +33,7 @@ def builtin(registry: Registry) -> list[Object]:
         if not each.custom and each.group not in (GROUP, METRICS_GROUP)
     }
     return [
-        _local(
+        _local_api_service(
             group,
             version,
             priorities.group_priority(group),
@@ -50,7 +50,7 @@ def custom(definition: Object) -> dict[str, Object]:
     spec = definition.get("spec") or {}
     for version in spec.get("versions") or ():
         if version.get("served"):
-            local = _local(
+            local = _local_api_service(
                 spec.get("group", ""),
                 version.get("name", ""),
                 priorities.CUSTOM_GROUP_PRIORITY,
@@ -76,7 +76,9 @@ def is_continuous(service: Object) -> bool:
     return meta.labels(service).get(LABEL) == CONTINUOUSLY
 
 
-def _local(group: str, version: str, group_priority: int, version_priority: int, managed: str) -> Object:
+def _local_api_service(
+    group: str, version: str, group_priority: int, version_priority: int, managed: str
+) -> Object:
     spec = {
         "group": group,
         "version": version,

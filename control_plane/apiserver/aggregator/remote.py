@@ -96,20 +96,20 @@ class Identity:
 
     def context(self, remote: Remote) -> ssl.SSLContext:
         """Return the cached TLS context for an aggregated server. Raises Unusable."""
-        key = (remote.ca_bundle, remote.insecure, self._changed())
+        key = (remote.ca_bundle, remote.insecure, self._cert_mtime_ns())
         if key not in self._contexts:
-            self._contexts[key] = self._make(remote)
+            self._contexts[key] = self._make_tls_context(remote)
             if len(self._contexts) > MAX_CONTEXTS:
                 self._contexts.popitem(last=False)
         return self._contexts[key]
 
-    def _changed(self) -> int:
+    def _cert_mtime_ns(self) -> int:
         try:
             return self._cert_file.stat().st_mtime_ns if self._cert_file is not None else 0
         except OSError as error:
             raise Unusable(f"the front proxy's certificate cannot be read: {error}") from error
 
-    def _make(self, remote: Remote) -> ssl.SSLContext:
+    def _make_tls_context(self, remote: Remote) -> ssl.SSLContext:
         try:
             context = context_for(b"" if remote.insecure else base64.b64decode(remote.ca_bundle))
             if remote.insecure:

@@ -81,13 +81,13 @@ class Auditor:
         """
         event.answered(response)
         if long_running:
-            request.on_end.append(lambda: self._ended(event))
+            request.on_end.append(lambda: self._log_completion(event))
         writing = self._write_aside(event, stages.STARTED if long_running else stages.COMPLETE)
         await asyncio.shield(writing)  # the event is written even if the client does not wait
 
     def closed_early(self, event: Event) -> None:
         event.closed_early()
-        self._ended(event)
+        self._log_completion(event)
 
     async def settle(self) -> None:
         """Wait for the audit events that are being written in the background."""
@@ -104,7 +104,7 @@ class Auditor:
             event.answered(response)
             await self._write(event, stages.STARTED)
 
-    def _ended(self, event: Event) -> None:
+    def _log_completion(self, event: Event) -> None:
         self._write_aside(event, stages.COMPLETE)
 
     def _write_aside(self, event: Event, stage: str) -> asyncio.Task[bool]:

@@ -68,7 +68,7 @@ class Buffer:
         throttle = Throttle(options.throttle_qps, options.throttle_burst, loop.time())
         while True:
             await self._fill()
-            batch = self._take()
+            batch = self._pop_batch()
             if not batch:
                 continue
             if options.throttle_enable:
@@ -79,7 +79,7 @@ class Buffer:
         """Deliver the buffered audit events at shutdown. Those left after `timeout_s` are lost, with a warning."""
         try:
             async with asyncio.timeout(timeout_s):
-                while batch := self._take():
+                while batch := self._pop_batch():
                     await self._deliver(batch)
         except TimeoutError:
             log.warning("audit events are lost at the end", events=len(self._events))
@@ -101,7 +101,7 @@ class Buffer:
             except TimeoutError:
                 return
 
-    def _take(self) -> list[bytes]:
+    def _pop_batch(self) -> list[bytes]:
         size = min(len(self._events), self._options.max_size)
         return [self._events.popleft() for _ in range(size)]
 

@@ -49,7 +49,7 @@ class Event:
             "requestReceivedTimestamp": meta.rfc3339_micro(received_s),
         }
         if info.is_resource:
-            self._fixed["objectRef"] = _reference(info)
+            self._fixed["objectRef"] = _object_ref(info)
         self._status: Object | None = None
 
     def impersonated(self, user: UserInfo, constraint: str = "") -> None:
@@ -64,7 +64,7 @@ class Event:
         if message:
             self._status["message"] = message
         if response.status >= 400 and response.content_type in codecs.MEDIA_TYPES and response.stream is None:
-            status = _parsed(response.body, response.content_type)
+            status = _decode_body(response.body, response.content_type)
             if isinstance(status, dict) and status.get("kind") == "Status":
                 kept = ("metadata", "status", "message", "reason", "details", "code")
                 self._status = {key: status[key] for key in kept if key in status}
@@ -95,7 +95,7 @@ class Event:
         if self._status is not None:
             event["responseStatus"] = self._status
         if whole:
-            event |= self._bodies(level)
+            event |= self._request_and_response(level)
         event["requestReceivedTimestamp"] = fixed["requestReceivedTimestamp"]
         event["stageTimestamp"] = meta.rfc3339_micro(now_s)
         annotations = self.annotations if whole else {**self.annotations, "audit.k8s.io/truncated": "true"}
@@ -106,7 +106,7 @@ class Event:
         except TypeError:  # a header is not UTF-8, so it is logged escaped
             return json.dumps(event, separators=(",", ":")).encode()
 
-    def _bodies(self, level: Level) -> Object:
+    def _request_and_response(self, level: Level) -> Object:
         found: Object = {}
         if not self._info.is_resource or level < Level.Request:
             return found
@@ -122,7 +122,7 @@ class Event:
 
     def _parsed(self, raw: bytes, content_type: str) -> Any:
         """Parse a request or response body, and remove its managedFields if the audit policy omits them."""
-        parsed = _parsed(raw, content_type)
+        parsed = _decode_body(raw, content_type)
         if self.verdict.omit_managed_fields and isinstance(parsed, dict):
             without_managed_fields(parsed)
         return parsed
@@ -131,7 +131,7 @@ class Event:
         """Return the event's objectRef, completed from the request body where the URL names nothing."""
         reference: Object = self._fixed["objectRef"]
         if self._info.verb in ("create", "update") and self.body:
-            sent = _parsed(self.body, self._content_type or JSON)
+            sent = _decode_body(self.body, self._content_type or JSON)
             metadata = sent.get("metadata") if isinstance(sent, dict) else None
             if isinstance(metadata, dict):
                 for key in ("namespace", "name", "uid", "resourceVersion"):
@@ -163,7 +163,7 @@ def without_managed_fields(parsed: Object) -> None:
             metadata.pop("managedFields", None)
 
 
-def _reference(info: RequestInfo) -> Object:
+def _object_ref(info: RequestInfo) -> Object:
     about: Mapping[str, str] = {
         "resource": info.resource,
         "namespace": info.namespace,
@@ -175,7 +175,7 @@ def _reference(info: RequestInfo) -> Object:
     return {key: value for key, value in about.items() if value}
 
 
-def _parsed(raw: bytes, content_type: str) -> Any:
+def _decode_body(raw: bytes, content_type: str) -> Any:
     if not raw:
         return None
     media_type = content_type.partition(";")[0].strip()

@@ -72,7 +72,7 @@ class LogFile:
 
     def surplus(self, now_s: float) -> list[Path]:
         """Return the rotated audit logs that exceed the limits on number or age."""
-        found = sorted(self._backups(), reverse=True)
+        found = sorted(self._list_backups(), reverse=True)
         kept = found[: self._options.max_backups] if self._options.max_backups else found
         oldest_s = now_s - self._options.max_age_days * DAY_S if self._options.max_age_days else 0.0
         young = [each for each in kept if each[0] >= oldest_s]
@@ -102,7 +102,7 @@ class LogFile:
                 return path
             now_s += 0.001
 
-    def _backups(self) -> list[tuple[float, Path]]:
+    def _list_backups(self) -> list[tuple[float, Path]]:
         found: list[tuple[float, Path]] = []
         for path in self._path.parent.glob(f"{self._path.stem}-*{self._path.suffix}*"):
             stamp = path.name.removesuffix(".gz").removesuffix(self._path.suffix)

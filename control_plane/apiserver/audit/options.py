@@ -182,14 +182,14 @@ def options(args: argparse.Namespace) -> AuditOptions:
     return AuditOptions(
         args.audit_policy_file,
         file,
-        _sink(args, "log"),
+        _sink_options(args, "log"),
         args.audit_webhook_config_file,
-        _sink(args, "webhook"),
+        _sink_options(args, "webhook"),
         args.audit_webhook_initial_backoff,
     )
 
 
-def _sink(args: argparse.Namespace, name: str) -> SinkOptions:
+def _sink_options(args: argparse.Namespace, name: str) -> SinkOptions:
     prefix = f"audit_{name}_"
 
     def of(flag: str) -> float:
@@ -225,16 +225,16 @@ def build(chosen: AuditOptions) -> Audit | None:
     audit = Audit(Auditor(rules, (), time.time), [], None, None)
     if chosen.file is not None:
         audit.file = LogFile(chosen.file, time.time)
-        outputs.append(_output(audit, "log", audit.file.write_all, chosen.file_sink))
+        outputs.append(_make_output(audit, "log", audit.file.write_all, chosen.file_sink))
     if chosen.webhook_config_file is not None:
         client = ReviewClient.load(chosen.webhook_config_file)
         audit.webhook = Webhook(client, chosen.webhook_initial_backoff_s)
-        outputs.append(_output(audit, "webhook", audit.webhook.send, chosen.webhook_sink))
+        outputs.append(_make_output(audit, "webhook", audit.webhook.send, chosen.webhook_sink))
     audit.auditor = Auditor(rules, outputs, time.time)
     return audit
 
 
-def _output(audit: Audit, name: str, send: Send, chosen: SinkOptions) -> Output:
+def _make_output(audit: Audit, name: str, send: Send, chosen: SinkOptions) -> Output:
     if chosen.mode != "batch":
         return Output(name, _Written(name, send), chosen.mode == "blocking-strict", chosen.max_event_bytes)
     buffer = Buffer(send, chosen.batch, partial(failed, name))
@@ -248,6 +248,7 @@ class _Written:
         self._send = send
 
     async def take(self, event: bytes) -> bool:
+        """Send an audit event at once, and return whether it was delivered."""
         try:
             await self._send([event])
         except (OSError, ValueError, NotDelivered) as error:
@@ -261,5 +262,6 @@ class _Buffered:
         self._buffer = buffer
 
     async def take(self, event: bytes) -> bool:
+        """Queue an audit event for the next batch."""
         self._buffer.add(event)
         return True

@@ -134,10 +134,10 @@ def parse(document: Any) -> Policy:
         frozenset(document.get("omitStages") or ()),
         bool(document.get("omitManagedFields")),
     )
-    return Policy([_rule(rule, otherwise) for rule in rules], otherwise)
+    return Policy([_parse_rule(rule, otherwise) for rule in rules], otherwise)
 
 
-def _rule(rule: Object, otherwise: Verdict) -> Rule:
+def _parse_rule(rule: Object, otherwise: Verdict) -> Rule:
     omitted = rule.get("omitManagedFields")
     verdict = Verdict(
         _LEVELS[rule["level"]],

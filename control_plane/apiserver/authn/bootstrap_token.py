@@ -49,21 +49,21 @@ def bootstrap_user(secret: Mapping[str, Any], token_id: str, token_secret: str, 
     """Check a bootstrap token against its Secret, and return its user. Raises Unauthenticated."""
     if secret.get("type") != SECRET_TYPE or meta.is_deleting(secret):
         raise Unauthenticated(f"bootstrap token {token_id} is of another type or being deleted")
-    if not hmac.compare_digest(_value(secret, "token-secret").encode(), token_secret.encode()):
+    if not hmac.compare_digest(_secret_value(secret, "token-secret").encode(), token_secret.encode()):
         raise Unauthenticated(f"bootstrap token {token_id} has another secret")
-    if _value(secret, "token-id") != token_id:
+    if _secret_value(secret, "token-id") != token_id:
         raise Unauthenticated(f"bootstrap token {token_id} is kept under another id")
-    if _expired(_value(secret, "expiration"), now_s):
+    if _expired(_secret_value(secret, "expiration"), now_s):
         raise Unauthenticated(f"bootstrap token {token_id} has expired")
-    if _value(secret, "usage-bootstrap-authentication") != "true":
+    if _secret_value(secret, "usage-bootstrap-authentication") != "true":
         raise Unauthenticated(f"bootstrap token {token_id} is not for authentication")
-    extra_groups = [g for g in _value(secret, "auth-extra-groups").split(",") if g]
+    extra_groups = [g for g in _secret_value(secret, "auth-extra-groups").split(",") if g]
     if not all(_GROUP.fullmatch(group) for group in extra_groups):
         raise Unauthenticated(f"bootstrap token {token_id} names a group that it must not")
     return UserInfo(USER_PREFIX + token_id, groups=(DEFAULT_GROUP, *sorted(set(extra_groups))))
 
 
-def _value(secret: Mapping[str, Any], key: str) -> str:
+def _secret_value(secret: Mapping[str, Any], key: str) -> str:
     try:
         return base64.b64decode((secret.get("data") or {}).get(key, "")).decode()
     except (binascii.Error, UnicodeDecodeError):

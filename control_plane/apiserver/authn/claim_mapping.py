@@ -85,28 +85,28 @@ class JWTAuthenticator:
 def user_of(claims: Claims, mapping: ClaimMapping) -> UserInfo:
     """Map a token's claims to a user, and check the validation rules. This is pure. Raises Unauthenticated."""
     values = {"claims": dict(claims)}
-    name = _username(claims, values, mapping.username)
+    name = _map_username(claims, values, mapping.username)
     user = UserInfo(
         name,
-        _uid(claims, values, mapping.uid),
-        _groups(claims, values, mapping.groups),
-        _extra(values, mapping),
+        _map_uid(claims, values, mapping.uid),
+        _map_groups(claims, values, mapping.groups),
+        _map_extra(values, mapping),
     )
     for claim, wanted in mapping.required.items():
         if claim not in claims:
             raise Unauthenticated(f"oidc: required claim {claim} not present in ID token")
         if claims[claim] != wanted:
             raise Unauthenticated(f"oidc: required claim {claim} value does not match")
-    _check(mapping.claim_rules, values, "claim validation expression")
+    _enforce_rules(mapping.claim_rules, values, "claim validation expression")
     extra = {key: list(each) for key, each in user.extra.items()}
     seen = {"username": user.name, "uid": user.uid, "groups": list(user.groups), "extra": extra}
-    _check(mapping.user_rules, {"user": seen}, "user info validation rule")
+    _enforce_rules(mapping.user_rules, {"user": seen}, "user info validation rule")
     return user
 
 
-def _username(claims: Claims, values: Mapping[str, Any], source: Source) -> str:
+def _map_username(claims: Claims, values: Mapping[str, Any], source: Source) -> str:
     if source.expression is not None:
-        name = _evaluated(source.expression, values, "username claim expression")
+        name = _evaluate_or_reject(source.expression, values, "username claim expression")
         if not isinstance(name, str):
             raise Unauthenticated("oidc: username claim expression must return a string")
         if not name:
@@ -120,9 +120,9 @@ def _username(claims: Claims, values: Mapping[str, Any], source: Source) -> str:
     return source.prefix + name
 
 
-def _groups(claims: Claims, values: Mapping[str, Any], source: Source) -> tuple[str, ...]:
+def _map_groups(claims: Claims, values: Mapping[str, Any], source: Source) -> tuple[str, ...]:
     if source.expression is not None:
-        return _strings(_evaluated(source.expression, values, "group claim expression"), "group")
+        return _strings(_evaluate_or_reject(source.expression, values, "group claim expression"), "group")
     given = claims.get(source.claim) if source.claim else None
     if given is None:
         return ()
@@ -132,24 +132,24 @@ def _groups(claims: Claims, values: Mapping[str, Any], source: Source) -> tuple[
     return tuple(source.prefix + each for each in groups)
 
 
-def _uid(claims: Claims, values: Mapping[str, Any], source: Source) -> str:
+def _map_uid(claims: Claims, values: Mapping[str, Any], source: Source) -> str:
     if not source:
         return ""
     uid = claims.get(source.claim)
     if source.expression is not None:
-        uid = _evaluated(source.expression, values, "uid claim expression")
+        uid = _evaluate_or_reject(source.expression, values, "uid claim expression")
     if not isinstance(uid, str):
         raise Unauthenticated("oidc: the uid is no string, or its claim not present")
     return uid
 
 
-def _extra(values: Mapping[str, Any], mapping: ClaimMapping) -> dict[str, tuple[str, ...]]:
+def _map_extra(values: Mapping[str, Any], mapping: ClaimMapping) -> dict[str, tuple[str, ...]]:
     found: dict[str, tuple[str, ...]] = {}
     credential = values["claims"].get("jti")
     if isinstance(credential, str) and credential:
         found[CREDENTIAL_ID] = (f"JTI={credential}",)
     for key, program in mapping.extra.items():
-        strings = _strings(_evaluated(program, values, "extra claim expression"), "extra")
+        strings = _strings(_evaluate_or_reject(program, values, "extra claim expression"), "extra")
         if strings:
             found[key] = strings
     return found
@@ -167,14 +167,14 @@ def _strings(value: Any, what: str) -> tuple[str, ...]:
     return tuple(each for each in listed if each)
 
 
-def _check(rules: Sequence[Rule], values: Mapping[str, Any], what: str) -> None:
+def _enforce_rules(rules: Sequence[Rule], values: Mapping[str, Any], what: str) -> None:
     for rule in rules:
-        if _evaluated(rule.program, values, what) is not True:
+        if _evaluate_or_reject(rule.program, values, what) is not True:
             why = rule.message or f"validation expression '{rule.text}' failed"
             raise Unauthenticated(f"oidc: error evaluating {what}: {why}")
 
 
-def _evaluated(program: cel.Program, values: Mapping[str, Any], what: str) -> Any:
+def _evaluate_or_reject(program: cel.Program, values: Mapping[str, Any], what: str) -> Any:
     try:
         return program.evaluate(values)
     except cel.CELError as error:

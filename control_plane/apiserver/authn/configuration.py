@@ -67,23 +67,25 @@ class _Reading:
         issuers = _list(document.get("jwt"))
         if len(issuers) > MAX_ISSUERS:
             raise BadAuthentication(f"jwt: Too many: {len(issuers)}: must have at most {MAX_ISSUERS} items")
-        made = [self._issuer(each, f"jwt[{index}]") for index, each in enumerate(issuers)]
+        made = [self._parse_authenticator(each, f"jwt[{index}]") for index, each in enumerate(issuers)]
         for key in ("url", "discoveryURL"):
-            urls = [str(_map(each.get("issuer")).get(key) or "") for each in issuers]
+            urls = [str(_dict_or_empty(each.get("issuer")).get(key) or "") for each in issuers]
             for url in sorted({url for url in urls if url and urls.count(url) > 1}):
                 self._problems.append(f'jwt.issuer.{key}: Duplicate value: "{url}"')
-        anonymous = self._anonymous(document.get("anonymous"))
+        anonymous = self._parse_anonymous(document.get("anonymous"))
         if self._problems:
             raise BadAuthentication(
                 "the authentication configuration is invalid: " + "; ".join(self._problems)
             )
         return AuthenticationConfiguration([each for each in made if each is not None], anonymous)
 
-    def _anonymous(self, given: Any) -> AnonymousConfig | None:
+    def _parse_anonymous(self, given: Any) -> AnonymousConfig | None:
         if given is None:
             return None
-        config = _map(given)
-        paths = frozenset(str(_map(each).get("path", "")) for each in _list(config.get("conditions")))
+        config = _dict_or_empty(given)
+        paths = frozenset(
+            str(_dict_or_empty(each).get("path", "")) for each in _list(config.get("conditions"))
+        )
         enabled = config.get("enabled") is True
         if paths and not enabled:
             self._problems.append(
@@ -91,12 +93,12 @@ class _Reading:
             )
         return AnonymousConfig(enabled, paths)
 
-    def _issuer(self, given: Any, path: str) -> JWTAuthenticator | None:
-        config = _map(given)
-        issuer = _map(config.get("issuer"))
+    def _parse_authenticator(self, given: Any, path: str) -> JWTAuthenticator | None:
+        config = _dict_or_empty(given)
+        issuer = _dict_or_empty(config.get("issuer"))
         before = len(self._problems)
         self._problems += _bad_issuer(issuer, f"{path}.issuer", self._disallowed)
-        mapping = self._mapping(config, path)
+        mapping = self._parse_mappings(config, path)
         if len(self._problems) > before or mapping is None:
             return None
         return JWTAuthenticator(
@@ -109,24 +111,26 @@ class _Reading:
             mapping,
         )
 
-    def _mapping(self, config: Object, path: str) -> ClaimMapping | None:
-        mappings = _map(config.get("claimMappings"))
+    def _parse_mappings(self, config: Object, path: str) -> ClaimMapping | None:
+        mappings = _dict_or_empty(config.get("claimMappings"))
         where = f"{path}.claimMappings"
-        username = self._source(mappings.get("username"), f"{where}.username", prefixed=True)
+        username = self._parse_source(mappings.get("username"), f"{where}.username", prefixed=True)
         if not username:
             self._problems.append(f"{where}.username: Required value: claim or expression is required")
-        groups = self._source(mappings.get("groups"), f"{where}.groups", prefixed=True)
-        uid = self._source(mappings.get("uid"), f"{where}.uid", prefixed=False)
-        extra = self._extra(_list(mappings.get("extra")), f"{where}.extra")
-        required, claim_rules = self._claim_rules(
+        groups = self._parse_source(mappings.get("groups"), f"{where}.groups", prefixed=True)
+        uid = self._parse_source(mappings.get("uid"), f"{where}.uid", prefixed=False)
+        extra = self._parse_extra(_list(mappings.get("extra")), f"{where}.extra")
+        required, claim_rules = self._parse_claim_rules(
             _list(config.get("claimValidationRules")), f"{path}.claimValidationRules"
         )
-        user_rules = self._user_rules(_list(config.get("userValidationRules")), f"{path}.userValidationRules")
+        user_rules = self._parse_user_rules(
+            _list(config.get("userValidationRules")), f"{path}.userValidationRules"
+        )
         self._check_email(config, where)
         return ClaimMapping(username, groups, uid, extra, required, claim_rules, user_rules)
 
-    def _source(self, given: Any, path: str, *, prefixed: bool) -> Source:
-        config = _map(given)
+    def _parse_source(self, given: Any, path: str, *, prefixed: bool) -> Source:
+        config = _dict_or_empty(given)
         claim, expression = str(config.get("claim") or ""), str(config.get("expression") or "")
         prefix = config.get("prefix")
         lacks_prefix = prefixed and prefix is None
@@ -138,14 +142,14 @@ class _Reading:
             self._problems.append(f"{path}.prefix: Required value: prefix is required when claim is set")
         elif expression:
             wanted = ("string", "list") if path.endswith("groups") else ("string",)
-            program = self._compiled(expression, CLAIMS, f"{path}.expression", wanted)
+            program = self._compile_cel(expression, CLAIMS, f"{path}.expression", wanted)
             return Source(expression=program) if program is not None else Source(claim="invalid")
         return Source(claim, str(prefix or ""))
 
-    def _extra(self, given: Sequence[Any], path: str) -> dict[str, Any]:
+    def _parse_extra(self, given: Sequence[Any], path: str) -> dict[str, Any]:
         found: dict[str, Any] = {}
         for index, each in enumerate(given):
-            config, where = _map(each), f"{path}[{index}]"
+            config, where = _dict_or_empty(each), f"{path}[{index}]"
             key, expression = str(config.get("key") or ""), str(config.get("valueExpression") or "")
             self._problems += [f'{where}.key: Invalid value: "{key}": {why}' for why in _bad_key(key)]
             if key in found:
@@ -153,16 +157,16 @@ class _Reading:
             elif not expression:
                 self._problems.append(f"{where}.valueExpression: Required value")
             else:
-                found[key] = self._compiled(
+                found[key] = self._compile_cel(
                     expression, CLAIMS, f"{where}.valueExpression", ("string", "list")
                 )
         return found
 
-    def _claim_rules(self, given: Sequence[Any], path: str) -> tuple[dict[str, str], list[Rule]]:
+    def _parse_claim_rules(self, given: Sequence[Any], path: str) -> tuple[dict[str, str], list[Rule]]:
         required: dict[str, str] = {}
         rules: list[Rule] = []
         for index, each in enumerate(given):
-            config, where = _map(each), f"{path}[{index}]"
+            config, where = _dict_or_empty(each), f"{path}[{index}]"
             claim, expression = str(config.get("claim") or ""), str(config.get("expression") or "")
             if bool(claim) == bool(expression):
                 why = "claim and expression can't both be set" if claim else "claim or expression is required"
@@ -174,25 +178,25 @@ class _Reading:
                     )
                 required[claim] = str(config.get("requiredValue") or "")
             else:
-                rules += self._rule(config, CLAIMS, where)
+                rules += self._parse_rule(config, CLAIMS, where)
         return required, rules
 
-    def _user_rules(self, given: Sequence[Any], path: str) -> list[Rule]:
+    def _parse_user_rules(self, given: Sequence[Any], path: str) -> list[Rule]:
         rules: list[Rule] = []
         for index, each in enumerate(given):
-            config, where = _map(each), f"{path}[{index}]"
+            config, where = _dict_or_empty(each), f"{path}[{index}]"
             if not config.get("expression"):
                 self._problems.append(f"{where}.expression: Required value")
             else:
-                rules += self._rule(config, USER, where)
+                rules += self._parse_rule(config, USER, where)
         return rules
 
-    def _rule(self, config: Object, variables: Mapping[str, Any], path: str) -> list[Rule]:
+    def _parse_rule(self, config: Object, variables: Mapping[str, Any], path: str) -> list[Rule]:
         text = str(config["expression"])
-        program = self._compiled(text, variables, f"{path}.expression", ("bool",))
+        program = self._compile_cel(text, variables, f"{path}.expression", ("bool",))
         return [Rule(text, program, str(config.get("message") or ""))] if program is not None else []
 
-    def _compiled(self, text: str, variables: Mapping[str, Any], path: str, wanted: Sequence[str]) -> Any:
+    def _compile_cel(self, text: str, variables: Mapping[str, Any], path: str, wanted: Sequence[str]) -> Any:
         from control_plane import cel  # imported late: it loads the CEL compiler
 
         try:
@@ -211,10 +215,12 @@ class _Reading:
 
         An unverified address identifies nobody.
         """
-        mappings = _map(config.get("claimMappings"))
-        username = str(_map(mappings.get("username")).get("expression") or "")
-        others = [_map(each).get("valueExpression") for each in _list(mappings.get("extra"))]
-        others += [_map(each).get("expression") for each in _list(config.get("claimValidationRules"))]
+        mappings = _dict_or_empty(config.get("claimMappings"))
+        username = str(_dict_or_empty(mappings.get("username")).get("expression") or "")
+        others = [_dict_or_empty(each).get("valueExpression") for each in _list(mappings.get("extra"))]
+        others += [
+            _dict_or_empty(each).get("expression") for each in _list(config.get("claimValidationRules"))
+        ]
         expressions = " ".join(str(each or "") for each in (username, *others))
         if re.search(r"\bclaims\.\??email\b", username) and "email_verified" not in expressions:
             self._problems.append(
@@ -289,7 +295,7 @@ def _bad_key(key: str) -> Iterator[str]:
         yield "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
 
 
-def _map(value: Any) -> Object:
+def _dict_or_empty(value: Any) -> Object:
     return value if isinstance(value, dict) else {}
 
 

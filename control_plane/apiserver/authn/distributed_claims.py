@@ -47,13 +47,13 @@ class DistributedClaim:
             raise Unauthenticated(
                 f'oidc: while getting distributed claim "{self._claim}": {describe(error)}'
             ) from error
-        theirs = await self._verified(token, url)
+        theirs = await self._verify_with_its_issuer(token, url)
         if self._claim not in theirs:
             why = f"jwt returned by distributed claim endpoint {url} did not contain claim: {self._claim}"
             raise Unauthenticated(f"oidc: {why}")
         return {**claims, self._claim: theirs[self._claim]}
 
-    async def _verified(self, token: str, url: str) -> Claims:
+    async def _verify_with_its_issuer(self, token: str, url: str) -> Claims:
         try:
             name = jwt.decode(token, options={"verify_signature": False}).get("iss")
         except jwt.PyJWTError as error:

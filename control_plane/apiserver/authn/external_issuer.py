@@ -64,7 +64,7 @@ class TokenIssuer:
     async def fetch(self, url: str, bearer: str = "") -> bytes:
         """Fetch a URL of the issuer. Raises ValueError, aiohttp.ClientError, OSError, TimeoutError."""
         async with self._session() as session:
-            return await _body(session, url, {"Authorization": f"Bearer {bearer}"} if bearer else {})
+            return await _fetch_body(session, url, {"Authorization": f"Bearer {bearer}"} if bearer else {})
 
     async def claims(self, token: str) -> Claims | None:
         """Verify a token and return its claims, or None if it is not a JWT of this issuer.
@@ -75,7 +75,7 @@ class TokenIssuer:
             claims: Claims = jwt.decode(token, options={"verify_signature": False})
         except jwt.PyJWTError:
             return None
-        if _issuer(claims) != self.url:
+        if _normalized_issuer(claims) != self.url:
             return None
         _check(claims, self._audiences, self._wall())
         await self._keys.verify(token, self._algorithms)
@@ -100,7 +100,7 @@ class TokenIssuer:
         )
 
 
-def _issuer(claims: Claims) -> Any:
+def _normalized_issuer(claims: Claims) -> Any:
     issuer = claims.get("iss")
     return f"https://{GOOGLE}" if issuer == GOOGLE else issuer
 
@@ -126,13 +126,13 @@ def _is_time(value: Any) -> bool:
 
 async def _document(session: aiohttp.ClientSession, url: str) -> dict[str, Any]:
     """Fetch a JSON object. Raises ValueError, aiohttp.ClientError, OSError, TimeoutError."""
-    value = orjson.loads(await _body(session, url, {}))
+    value = orjson.loads(await _fetch_body(session, url, {}))
     if not isinstance(value, dict):
         raise ValueError(f"{url} holds no object")
     return value
 
 
-async def _body(session: aiohttp.ClientSession, url: str, headers: Mapping[str, str]) -> bytes:
+async def _fetch_body(session: aiohttp.ClientSession, url: str, headers: Mapping[str, str]) -> bytes:
     async with session.get(url, headers=headers) as response:
         response.raise_for_status()
         return await read_up_to(response.content, MAX_DOCUMENT_SIZE_BYTES)

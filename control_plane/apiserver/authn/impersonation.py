@@ -97,7 +97,7 @@ async def impersonate(request: Request, requestor: UserInfo, authorizer: Authori
     Only the unconstrained verb `impersonate` authorizes this. Raises StatusError.
     """
     wanted = read_headers(request)
-    return requestor if wanted is None else await _unconstrained(wanted, requestor, authorizer)
+    return requestor if wanted is None else await _impersonate_unconstrained(wanted, requestor, authorizer)
 
 
 async def impersonate_for(
@@ -108,19 +108,21 @@ async def impersonate_for(
     The verb is `impersonate:<mode>` for constrained impersonation, and otherwise "". Raises StatusError.
     """
     for mode in _modes(wanted, action.user):
-        if await _refusal(_constrained_questions(mode, wanted, action), authorizer) is None:
+        if await _first_denial(_constrained_attributes(mode, wanted, action), authorizer) is None:
             user = replace(wanted, groups=(_NODES,)) if wanted.node else wanted
             return user.resulting_user(), f"impersonate:{mode}"
-    return await _unconstrained(wanted, action.user, authorizer), ""
+    return await _impersonate_unconstrained(wanted, action.user, authorizer), ""
 
 
-async def _unconstrained(wanted: Impersonation, requestor: UserInfo, authorizer: Authorizer) -> UserInfo:
-    if (refusal := await _refusal(wanted.questions(requestor), authorizer)) is not None:
+async def _impersonate_unconstrained(
+    wanted: Impersonation, requestor: UserInfo, authorizer: Authorizer
+) -> UserInfo:
+    if (refusal := await _first_denial(wanted.questions(requestor), authorizer)) is not None:
         raise refusal
     return wanted.resulting_user()
 
 
-async def _refusal(questions: list[Attributes], authorizer: Authorizer) -> errors.StatusError | None:
+async def _first_denial(questions: list[Attributes], authorizer: Authorizer) -> errors.StatusError | None:
     for question in questions:
         decision, reason = await authorizer.authorize(question)
         if decision is not Decision.ALLOW:
@@ -135,7 +137,7 @@ def _modes(wanted: Impersonation, requestor: UserInfo) -> Iterator[str]:
     """
     is_name_only = wanted == Impersonation(wanted.user)
     if wanted.node:
-        if is_name_only and _runs_on(requestor, wanted.node):
+        if is_name_only and _is_account_on_node(requestor, wanted.node):
             yield _ASSOCIATED_NODE
         if is_name_only:
             yield _ARBITRARY_NODE
@@ -146,7 +148,7 @@ def _modes(wanted: Impersonation, requestor: UserInfo) -> Iterator[str]:
         yield "user-info"
 
 
-def _runs_on(requestor: UserInfo, node: str) -> bool:
+def _is_account_on_node(requestor: UserInfo, node: str) -> bool:
     is_account = service_accounts.split_username(requestor.name) is not None
     return is_account and tuple(requestor.extra.get(NODE_NAME, ())) == (node,)
 
@@ -156,7 +158,7 @@ def _is_valid_extra(extra: tuple[str, tuple[str, ...]]) -> bool:
     return not names.domain_prefixed_path(key) and key == key.lower() and all(values)
 
 
-def _constrained_questions(mode: str, wanted: Impersonation, action: Attributes) -> list[Attributes]:
+def _constrained_attributes(mode: str, wanted: Impersonation, action: Attributes) -> list[Attributes]:
     asked = wanted.questions(action.user)
     if wanted.node:
         asked = [_question(action.user, "", "nodes", "*" if mode == _ASSOCIATED_NODE else wanted.node)]

@@ -62,7 +62,7 @@ def user_of(claims: Claims, options: OIDCOptions) -> UserInfo:
     for claim, wanted in options.required_claims.items():
         if claims.get(claim) != wanted:
             raise Unauthenticated(f"oidc: required claim {claim} value does not match")
-    return UserInfo(_username_prefix(options) + name, "", _groups(claims, options), {})
+    return UserInfo(_username_prefix(options) + name, "", _groups_from_claims(claims, options), {})
 
 
 def _username_prefix(options: OIDCOptions) -> str:
@@ -73,7 +73,7 @@ def _username_prefix(options: OIDCOptions) -> str:
     return f"{options.issuer_url}#"
 
 
-def _groups(claims: Claims, options: OIDCOptions) -> tuple[str, ...]:
+def _groups_from_claims(claims: Claims, options: OIDCOptions) -> tuple[str, ...]:
     given = claims.get(options.groups_claim) if options.groups_claim else None
     if given is None:
         return ()

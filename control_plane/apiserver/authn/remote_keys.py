@@ -41,13 +41,13 @@ class RemoteKeys:
         if not self._signed(token, algorithms):
             async with self._fetching:
                 if self._keys is known:  # nobody else has fetched them meanwhile
-                    await self._refresh()
+                    await self._refetch_keys_throttled()
             if not self._signed(token, algorithms):
                 raise Unauthenticated(
                     "oidc: verify token: failed to verify signature: no key of the issuer's has signed it"
                 )
 
-    async def _refresh(self) -> None:
+    async def _refetch_keys_throttled(self) -> None:
         now_s = self._clock()
         self._lookups = [each for each in self._lookups if now_s - each < MAX_LOOKUPS * REFRESH_S]
         if len(self._lookups) >= MAX_LOOKUPS and now_s - self._lookups[-1] < REFRESH_S:

@@ -63,27 +63,29 @@ class ServiceAccountAuthenticator:
             raise Unauthenticated("invalid signature of a service account token")
         wanted = tuple(audiences) or self._api_audiences
         if issuer == LEGACY_ISSUER:
-            return await self._legacy(token, claims, wanted)
-        return await self._bound(claims, wanted)
+            return await self._authenticate_legacy(token, claims, wanted)
+        return await self._authenticate_bound(claims, wanted)
 
-    async def _bound(self, claims: Mapping[str, Any], wanted: Sequence[str]) -> TokenResult:
+    async def _authenticate_bound(self, claims: Mapping[str, Any], wanted: Sequence[str]) -> TokenResult:
         now_s = self._clock()
         audiences = rules.audiences_of(claims) or self._api_audiences
         matching = rules.matching_audiences(audiences, wanted)
         rules.check_times(claims, now_s)
         token, user = self._read(claims)
         rules.check_account(
-            await self._get("serviceaccounts", token.namespace, token.account.name), token, now_s
+            await self._get_cached_or_live("serviceaccounts", token.namespace, token.account.name),
+            token,
+            now_s,
         )
         if token.secret is not None:
-            secret = await self._get("secrets", token.namespace, token.secret.name)
+            secret = await self._get_cached_or_live("secrets", token.namespace, token.secret.name)
             rules.check_bound_object("secret", secret, token.secret, now_s)
         if token.pod is not None:
-            pod = await self._get("pods", token.namespace, token.pod.name)
+            pod = await self._get_cached_or_live("pods", token.namespace, token.pod.name)
             rules.check_bound_object("pod", pod, token.pod, now_s)
         # In a pod's token the node is only informative and not checked, since it may be deleted first.
         elif token.node is not None:
-            node = await self._get("nodes", "", token.node.name)
+            node = await self._get_cached_or_live("nodes", "", token.node.name)
             rules.check_bound_object("node", node, token.node, now_s)
         if renewal := faults.now.token_renewal:
             audience = "" if matching[0] in self._api_audiences else matching[0]
@@ -108,11 +110,13 @@ class ServiceAccountAuthenticator:
             )
         return known[1], known[2]
 
-    async def _legacy(self, text: str, claims: Mapping[str, Any], wanted: Sequence[str]) -> TokenResult:
+    async def _authenticate_legacy(
+        self, text: str, claims: Mapping[str, Any], wanted: Sequence[str]
+    ) -> TokenResult:
         token = rules.LegacyToken.read(claims)
         matching = rules.matching_audiences(self._api_audiences, wanted)
-        secret = await self._get("secrets", token.namespace, token.secret)
-        if secret is None or not _holds(secret, text):
+        secret = await self._get_cached_or_live("secrets", token.namespace, token.secret)
+        if secret is None or not _contains_token(secret, text):
             raise Unauthenticated("service account token has been invalidated")
         if INVALID_SINCE in meta.labels(secret):
             where = f"{token.namespace}/{token.secret}"
@@ -120,7 +124,7 @@ class ServiceAccountAuthenticator:
                 f"the token in secret {where} has been marked invalid. Use tokens from the TokenRequest API, or "
                 f"remove the '{INVALID_SINCE}' label from the secret to temporarily allow use of this token"
             )
-        account = await self._get("serviceaccounts", token.namespace, token.account.name)
+        account = await self._get_cached_or_live("serviceaccounts", token.namespace, token.account.name)
         bound = rules.BoundToken(token.namespace, token.account)
         rules.check_account(account, bound, self._clock())
         user = service_account(token.namespace, token.account.name, token.account.uid)
@@ -128,12 +132,12 @@ class ServiceAccountAuthenticator:
             self._usage.used(dict(secret))
         return TokenResult(user, matching)
 
-    async def _get(self, resource: str, namespace: str, name: str) -> Object | None:
+    async def _get_cached_or_live(self, resource: str, namespace: str, name: str) -> Object | None:
         cached = self._reader.get("", resource, namespace, name)
         return cached if cached is not None else await self._reader.get_live("", resource, namespace, name)
 
 
-def _holds(secret: Mapping[str, Any], token: str) -> bool:
+def _contains_token(secret: Mapping[str, Any], token: str) -> bool:
     try:
         kept = base64.b64decode((secret.get("data") or {}).get("token", ""))
     except binascii.Error:

@@ -34,13 +34,13 @@ class StructuredAuthentication:
             raise BadAuthentication(
                 f"cannot read the authentication configuration {path}: {error.strerror}"
             ) from error
-        self._use(raw)
-        self.reloading = Reloading(path, METRICS, self._use, BadAuthentication)
+        self._load_config(raw)
+        self.reloading = Reloading(path, METRICS, self._load_config, BadAuthentication)
         self.reloading.start(raw)
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenResult | None:
         return await first_answer(self._current.issuers, token, audiences)
 
-    def _use(self, raw: bytes) -> None:
+    def _load_config(self, raw: bytes) -> None:
         self._current = load(raw, self._own_issuers)
         self.anonymous.config = self._current.anonymous or self._by_flag

@@ -75,7 +75,7 @@ class BoundToken:
             Reference.read(private.get("pod")),
             Reference.read(private.get("secret")),
             Reference.read(private.get("node")),
-            _seconds(private.get("warnafter")),
+            _number_or_zero(private.get("warnafter")),
             str(claims.get("jti") or ""),
         )
 
@@ -102,22 +102,22 @@ class BoundToken:
 
 
 def check_times(claims: Claims, now_s: float) -> None:
-    if now_s > _seconds(claims.get("exp")) + LEEWAY_S:
+    if now_s > _number_or_zero(claims.get("exp")) + LEEWAY_S:
         raise Unauthenticated("service account token has expired")
-    if now_s < _seconds(claims.get("nbf")) - LEEWAY_S:
+    if now_s < _number_or_zero(claims.get("nbf")) - LEEWAY_S:
         raise Unauthenticated("service account token is not valid yet")
 
 
 def issued_at_s(claims: Claims) -> float:
     """Return when a token was issued, or 0 if it does not say."""
-    return _seconds(claims.get("iat"))
+    return _number_or_zero(claims.get("iat"))
 
 
 def check_account(account: Object | None, token: BoundToken, now_s: float) -> None:
     where = f"service account {token.namespace}/{token.account.name}"
     if account is None:
         raise Unauthenticated(f"{where} does not exist")
-    if _gone(account, now_s):
+    if _is_long_deleted(account, now_s):
         raise Unauthenticated(f"{where} has been deleted")
     if meta.uid_of(account) != token.account.uid:
         raise Unauthenticated(
@@ -127,7 +127,7 @@ def check_account(account: Object | None, token: BoundToken, now_s: float) -> No
 
 def check_bound_object(kind: str, obj: Object | None, reference: Reference, now_s: float) -> None:
     """Raise Unauthenticated unless the object that a token is bound to still exists with the same uid."""
-    if obj is None or _gone(obj, now_s):
+    if obj is None or _is_long_deleted(obj, now_s):
         raise Unauthenticated("service account token has been invalidated")
     if meta.uid_of(obj) != reference.uid:
         raise Unauthenticated(
@@ -179,10 +179,10 @@ class LegacyToken:
         return token
 
 
-def _gone(obj: Object, now_s: float) -> bool:
+def _is_long_deleted(obj: Object, now_s: float) -> bool:
     deletion_s = meta.parse_time(meta.metadata(obj).get("deletionTimestamp"))
     return deletion_s is not None and deletion_s < now_s - LEEWAY_S
 
 
-def _seconds(value: Any) -> float:
+def _number_or_zero(value: Any) -> float:
     return float(value) if isinstance(value, int | float) and not isinstance(value, bool) else 0.0

@@ -144,7 +144,7 @@ class TokenRequests:
         resource = _RESOURCES.get(kind) if not group else None
         if resource is None:
             raise errors.bad_request(f"cannot bind token to object of type {group}/{version}, Kind={kind}")
-        obj = await self._get(resource, "" if kind == "Node" else namespace, name)
+        obj = await self._get_or_not_found(resource, "" if kind == "Node" else namespace, name)
         if kind == "Pod" and (obj.get("spec") or {}).get("serviceAccountName") != of_account.name:
             raise errors.bad_request(
                 f'cannot bind token for serviceaccount "{of_account.name}" to pod running with different '
@@ -161,19 +161,19 @@ class TokenRequests:
             )
         bound = Reference(name, uid)
         if kind == "Pod":
-            return BoundToken(namespace, of_account, pod=bound, node=self._node_of(obj))
+            return BoundToken(namespace, of_account, pod=bound, node=self._node_reference(obj))
         if kind == "Secret":
             return BoundToken(namespace, of_account, secret=bound)
         return BoundToken(namespace, of_account, node=bound)
 
-    def _node_of(self, pod: Object) -> Reference | None:
+    def _node_reference(self, pod: Object) -> Reference | None:
         name = (pod.get("spec") or {}).get("nodeName")
         if not name:
             return None
         node = self._reader.get("", "nodes", "", name)
         return Reference(name, meta.uid_of(node) if node is not None else "")
 
-    async def _get(self, resource: str, namespace: str, name: str) -> Object:
+    async def _get_or_not_found(self, resource: str, namespace: str, name: str) -> Object:
         obj = self._reader.get("", resource, namespace, name)
         if obj is None:
             obj = await self._reader.get_live("", resource, namespace, name)

@@ -58,7 +58,7 @@ class TokenSignatures:
         return known
 
     def _verify(self, token: str) -> Mapping[str, Any] | None:
-        wanted = _header(token).get("kid")
+        wanted = _unverified_header(token).get("kid")
         for identifier, key in self._keys:
             if wanted and wanted != identifier:
                 continue
@@ -87,7 +87,7 @@ def _digest(token: str) -> bytes:
     return hashlib.sha256(token.encode()).digest()
 
 
-def _header(token: str) -> Mapping[str, Any]:
+def _unverified_header(token: str) -> Mapping[str, Any]:
     try:
         header: Mapping[str, Any] = jwt.get_unverified_header(token)
     except jwt.PyJWTError:

@@ -32,6 +32,7 @@ class TokenUsage:
         self._writing: dict[str, asyncio.Task[None]] = {}
 
     def used(self, secret: Object) -> None:
+        """Label a token's Secret with today as the day of its last use, in the background."""
         uid, today = meta.uid_of(secret), day(self._clock())
         if meta.labels(secret).get(LAST_USED) == today or uid in self._writing:
             return

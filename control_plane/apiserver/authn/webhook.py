@@ -42,7 +42,7 @@ class WebhookAuthenticator:
         key = (hashlib.sha256(token.encode()).digest(), wanted)
         known = self._known.get(key)
         if known is None:
-            known = (self._result(await self._status(token, wanted), wanted),)
+            known = (self._result(await self._review_token(token, wanted), wanted),)
             self._known.put(key, known, self._ttl_s)
         return known[0]
 
@@ -58,7 +58,7 @@ class WebhookAuthenticator:
             return None
         return TokenResult(user_of(status.get("user") or {}), good_for)
 
-    async def _status(self, token: str, audiences: tuple[str, ...]) -> Object:
+    async def _review_token(self, token: str, audiences: tuple[str, ...]) -> Object:
         spec: Object = {"token": token, "audiences": list(audiences)}
         review = {"apiVersion": f"{GROUP}/{self._version}", "kind": "TokenReview", "spec": spec}
         try:

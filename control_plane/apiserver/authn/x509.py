@@ -118,18 +118,18 @@ def _read(certificates: Sequence[bytes]) -> list[x509.Certificate]:
 
 def _peer(certificate: x509.Certificate, not_after_s: float) -> Peer:
     return Peer(
-        common_name=_first(certificate, NameOID.COMMON_NAME),
-        organizations=_all(certificate, NameOID.ORGANIZATION_NAME),
-        uid=_first(certificate, x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")),
+        common_name=_subject_value(certificate, NameOID.COMMON_NAME),
+        organizations=_subject_values(certificate, NameOID.ORGANIZATION_NAME),
+        uid=_subject_value(certificate, x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")),
         fingerprint=certificate.fingerprint(hashes.SHA256()).hex(),
         not_after_s=not_after_s,
     )
 
 
-def _all(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> tuple[str, ...]:
+def _subject_values(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> tuple[str, ...]:
     return tuple(str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(oid))
 
 
-def _first(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> str:
-    values = _all(certificate, oid)
+def _subject_value(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -> str:
+    values = _subject_values(certificate, oid)
     return values[0] if values else ""

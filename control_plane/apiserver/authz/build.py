@@ -66,7 +66,7 @@ def build_structured(path: Path, reader: Reader) -> Authorization:
     rbac = RBACAuthorizer(reader)
 
     def builtin(mode: str) -> Authorizer:
-        return rbac if mode == "RBAC" else _builtin(mode, reader)
+        return rbac if mode == "RBAC" else _builtin_authorizer(mode, reader)
 
     chain = StructuredAuthorizer(path, builtin)
     known = rbac if "RBAC" in chain.modes else None
@@ -91,7 +91,7 @@ def build_authorizer(
     for mode in modes:
         match mode:
             case "AlwaysAllow" | "AlwaysDeny" | "Node":
-                authorizers.append(_builtin(mode, reader))
+                authorizers.append(_builtin_authorizer(mode, reader))
             case "RBAC":
                 assert rbac is not None
                 authorizers.append(rbac)
@@ -110,7 +110,7 @@ def build_authorizer(
     return Authorization(union, RulesResolver(rbac, modes), escalation, client)
 
 
-def _builtin(mode: str, reader: Reader) -> Authorizer:
+def _builtin_authorizer(mode: str, reader: Reader) -> Authorizer:
     match mode:
         case "AlwaysAllow":
             return AlwaysAllow()

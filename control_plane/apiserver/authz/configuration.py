@@ -63,13 +63,13 @@ def load(raw: bytes) -> list[Link]:
     given = document.get("authorizers")
     if not isinstance(given, list) or not given or not all(isinstance(each, dict) for each in given):
         raise BadAuthorization("authorizers: Required value: at least one authorization mode must be defined")
-    problems = list(_problems(given))
+    problems = list(_validate_authorizers(given))
     if problems:
         raise BadAuthorization("the authorization configuration is invalid: " + "; ".join(problems))
-    return [_link(each) for each in given]
+    return [_parse_authorizer(each) for each in given]
 
 
-def _link(given: Object) -> Link:
+def _parse_authorizer(given: Object) -> Link:
     webhook = given.get("webhook")
     if webhook is None:
         return Link(given["type"], given["name"])
@@ -94,7 +94,7 @@ def _link(given: Object) -> Link:
     return Link(given["type"], given["name"], settings)
 
 
-def _problems(given: Sequence[Object]) -> Iterator[str]:
+def _validate_authorizers(given: Sequence[Object]) -> Iterator[str]:
     types: set[str] = set()
     known: set[str] = set()
     for index, each in enumerate(given):

@@ -56,7 +56,7 @@ class EscalationCheck:
         self, user: UserInfo, resource: str, namespace: str, role: Object, old: Object | None
     ) -> None:
         name = meta.name_of(role)
-        if await self._allowed(user, "escalate", resource, namespace, name):
+        if await self._is_authorized(user, "escalate", resource, namespace, name):
             return
         self._check_rules(user, namespace, role.get("rules") or (), resource, name)
         if role.get("aggregationRule") or (old or {}).get("aggregationRule"):
@@ -67,12 +67,12 @@ class EscalationCheck:
         reference = binding.get("roleRef") or {}
         kind, name = reference.get("kind", ""), reference.get("name", "")
         role_resource = "clusterroles" if kind == "ClusterRole" else "roles"
-        if await self._allowed(user, "bind", role_resource, namespace, name):
+        if await self._is_authorized(user, "bind", role_resource, namespace, name):
             return
-        rules = self._rules_of(role_resource, namespace, name)
+        rules = self._rules_of_role(role_resource, namespace, name)
         self._check_rules(user, namespace, rules, resource, meta.name_of(binding))
 
-    def _rules_of(self, resource: str, namespace: str, name: str) -> Sequence[Rule]:
+    def _rules_of_role(self, resource: str, namespace: str, name: str) -> Sequence[Rule]:
         role = self._reader.get(GROUP, resource, "" if resource == "clusterroles" else namespace, name)
         if role is None:
             raise errors.not_found(GROUP, resource, name)
@@ -102,7 +102,9 @@ class EscalationCheck:
             f"not currently held:\n{lines}",
         )
 
-    async def _allowed(self, user: UserInfo, verb: str, resource: str, namespace: str, name: str) -> bool:
+    async def _is_authorized(
+        self, user: UserInfo, verb: str, resource: str, namespace: str, name: str
+    ) -> bool:
         decision, _ = await self._authorizer.authorize(
             Attributes(user, verb, GROUP, "v1", resource, namespace=namespace, name=name)
         )

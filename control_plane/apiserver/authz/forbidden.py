@@ -8,12 +8,12 @@ from control_plane.apiserver.authz.interface import Attributes
 
 def forbidden_error(attributes: Attributes, reason: str = "") -> errors.StatusError:
     """Return the 403 error for a request that no authorizer allowed."""
-    message = _sanitize(_message(attributes))
+    message = _sanitize(_forbidden_message(attributes))
     why = f"{message}: {reason}" if reason else message
     return errors.forbidden(attributes.group, attributes.resource, attributes.name, why)
 
 
-def _message(attributes: Attributes) -> str:
+def _forbidden_message(attributes: Attributes) -> str:
     user = errors.quote(attributes.user.name)
     if not attributes.resource:
         return f"User {user} cannot {attributes.verb} path {errors.quote(attributes.path)}"

@@ -45,17 +45,17 @@ class NodeAuthorizer:
         self._special: dict[tuple[str, str], Callable[[str, Attributes], Answer]] = {
             ("", "secrets"): self._read_namespaced,
             ("", "configmaps"): self._read_namespaced,
-            ("", "persistentvolumeclaims"): self._claim,
-            ("", "persistentvolumes"): self._get,
-            ("resource.k8s.io", "resourceclaims"): self._get,
-            ("storage.k8s.io", "volumeattachments"): self._get,
-            ("", "serviceaccounts"): self._service_account,
-            ("certificates.k8s.io", "podcertificaterequests"): self._certificate_request,
-            ("coordination.k8s.io", "leases"): _lease,
-            ("storage.k8s.io", "csinodes"): _csi_node,
-            ("resource.k8s.io", "resourceslices"): self._resource_slice,
-            ("", "nodes"): _node,
-            ("", "pods"): self._pod,
+            ("", "persistentvolumeclaims"): self._authorize_claim,
+            ("", "persistentvolumes"): self._authorize_get,
+            ("resource.k8s.io", "resourceclaims"): self._authorize_get,
+            ("storage.k8s.io", "volumeattachments"): self._authorize_get,
+            ("", "serviceaccounts"): self._authorize_service_account,
+            ("certificates.k8s.io", "podcertificaterequests"): self._authorize_pod_certificate,
+            ("coordination.k8s.io", "leases"): _authorize_lease,
+            ("storage.k8s.io", "csinodes"): _authorize_csi_node,
+            ("resource.k8s.io", "resourceslices"): self._authorize_resource_slice,
+            ("", "nodes"): _authorize_node,
+            ("", "pods"): self._authorize_pod,
         }
 
     async def authorize(self, attributes: Attributes) -> Answer:
@@ -63,7 +63,7 @@ class NodeAuthorizer:
         if node is None:
             return Decision.NO_OPINION, ""
         if not node:
-            return _refuse(f'unknown node for user "{attributes.user.name}"')
+            return _no_opinion(f'unknown node for user "{attributes.user.name}"')
         if machines.GROUP not in attributes.user.groups and self._has_joined(node):
             # The certificate was issued before a joined machine took this node name.
             return Decision.DENY, f"node '{node}' is a joined machine, which has a credential of its own"
@@ -75,7 +75,7 @@ class NodeAuthorizer:
                 await self._reader.catch_up()
                 answer = special(node, attributes)
             return answer
-        return _ALLOW if rules_allow(self._node_rules, attributes) else _refuse("")
+        return _ALLOW if rules_allow(self._node_rules, attributes) else _no_opinion("")
 
     def _has_joined(self, node: str) -> bool:
         if _FIRST_MACHINE.fullmatch(node):  # nearly all requests; no machine joins under such a name
@@ -84,88 +84,90 @@ class NodeAuthorizer:
 
     def _read_namespaced(self, node: str, a: Attributes) -> Answer:
         if a.verb not in ("get", "list", "watch"):
-            return _refuse("can only read resources of this type")
+            return _no_opinion("can only read resources of this type")
         if a.subresource:
-            return _refuse("cannot read subresource")
+            return _no_opinion("cannot read subresource")
         if not a.namespace:
-            return _refuse("can only read namespaced object of this type")
-        return self._related(node, a)
+            return _no_opinion("can only read namespaced object of this type")
+        return self._allow_if_related(node, a)
 
-    def _get(self, node: str, a: Attributes) -> Answer:
+    def _authorize_get(self, node: str, a: Attributes) -> Answer:
         if a.verb != "get":
-            return _refuse("can only get individual resources of this type")
+            return _no_opinion("can only get individual resources of this type")
         if a.subresource:
-            return _refuse("cannot get subresource")
-        return self._related(node, a)
+            return _no_opinion("cannot get subresource")
+        return self._allow_if_related(node, a)
 
-    def _claim(self, node: str, a: Attributes) -> Answer:
+    def _authorize_claim(self, node: str, a: Attributes) -> Answer:
         if a.subresource != "status":
-            return self._get(node, a)
+            return self._authorize_get(node, a)
         if a.verb not in ("update", "patch"):
-            return _refuse("can only get/update/patch this type")
-        return self._related(node, a)
+            return _no_opinion("can only get/update/patch this type")
+        return self._allow_if_related(node, a)
 
-    def _certificate_request(self, node: str, a: Attributes) -> Answer:
+    def _authorize_pod_certificate(self, node: str, a: Attributes) -> Answer:
         if a.subresource:
-            return _refuse("nodes may not access the status subresource of PodCertificateRequests")
+            return _no_opinion("nodes may not access the status subresource of PodCertificateRequests")
         if a.verb == "get":
-            return self._related(node, a)
+            return self._allow_if_related(node, a)
         if a.verb in ("list", "watch") and not _selects(a.field_selector, "spec.nodeName", node):
-            return _refuse("can only list/watch podcertificaterequests with nodeName field selector")
+            return _no_opinion("can only list/watch podcertificaterequests with nodeName field selector")
         if a.verb in ("create", "list", "watch"):
             return _ALLOW
-        return _refuse(f"nodes may not {a.verb} podcertificaterequests")
+        return _no_opinion(f"nodes may not {a.verb} podcertificaterequests")
 
-    def _service_account(self, node: str, a: Attributes) -> Answer:
+    def _authorize_service_account(self, node: str, a: Attributes) -> Answer:
         if a.verb == "get" and not a.subresource:  # a request for a pod's certificate names its uid
-            return self._related(node, a)
+            return self._allow_if_related(node, a)
         if a.verb != "create" or not a.name:
-            return _refuse("can only create tokens for individual service accounts")
+            return _no_opinion("can only create tokens for individual service accounts")
         if a.subresource != "token":
-            return _refuse("can only create token subresource of serviceaccount")
-        return self._related(node, a)
+            return _no_opinion("can only create token subresource of serviceaccount")
+        return self._allow_if_related(node, a)
 
-    def _pod(self, node: str, a: Attributes) -> Answer:
+    def _authorize_pod(self, node: str, a: Attributes) -> Answer:
         if a.subresource == "" and a.verb == "get":
-            return self._get(node, a)
+            return self._authorize_get(node, a)
         if a.subresource == "" and a.verb in ("list", "watch"):
             if _selects(a.field_selector, "spec.nodeName", node):
                 return _ALLOW
             if a.name:
-                return self._related(node, a)
-            return _refuse("can only list/watch pods with spec.nodeName field selector")
+                return self._allow_if_related(node, a)
+            return _no_opinion("can only list/watch pods with spec.nodeName field selector")
         allowed = {"": ("create", "delete"), "status": ("update", "patch"), "eviction": ("create",)}
-        return _ALLOW if a.verb in allowed.get(a.subresource, ()) else _refuse("")
+        return _ALLOW if a.verb in allowed.get(a.subresource, ()) else _no_opinion("")
 
-    def _resource_slice(self, node: str, a: Attributes) -> Answer:
+    def _authorize_resource_slice(self, node: str, a: Attributes) -> Answer:
         if a.subresource:
-            return _refuse("cannot authorize ResourceSlice subresources")
+            return _no_opinion("cannot authorize ResourceSlice subresources")
         if a.verb == "create":
             return _ALLOW
         if a.verb in ("get", "update", "patch", "delete"):
-            return self._related(node, a)
+            return self._allow_if_related(node, a)
         if a.verb in ("watch", "list", "deletecollection"):
             if _selects(a.field_selector, "spec.nodeName", node):
                 return _ALLOW
-            return _refuse("can only list/watch/deletecollection resourceslices with nodeName field selector")
-        return _refuse(
+            return _no_opinion(
+                "can only list/watch/deletecollection resourceslices with nodeName field selector"
+            )
+        return _no_opinion(
             "only the following verbs are allowed for a ResourceSlice: "
             "get, watch, list, create, update, patch, delete, deletecollection"
         )
 
-    def _related(self, node: str, a: Attributes) -> Answer:
+    def _allow_if_related(self, node: str, a: Attributes) -> Answer:
         if not a.name:  # a list or watch of one object names it in its selector
-            a = replace(a, name=_required(a.field_selector, "metadata.name") or "")
+            a = replace(a, name=_required_field_value(a.field_selector, "metadata.name") or "")
         if not a.name:
-            return _refuse("No Object name found")
+            return _no_opinion("No Object name found")
         if self._is_related(node, a):
             return _ALLOW
-        return _refuse(f"{_UNRELATED} between node '{node}' and this object")
+        return _no_opinion(f"{_UNRELATED} between node '{node}' and this object")
 
     def _is_related(self, node: str, a: Attributes) -> bool:
         match a.resource:
             case "persistentvolumes":
-                return self._volume_related(node, a.name)
+                return self._is_volume_related(node, a.name)
             case "volumeattachments":
                 found = self._reader.get("storage.k8s.io", "volumeattachments", "", a.name)
                 return found is not None and (found.get("spec") or {}).get("nodeName") == node
@@ -178,23 +180,23 @@ class NodeAuthorizer:
                 return pod is not None and _on_node(pod, node)
             case "configmaps" if self._configures_node(node, a.namespace, a.name):
                 return True
-        if self._pod_refers(node, a.namespace, a.resource, a.name):
+        if self._is_used_by_pod_on(node, a.namespace, a.resource, a.name):
             return True
         # Checked last, since it reads all volumes.
         return a.resource == "secrets" and self._secret_of_volume(node, a.namespace, a.name)
 
-    def _pod_refers(self, node: str, namespace: str, resource: str, name: str) -> bool:
+    def _is_used_by_pod_on(self, node: str, namespace: str, resource: str, name: str) -> bool:
         return any(
             pod_references.refers(pod, resource, name) for pod in self._reader.pods_on(node, namespace)
         )
 
-    def _volume_related(self, node: str, name: str) -> bool:
+    def _is_volume_related(self, node: str, name: str) -> bool:
         volume = self._reader.get("", "persistentvolumes", "", name)
         if _belongs_to(volume or {}, node):
             return True
         claim = (volume or {}).get("spec", {}).get("claimRef") or {}
         namespace = claim.get("namespace", "")
-        return bool(namespace) and self._pod_refers(
+        return bool(namespace) and self._is_used_by_pod_on(
             node, namespace, "persistentvolumeclaims", claim.get("name", "")
         )
 
@@ -203,7 +205,7 @@ class NodeAuthorizer:
         be in any namespace."""
         return any(
             (namespace, name) in pod_references.volume_secrets(volume)
-            and self._volume_related(node, volume["metadata"]["name"])
+            and self._is_volume_related(node, volume["metadata"]["name"])
             for volume in self._reader.list("", "persistentvolumes")
         )
 
@@ -218,50 +220,50 @@ def _on_node(pod: Object, node: str) -> bool:
     return bool((pod.get("spec") or {}).get("nodeName") == node)
 
 
-def _lease(node: str, a: Attributes) -> Answer:
+def _authorize_lease(node: str, a: Attributes) -> Answer:
     if a.verb not in ("get", "create", "update", "patch", "delete"):
-        return _refuse("can only get, create, update, patch, or delete a node lease")
+        return _no_opinion("can only get, create, update, patch, or delete a node lease")
     if a.namespace != LEASE_NAMESPACE:
-        return _refuse(f'can only access leases in the "{LEASE_NAMESPACE}" system namespace')
+        return _no_opinion(f'can only access leases in the "{LEASE_NAMESPACE}" system namespace')
     if a.verb != "create" and a.name != node:
-        return _refuse("can only access node lease with the same name as the requesting node")
+        return _no_opinion("can only access node lease with the same name as the requesting node")
     return _ALLOW
 
 
-def _csi_node(node: str, a: Attributes) -> Answer:
+def _authorize_csi_node(node: str, a: Attributes) -> Answer:
     if a.verb not in ("get", "create", "update", "patch", "delete"):
-        return _refuse("can only get, create, update, patch, or delete a CSINode")
+        return _no_opinion("can only get, create, update, patch, or delete a CSINode")
     if a.subresource:
-        return _refuse("cannot authorize CSINode subresources")
+        return _no_opinion("cannot authorize CSINode subresources")
     if a.verb != "create" and a.name != node:
-        return _refuse("can only access CSINode with the same name as the requesting node")
+        return _no_opinion("can only access CSINode with the same name as the requesting node")
     return _ALLOW
 
 
-def _node(node: str, a: Attributes) -> Answer:
+def _authorize_node(node: str, a: Attributes) -> Answer:
     if a.subresource == "status":
-        return _ALLOW if a.verb in ("update", "patch") else _refuse("")
+        return _ALLOW if a.verb in ("update", "patch") else _no_opinion("")
     if a.subresource:
-        return _refuse("")
+        return _no_opinion("")
     if a.verb in ("create", "update", "patch"):
         return _ALLOW
     if a.verb not in ("get", "list", "watch"):
-        return _refuse("")
+        return _no_opinion("")
     if a.name == node:
         return _ALLOW
     if a.name:
-        return _refuse(f"node '{node}' cannot read '{a.name}', only its own Node object")
+        return _no_opinion(f"node '{node}' cannot read '{a.name}', only its own Node object")
     if _selects(a.field_selector, "metadata.name", node):
         return _ALLOW
-    return _refuse(f"node '{node}' cannot read all nodes, only its own Node object")
+    return _no_opinion(f"node '{node}' cannot read all nodes, only its own Node object")
 
 
 def _selects(field_selector: str, field: str, value: str) -> bool:
     """Tell whether a field selector requires the field to have exactly this value."""
-    return _required(field_selector, field) == value
+    return _required_field_value(field_selector, field) == value
 
 
-def _required(field_selector: str, field: str) -> str | None:
+def _required_field_value(field_selector: str, field: str) -> str | None:
     if not field_selector:
         return None
     try:
@@ -270,7 +272,7 @@ def _required(field_selector: str, field: str) -> str | None:
         return None
 
 
-def _refuse(reason: str) -> Answer:
+def _no_opinion(reason: str) -> Answer:
     return Decision.NO_OPINION, reason
 
 

@@ -63,7 +63,7 @@ class Policy:
         for grant, subject in self.grants(attributes.user, attributes.namespace):
             for rule in grant.rules:
                 if rule_allows(rule, attributes):
-                    return Decision.ALLOW, f"RBAC: allowed by {_describe(grant, subject)}"
+                    return Decision.ALLOW, f"RBAC: allowed by {_describe_grant(grant, subject)}"
             if grant.missing and grant.missing not in missing:
                 missing.append(grant.missing)
         if not missing:
@@ -111,17 +111,17 @@ def build_policy(
     cluster: defaultdict[Subject, list[Grant]] = defaultdict(list)
     for binding in cluster_bindings:
         name = (binding.get("roleRef") or {}).get("name", "")
-        grant = _grant(
+        grant = _make_grant(
             cluster_rules.get(name), f'ClusterRole "{name}"', f'ClusterRoleBinding "{_key(binding)}"'
         )
-        _add(cluster, binding, grant)
+        _index_by_subject(cluster, binding, grant)
     namespaces: defaultdict[str, defaultdict[Subject, list[Grant]]] = defaultdict(lambda: defaultdict(list))
     for binding in bindings:
         reference, namespace = binding.get("roleRef") or {}, meta.namespace_of(binding)
         name, kind = reference.get("name", ""), reference.get("kind", "")
         rules = cluster_rules.get(name) if kind == "ClusterRole" else local_rules.get((namespace, name))
-        grant = _grant(rules, f'{kind} "{name}"', f'RoleBinding "{_key(binding)}"')
-        _add(namespaces[namespace], binding, grant)
+        grant = _make_grant(rules, f'{kind} "{name}"', f'RoleBinding "{_key(binding)}"')
+        _index_by_subject(namespaces[namespace], binding, grant)
     return Policy(dict(cluster), {name: dict(subjects) for name, subjects in namespaces.items()})
 
 
@@ -144,21 +144,21 @@ def _without(roles: Sequence[Object], role: Object) -> list[Object]:
     return [other for other in roles if other is not role]
 
 
-def _grant(rules: tuple[Rule, ...] | None, role: str, binding: str) -> Grant:
+def _make_grant(rules: tuple[Rule, ...] | None, role: str, binding: str) -> Grant:
     if rules is not None:
         return Grant(rules, role, binding)
     kind, name = role.split(" ", 1)
     return Grant((), role, binding, f"{kind.lower()}.{GROUP} {name} not found")
 
 
-def _add(index: defaultdict[Subject, list[Grant]], binding: Object, grant: Grant) -> None:
+def _index_by_subject(index: defaultdict[Subject, list[Grant]], binding: Object, grant: Grant) -> None:
     for subject in binding.get("subjects") or ():
-        known = _subject(subject, meta.namespace_of(binding))
+        known = _subject_key(subject, meta.namespace_of(binding))
         if known is not None:
             index[known].append(grant)
 
 
-def _subject(subject: Mapping[str, Any], namespace: str) -> Subject | None:
+def _subject_key(subject: Mapping[str, Any], namespace: str) -> Subject | None:
     kind, name = subject.get("kind"), subject.get("name") or ""
     if kind == "ServiceAccount":
         where = subject.get("namespace") or namespace
@@ -170,7 +170,7 @@ def _key(binding: Object) -> str:
     return meta.key_of(binding)
 
 
-def _describe(grant: Grant, subject: Subject) -> str:
+def _describe_grant(grant: Grant, subject: Subject) -> str:
     kind, name = subject
     account = service_accounts.split_username(name) if kind == "User" else None
     if account is not None:

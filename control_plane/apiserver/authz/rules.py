@@ -53,7 +53,7 @@ def uncovered(owner_rules: Sequence[Rule], wanted_rules: Iterable[Rule]) -> list
         atom
         for rule in wanted_rules
         for atom in break_down(rule)
-        if not any(_covers(owned, atom) for owned in owner_rules)
+        if not any(_rule_covers(owned, atom) for owned in owner_rules)
     ]
 
 
@@ -69,11 +69,11 @@ def break_down(rule: Rule) -> Iterator[Rule]:
         yield {"nonResourceURLs": [url], "verbs": [verb]}
 
 
-def _covers(owned: Rule, atom: Rule) -> bool:
+def _rule_covers(owned: Rule, atom: Rule) -> bool:
     if not _has_all(owned.get("verbs") or (), atom["verbs"]):
         return False
     if "nonResourceURLs" in atom:
-        return _urls_cover(owned.get("nonResourceURLs") or (), atom["nonResourceURLs"][0])
+        return _url_matches(owned.get("nonResourceURLs") or (), atom["nonResourceURLs"][0])
     if not _has_all(owned.get("apiGroups") or (), atom["apiGroups"]):
         return False
     owned_names, wanted_names = owned.get("resourceNames"), atom.get("resourceNames")
@@ -94,12 +94,6 @@ def _resources_cover(owned: Sequence[str], wanted: str) -> bool:
         return True
     _, slash, subresource = wanted.partition("/")
     return bool(slash) and f"*/{subresource}" in owned
-
-
-def _urls_cover(owned: Sequence[str], wanted: str) -> bool:
-    return any(
-        url in (ALL, wanted) or (url.endswith(ALL) and wanted.startswith(url.rstrip(ALL))) for url in owned
-    )
 
 
 def compacted(rules: Iterable[Rule]) -> list[Rule]:

@@ -41,8 +41,8 @@ class StructuredAuthorizer:
             raise BadAuthorization(
                 f"cannot read the authorization configuration {path}: {error.strerror}"
             ) from error
-        self._use(raw)
-        self.reloading = Reloading(path, METRICS, self._use, (BadAuthorization, CertsError))
+        self._load_config(raw)
+        self.reloading = Reloading(path, METRICS, self._load_config, (BadAuthorization, CertsError))
         self.reloading.start(raw)
 
     async def authorize(self, attributes: Attributes) -> tuple[Decision, str]:
@@ -53,7 +53,7 @@ class StructuredAuthorizer:
             await client.close()
         await asyncio.gather(*self._retired)
 
-    def _use(self, raw: bytes) -> None:
+    def _load_config(self, raw: bytes) -> None:
         links = load(raw)
         modes = tuple(link.type for link in links)
         for fixed in ("Node", "RBAC"):
@@ -61,7 +61,7 @@ class StructuredAuthorizer:
                 raise BadAuthorization(f"reloading the configuration cannot add or remove {fixed}")
         clients: list[ReviewClient] = []
         authorizers: list[Authorizer] = [PrivilegedGroup()]
-        authorizers += [self._authorizer(link, clients) for link in links]
+        authorizers += [self._make_authorizer(link, clients) for link in links]
         old, self._clients = self._clients, clients
         self.modes, self._chain = modes, UnionAuthorizer(authorizers)
         for client in old:
@@ -69,7 +69,7 @@ class StructuredAuthorizer:
             self._retired.add(task)
             task.add_done_callback(self._retired.discard)
 
-    def _authorizer(self, link: Link, clients: list[ReviewClient]) -> Authorizer:
+    def _make_authorizer(self, link: Link, clients: list[ReviewClient]) -> Authorizer:
         settings = link.webhook
         if settings is None:
             if link.type not in self._made:

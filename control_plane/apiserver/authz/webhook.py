@@ -70,13 +70,13 @@ class WebhookAuthorizer:
         except ReviewFailed as error:
             log.warning("the authorization webhook failed", reason=error)
             return self._on_failure, ""
-        answer = _decision(status)
+        answer = _decision_from_status(status)
         if len(key) <= MAX_REMEMBERED_CHARS:
             self._known.put(key, answer, self._ttl_s[answer[0] is Decision.ALLOW])
         return answer
 
 
-def _decision(status: Object) -> tuple[Decision, str]:
+def _decision_from_status(status: Object) -> tuple[Decision, str]:
     reason = str(status.get("reason") or "")
     if status.get("allowed") and not status.get("denied"):
         return Decision.ALLOW, reason

@@ -56,6 +56,7 @@ class _Place:
     is_root: bool = False
 
     def below(self, step: str, most: int | None = 1) -> _Place:
+        """Return the place of a child schema, whose rules run up to `most` times as often."""
         times = None if self.times is None or most is None else self.times * max(most, 0)
         return _Place(f"{self.path}.{step}", times, self.uncorrelated)
 
@@ -86,10 +87,10 @@ def _walk(schema: Schema, place: _Place, total: _Total) -> Errors:
             below = replace(below, uncorrelated=place.uncorrelated or place.path)
         yield from _walk(items, below, total)
     if schema.get(RULES):
-        yield from _rules(schema, place, total)
+        yield from _validate_rules(schema, place, total)
 
 
-def _rules(schema: Schema, place: _Place, total: _Total) -> Errors:
+def _validate_rules(schema: Schema, place: _Place, total: _Total) -> Errors:
     is_resource = place.is_root or bool(schema.get(EMBEDDED))
     sizes = Sizes(schema, is_resource)
     if sizes.smallest(schema) is None:
@@ -98,21 +99,21 @@ def _rules(schema: Schema, place: _Place, total: _Total) -> Errors:
     times = sizes.occurrences(schema) if place.times is None else place.times
     for index, declared in enumerate(schema[RULES]):
         rule = Rule(declared, schema, is_resource)
-        yield from _rule(
+        yield from _validate_rule(
             rule, replace(place, path=f"{place.path}.{RULES}[{index}]", times=times), sizes, total
         )
 
 
-def _rule(rule: Rule, place: _Place, sizes: Sizes, total: _Total) -> Errors:
+def _validate_rule(rule: Rule, place: _Place, sizes: Sizes, total: _Total) -> Errors:
     path = place.path
-    yield from _cost(rule.most(sizes) * (place.times or 0), "estimated rule cost", f"{path}.rule", total)
+    yield from _charge(rule.most(sizes) * (place.times or 0), "estimated rule cost", f"{path}.rule", total)
     if rule.problem:
         yield errors.invalid_value(f"{path}.rule", rule.shown(), rule.problem)
     if rule.message_problem:
         yield errors.invalid_value(f"{path}.messageExpression", rule.shown(), rule.message_problem)
     elif rule.message_program is not None:
         cost = rule.most_for_message(sizes)
-        yield from _cost(cost, "estimated messageExpression cost", f"{path}.messageExpression", total)
+        yield from _charge(cost, "estimated messageExpression cost", f"{path}.messageExpression", total)
     if rule.uses_old_self and place.uncorrelated:
         why = (
             f"oldSelf cannot be used on the uncorrelatable portion of the schema within {place.uncorrelated}"
@@ -123,7 +124,7 @@ def _rule(rule: Rule, place: _Place, sizes: Sizes, total: _Total) -> Errors:
         yield errors.invalid_value(f"{path}.optionalOldSelf", rule.optional, why)
 
 
-def _cost(cost: int, name: str, path: str, total: _Total) -> Errors:
+def _charge(cost: int, name: str, path: str, total: _Total) -> Errors:
     total.add(cost, path)
     if cost > RULE_COST_LIMIT:
         yield errors.forbidden_field(path, _cost_message(name, cost, RULE_COST_LIMIT))

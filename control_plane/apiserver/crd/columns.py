@@ -39,7 +39,7 @@ class Columns:
             "description": NAME_DESCRIPTION,
             "priority": 0,
         }
-        self.definitions: list[Object] = [name, *map(_definition, chosen)]
+        self.definitions: list[Object] = [name, *map(_column_definition, chosen)]
         self._chosen = [(column.get("type", ""), column.get("jsonPath", "")) for column in chosen]
 
     def cells(self, obj: Mapping[str, Any], now_s: float) -> list[Any]:
@@ -55,7 +55,7 @@ def _is_readable(column: Mapping[str, Any]) -> bool:
     return True
 
 
-def _definition(column: Mapping[str, Any]) -> Object:
+def _column_definition(column: Mapping[str, Any]) -> Object:
     path = column.get("jsonPath", "")
     return {
         "name": column.get("name", ""),
@@ -76,9 +76,9 @@ def _cell(type_: str, found: list[Any], now_s: float) -> Any:
     is_number = isinstance(value, int | float) and not isinstance(value, bool)
     match type_:
         case "string":
-            return _text(value)
+            return _string_or_json(value)
         case "date":
-            return _age(value, now_s)
+            return _age_cell(value, now_s)
         case "integer":
             return int(value) if is_number else None
         case "number":
@@ -88,7 +88,7 @@ def _cell(type_: str, found: list[Any], now_s: float) -> Any:
     return None
 
 
-def _age(value: Any, now_s: float) -> Any:
+def _age_cell(value: Any, now_s: float) -> Any:
     if not isinstance(value, str):
         return None
     if not value:
@@ -96,5 +96,5 @@ def _age(value: Any, now_s: float) -> Any:
     return age(value, now_s) if meta.parse_time(value) is not None else "<invalid>"
 
 
-def _text(value: Any) -> str:
+def _string_or_json(value: Any) -> str:
     return value if isinstance(value, str) else orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()

@@ -32,10 +32,10 @@ def compiled(schema: Schema) -> Check:
     return _BY_TYPE[kind](schema, reference)
 
 
-def _object(schema: Schema, reference: Check) -> Check:
+def _compile_object(schema: Schema, reference: Check) -> Check:
     properties, additional = schema.get("properties") or {}, schema.get("additionalProperties")
-    of_others = compiled(additional) if isinstance(additional, Mapping) else _anything
-    required, (least, most) = frozenset(schema.get("required") or ()), _sizes(schema, "Properties")
+    of_others = compiled(additional) if isinstance(additional, Mapping) else _accept_anything
+    required, (least, most) = frozenset(schema.get("required") or ()), _size_bounds(schema, "Properties")
     known: dict[str, Check] = {}
 
     def first_check(key: str) -> Check:
@@ -52,9 +52,9 @@ def _object(schema: Schema, reference: Check) -> Check:
     return check
 
 
-def _array(schema: Schema, reference: Check) -> Check:
-    items, (least, most) = schema.get("items"), _sizes(schema, "Items")
-    of_item = cache(lambda: compiled(items) if isinstance(items, Mapping) else _anything)
+def _compile_array(schema: Schema, reference: Check) -> Check:
+    items, (least, most) = schema.get("items"), _size_bounds(schema, "Items")
+    of_item = cache(lambda: compiled(items) if isinstance(items, Mapping) else _accept_anything)
 
     def check(value: Any) -> bool:
         if type(value) is not list:
@@ -64,8 +64,8 @@ def _array(schema: Schema, reference: Check) -> Check:
     return check
 
 
-def _string(schema: Schema, reference: Check) -> Check:
-    least, most = _sizes(schema, "Length")
+def _compile_string(schema: Schema, reference: Check) -> Check:
+    least, most = _size_bounds(schema, "Length")
     pattern, allowed, name = schema.get("pattern"), schema.get("enum"), schema.get("format") or ""
     has_format = formats.known(name)
 
@@ -82,7 +82,7 @@ def _string(schema: Schema, reference: Check) -> Check:
     return check
 
 
-def _integer(schema: Schema, reference: Check) -> Check:
+def _compile_integer(schema: Schema, reference: Check) -> Check:
     fitting = INT32 if schema.get("format") == "int32" else INT64
     least, most = schema.get("minimum", fitting[0]), schema.get("maximum", fitting[-1])
     if not all(type(each) is int and each in fitting for each in (least, most)):
@@ -92,23 +92,23 @@ def _integer(schema: Schema, reference: Check) -> Check:
     return lambda value: (type(value) is int and least <= value <= most) or reference(value)
 
 
-def _boolean(schema: Schema, reference: Check) -> Check:
+def _compile_boolean(schema: Schema, reference: Check) -> Check:
     return lambda value: type(value) is bool or reference(value)
 
 
-def _anything(value: Any) -> bool:
+def _accept_anything(value: Any) -> bool:
     return True
 
 
-def _sizes(schema: Schema, of: str) -> tuple[float, float]:
+def _size_bounds(schema: Schema, of: str) -> tuple[float, float]:
     most = schema.get(f"max{of}")
     return schema.get(f"min{of}") or 0, inf if most is None else most
 
 
 _BY_TYPE: Mapping[str | None, Callable[[Schema, Check], Check]] = {
-    "object": _object,
-    "array": _array,
-    "string": _string,
-    "integer": _integer,
-    "boolean": _boolean,
+    "object": _compile_object,
+    "array": _compile_array,
+    "string": _compile_string,
+    "integer": _compile_integer,
+    "boolean": _compile_boolean,
 }

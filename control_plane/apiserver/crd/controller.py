@@ -76,19 +76,19 @@ class Controller:
         all writes succeeded."""
         await self._notice()
         settled = True
-        for definition in sorted(self._waiting.values(), key=_age):
+        for definition in sorted(self._waiting.values(), key=_creation_order):
             self._meter.taken(meta.name_of(definition))
-            settled = await self._settle_one(definition) and settled
+            settled = await self._sync_definition(definition) and settled
             self._meter.done(meta.name_of(definition))
         return settled
 
-    async def _settle_one(self, definition: Object) -> bool:
+    async def _sync_definition(self, definition: Object) -> bool:
         name, status = meta.name_of(definition), naming.status_of(definition, self._taken, self._now())
         self._taken.add(definition, status)
         if status != (definition.get("status") or {}):
             return await self._write_status(definition, status)
         if cleanup.is_due(definition):
-            self._clean(name)
+            self._start_cleanup(name)
         if meta.condition_is_true(definition, NAMES_ACCEPTED):
             self._waiting.pop(name, None)
         return True
@@ -118,7 +118,7 @@ class Controller:
     async def _tracked(self, old: Object, new: Object) -> Object:
         """Return the CRD `new` with managedFields that name the API server as the manager of its status changes."""
         new = {**new, "metadata": dict(new["metadata"])}
-        await track(old, new, patch_schema.node_of(self._definitions()), MANAGER, self._now(), "status")
+        await track(old, new, patch_schema.node_of(self._crd_resource()), MANAGER, self._now(), "status")
         field_order.put_in_order(new)
         return new
 
@@ -127,7 +127,7 @@ class Controller:
         retry. A conflict needs no retry, since the other write wakes the controller."""
         name, revision = meta.name_of(definition), int(meta.resource_version_of(definition))
         gone = meta.is_deleting(definition) and not meta.finalizers(definition)
-        objects, resource = self._core.objects, self._definitions()
+        objects, resource = self._core.objects, self._crd_resource()
         try:
             if gone:
                 await objects.remove(resource, "", name, revision)
@@ -140,7 +140,7 @@ class Controller:
             return False
         return True
 
-    def _clean(self, name: str) -> None:
+    def _start_cleanup(self, name: str) -> None:
         running = self._cleaning.get(name)
         if running is None or running.done():
             self._cleaning[name] = asyncio.create_task(self._clean_until_done(name))
@@ -148,14 +148,14 @@ class Controller:
     async def _clean_until_done(self, name: str) -> None:
         while (definition := self._current(name)) is not None and cleanup.is_due(definition):
             try:
-                await self._clean_once(definition)
+                await self._delete_instances(definition)
                 return
             except (StatusError, StoreError) as error:
                 log.warning("cannot delete all instances, trying again", name=name, reason=error)
-                await self._say_failed(name, str(error))
+                await self._report_cleanup_failure(name, str(error))
             await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _clean_once(self, definition: Object) -> None:
+    async def _delete_instances(self, definition: Object) -> None:
         name, established = meta.name_of(definition), is_served(definition)
         if established:
             await self._say(name, lambda held: cleanup.in_progress(held, self._now()))
@@ -178,7 +178,7 @@ class Controller:
             if cache.end == seen:
                 await cache.wait(MAX_SILENCE_S)
 
-    async def _say_failed(self, name: str, why: str) -> None:
+    async def _report_cleanup_failure(self, name: str, why: str) -> None:
         try:
             await self._say(name, lambda held: cleanup.failed(held, why, self._now()))
         except StoreError as error:
@@ -190,7 +190,7 @@ class Controller:
         The definition is removed if no finalizer is left. Raises StoreError.
         """
         while True:
-            stored = await self._core.objects.read(self._definitions(), "", name)
+            stored = await self._core.objects.read(self._crd_resource(), "", name)
             if stored is None or not cleanup.is_due(stored.object):
                 return
             changed = deepcopy(stored.object)
@@ -200,9 +200,9 @@ class Controller:
             changed = await self._tracked(stored.object, changed)
             try:
                 if not meta.finalizers(changed):
-                    await self._core.objects.remove(self._definitions(), "", name, stored.revision)
+                    await self._core.objects.remove(self._crd_resource(), "", name, stored.revision)
                 else:
-                    await self._core.objects.swap(self._definitions(), "", name, stored.revision, changed)
+                    await self._core.objects.swap(self._crd_resource(), "", name, stored.revision, changed)
             except Changed:
                 continue
             return
@@ -210,7 +210,7 @@ class Controller:
     def _current(self, name: str) -> Object | None:
         return self._cache.object(name)
 
-    def _definitions(self) -> Resource:
+    def _crd_resource(self) -> Resource:
         found = self._core.registry.find(GROUP, RESOURCE)
         assert found is not None, "definitions are built in"
         return found
@@ -224,5 +224,5 @@ def _without_schemas(definition: Object) -> Object:
     return {**definition, "spec": spec}
 
 
-def _age(definition: Object) -> tuple[str, str]:
+def _creation_order(definition: Object) -> tuple[str, str]:
     return meta.metadata(definition).get("creationTimestamp", ""), meta.uid_of(definition)

@@ -30,7 +30,7 @@ def validate(conversion: Object) -> Errors:
         yield errors.required(where, "required when strategy is set to Webhook")
     else:
         yield from client_config(where, config)
-    yield from _review_versions((webhook or {}).get("conversionReviewVersions") or [])
+    yield from _validate_review_versions((webhook or {}).get("conversionReviewVersions") or [])
 
 
 def validate_update(conversion: Object, before: Object) -> Errors:
@@ -38,7 +38,7 @@ def validate_update(conversion: Object, before: Object) -> Errors:
 
     One that was invalid before may stay so.
     """
-    bundle, old = _bundle_of(conversion), _bundle_of(before)
+    bundle, old = _ca_bundle_of(conversion), _ca_bundle_of(before)
     was_good = not old or _has_certificates(old)
     if conversion.get("strategy") == "Webhook" and bundle and was_good and not _has_certificates(bundle):
         why = "unable to load root certificates: unable to parse bytes as PEM block"
@@ -52,12 +52,12 @@ def _has_certificates(bundle: str) -> bool:
         return False
 
 
-def _bundle_of(conversion: Object) -> str:
+def _ca_bundle_of(conversion: Object) -> str:
     webhook = conversion.get("webhook") or {}
     return (webhook.get("clientConfig") or {}).get("caBundle") or ""
 
 
-def _review_versions(versions: list[str]) -> Errors:
+def _validate_review_versions(versions: list[str]) -> Errors:
     where = "spec.conversion.conversionReviewVersions"
     if not versions:
         yield errors.required(where)

@@ -16,10 +16,12 @@ NEW: Any = object()
 
 
 def value_of(old: Any, key: str) -> Any:
+    """Return the old value of a field, or NEW if it had none."""
     return old.get(key, NEW) if isinstance(old, dict) else NEW
 
 
 def element_of(item: Any, index: int, schema: Schema, old: Any) -> Any:
+    """Return the old list element with the same keys as `item`, or NEW if there is none."""
     if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
         return NEW
     if not isinstance(item, dict):
@@ -33,10 +35,10 @@ def element_key(item: Mapping[str, Any], schema: Schema) -> tuple[Any, ...]:
     An unset one counts as its default."""
     properties = (schema.get("items") or {}).get("properties") or {}
     names = schema.get("x-kubernetes-list-map-keys") or ()
-    return tuple(_key(item.get(name, (properties.get(name) or {}).get("default"))) for name in names)
+    return tuple(_hashable_key(item.get(name, (properties.get(name) or {}).get("default"))) for name in names)
 
 
-def _key(value: Any) -> Any:
+def _hashable_key(value: Any) -> Any:
     return (type(value) is bool, value) if isinstance(value, bool | int | float | str | None) else str(value)
 
 

@@ -42,28 +42,28 @@ class Sizes:
         for step in path[1:]:
             if step == "@keys" and _is_map(schema):
                 return 0
-            schema = _child(schema, step, has_meta)
+            schema = _child_schema(schema, step, has_meta)
             if not isinstance(schema, Mapping):
                 return None
             has_meta = bool(schema.get(EMBEDDED))
-        return self._most(schema)
+        return self._max_size(schema)
 
     def occurrences(self, schema: Schema) -> int:
         """Return how many values of this schema fit into one request at most."""
         return MAX_REQUEST_BYTES // ((self.smallest(schema) or 0) + 1)
 
-    def _most(self, schema: Schema) -> int:
+    def _max_size(self, schema: Schema) -> int:
         if schema.get(INT_OR_STRING) or (schema.get("type") == "string" and schema.get("format") != "byte"):
-            return _text(schema)
+            return _max_string_bytes(schema)
         match schema.get("type"):
             case "string":
                 return max(int(schema.get("maxLength", MAX_REQUEST_BYTES - _BRACKETS)), 0)
             case "array":
                 smallest = self.smallest(schema.get("items") or {}) or 0
-                return _declared(schema, "maxItems", smallest + 1)
+                return _max_elements(schema, "maxItems", smallest + 1)
             case "object" if _is_map(schema):
                 smallest = self.smallest(schema["additionalProperties"]) or 0
-                return _declared(schema, "maxProperties", smallest + 6)
+                return _max_elements(schema, "maxProperties", smallest + 6)
         return 0
 
     def smallest(self, schema: Schema) -> int | None:
@@ -71,17 +71,17 @@ class Sizes:
         see such values."""
         known = self._smallest.get(id(schema), self)
         if known is self:
-            known = self._smallest[id(schema)] = self._smallest_of(schema)
+            known = self._smallest[id(schema)] = self._compute_min_size(schema)
         return known  # type: ignore[return-value]
 
-    def _smallest_of(self, schema: Schema) -> int | None:
+    def _compute_min_size(self, schema: Schema) -> int | None:
         if schema.get(INT_OR_STRING):
             return 1
         match schema.get("type"):
             case "object" if _is_map(schema):
                 return None if self.smallest(schema["additionalProperties"]) is None else _BRACKETS
             case "object":
-                return _BRACKETS + sum(map(self._smallest_field, *_required(schema)))
+                return _BRACKETS + sum(map(self._min_field_bytes, *_required(schema)))
             case "array":
                 items = schema.get("items")
                 return _BRACKETS if isinstance(items, Mapping) and self.smallest(items) is not None else None
@@ -93,7 +93,7 @@ class Sizes:
                 return 1
         return None
 
-    def _smallest_field(self, name: str, schema: Schema) -> int:
+    def _min_field_bytes(self, name: str, schema: Schema) -> int:
         smallest = self.smallest(schema)
         return 0 if smallest is None else len(name.encode()) + smallest + len('"":,')
 
@@ -110,7 +110,7 @@ def _is_map(schema: Schema) -> bool:
     return schema.get("type") == "object" and isinstance(schema.get("additionalProperties"), Mapping)
 
 
-def _child(schema: Schema, step: str, has_meta: bool) -> Any:
+def _child_schema(schema: Schema, step: str, has_meta: bool) -> Any:
     if step == "@items":
         return schema.get("items") if schema.get("type") == "array" else None
     if _is_map(schema):
@@ -121,12 +121,12 @@ def _child(schema: Schema, step: str, has_meta: bool) -> Any:
     return next((child for name, child in properties.items() if escape(name) == step), None)
 
 
-def _declared(schema: Schema, limit: str, smallest: int) -> int:
+def _max_elements(schema: Schema, limit: str, smallest: int) -> int:
     declared = schema.get(limit)
     return (MAX_REQUEST_BYTES - _BRACKETS) // smallest if declared is None else max(int(declared), 0)
 
 
-def _text(schema: Schema) -> int:
+def _max_string_bytes(schema: Schema) -> int:
     known = _LONGEST.get(schema.get("format", "")) if not schema.get(INT_OR_STRING) else None
     if known is not None:
         return known

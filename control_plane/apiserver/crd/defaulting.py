@@ -12,7 +12,7 @@ Schema = Mapping[str, Any]
 def default(value: Any, schema: Schema) -> None:
     """Apply a schema's defaults to a value in place, from the outside in, so that a default gets defaults too."""
     if isinstance(value, dict):
-        _object(value, schema)
+        _default_object(value, schema)
     elif isinstance(value, list):
         items = schema.get("items")
         if items is None:
@@ -23,7 +23,7 @@ def default(value: Any, schema: Schema) -> None:
             default(item, items)
 
 
-def _object(value: dict[str, Any], schema: Schema) -> None:
+def _default_object(value: dict[str, Any], schema: Schema) -> None:
     properties = schema.get("properties") or {}
     for key, child in properties.items():
         if "default" in child and (key not in value or (value[key] is None and not child.get("nullable"))):

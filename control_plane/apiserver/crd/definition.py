@@ -31,22 +31,23 @@ _NO_SHARED_SCHEMA = "may only be set when validations.schema is included"
 
 @on_create(DEFINITIONS)
 def definition(obj: Object) -> Errors:
+    """Validate a CustomResourceDefinition."""
     spec = spec_of(obj)
     declared, group = spec.get("names") or {}, spec.get("group", "")
     if meta.name_of(obj) and meta.name_of(obj) != f"{declared.get('plural', '')}.{group}":
         why = 'must be spec.names.plural+"."+spec.group'
         yield errors.invalid_value("metadata.name", meta.name_of(obj), why)
-    yield from _group(group)
+    yield from _validate_group(group)
     yield from one_of("spec.scope", spec.get("scope"), ("Cluster", "Namespaced"))
-    yield from _versions(spec.get("versions") or [])
+    yield from _validate_versions(spec.get("versions") or [])
     for key in ("plural", "singular", "kind", "listKind"):
         if not declared.get(key):
             yield errors.required(f"spec.names.{key}")
-    yield from _names("spec.names", declared)
+    yield from _validate_names("spec.names", declared)
     if spec.get("conversion") is not None:
         yield from conversion_rules.validate(spec["conversion"])
-    yield from _stored_versions(obj)
-    yield from _approval(obj)
+    yield from _validate_stored_versions(obj)
+    yield from _validate_approval(obj)
     if spec.get("preserveUnknownFields"):
         why = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in "
         why += "spec.versions[*].schema instead"
@@ -68,11 +69,11 @@ def definition_update(new: Object, old: Object) -> Errors:
 
 
 @on_status(DEFINITIONS)
-def _status(new: Object, _: Object) -> Errors:
-    yield from _names("status.acceptedNames", dig(new, "status", "acceptedNames") or {})
+def _validate_status(new: Object, _: Object) -> Errors:
+    yield from _validate_names("status.acceptedNames", dig(new, "status", "acceptedNames") or {})
 
 
-def _group(group: str) -> Errors:
+def _validate_group(group: str) -> Errors:
     if not group:
         yield errors.required("spec.group")
     elif problems := list(names.dns_subdomain(group)):
@@ -81,14 +82,14 @@ def _group(group: str) -> Errors:
         yield errors.invalid_value("spec.group", group, "should be a domain with at least one dot")
 
 
-def _versions(versions: list[dict[str, Any]]) -> Errors:
+def _validate_versions(versions: list[dict[str, Any]]) -> Errors:
     for index, version in enumerate(versions):
         path, name = f"spec.versions[{index}]", version.get("name", "")
         if (version.get("schema") or {}).get("openAPIV3Schema") is None:
             yield errors.required(f"{path}.schema.openAPIV3Schema")
         if problems := list(names.dns1035_label(name)):
             yield errors.invalid_value(f"{path}.name", name, ",".join(problems))
-        yield from _deprecation(version, path)
+        yield from _validate_deprecation(version, path)
         if problems and name and index == 0:
             yield errors.invalid_value("spec.version", name, ",".join(problems))
     yield from _parts(versions)
@@ -125,13 +126,15 @@ def _parts(versions: list[dict[str, Any]]) -> Errors:
             yield from schema_rules.validate(schema, f"{path}.{below}.openAPIV3Schema", has_status)
     for path, version in _holders(versions, "subresources"):
         if (scale := dig(version, "subresources", "scale")) is not None:
-            yield from _scale(scale, f"{path}.subresources")
+            yield from _validate_scale(scale, f"{path}.subresources")
     for path, version in _holders(versions, "additionalPrinterColumns"):
         for index, column in enumerate(version.get("additionalPrinterColumns") or ()):
-            yield from _column(column, f"{path}.additionalPrinterColumns[{index}]")
+            yield from _validate_column(column, f"{path}.additionalPrinterColumns[{index}]")
     for path, version in _holders(versions, "selectableFields"):
         if (schema := _schema_of(version)) is not None:
-            yield from _selectable(version.get("selectableFields") or [], schema, f"{path}.selectableFields")
+            yield from _validate_selectable_fields(
+                version.get("selectableFields") or [], schema, f"{path}.selectableFields"
+            )
         elif version.get("selectableFields"):
             why = _NO_SHARED_SCHEMA if path == "spec" else _NO_SCHEMA
             yield errors.invalid_value(f"{path}.selectableFields", "", why)
@@ -155,7 +158,7 @@ def _schema_of(version: dict[str, Any]) -> dict[str, Any] | None:
     return schema
 
 
-def _deprecation(version: dict[str, Any], path: str) -> Errors:
+def _validate_deprecation(version: dict[str, Any], path: str) -> Errors:
     warning = version.get("deprecationWarning")
     if warning is None:
         return
@@ -173,7 +176,7 @@ def _deprecation(version: dict[str, Any], path: str) -> Errors:
         yield errors.invalid_value(where, warning, why)
 
 
-def _scale(scale: dict[str, Any], path: str) -> Errors:
+def _validate_scale(scale: dict[str, Any], path: str) -> Errors:
     wanted = (
         ("specReplicasPath", (".spec.",), "should be a json path under .spec"),
         ("statusReplicasPath", (".status.",), "should be a json path under .status"),
@@ -190,7 +193,7 @@ def _scale(scale: dict[str, Any], path: str) -> Errors:
             yield errors.invalid_value(where, given, why)
 
 
-def _column(column: dict[str, Any], path: str) -> Errors:
+def _validate_column(column: dict[str, Any], path: str) -> Errors:
     if not column.get("name"):
         yield errors.required(f"{path}.name")
     kind, why = column.get("type"), f"must be one of {','.join(COLUMN_TYPES)}"
@@ -208,7 +211,7 @@ def _column(column: dict[str, Any], path: str) -> Errors:
         yield errors.invalid_value(f"{path}.JSONPath", given, "must be a simple json path starting with .")
 
 
-def _selectable(fields: list[dict[str, Any]], schema: Mapping[str, Any], path: str) -> Errors:
+def _validate_selectable_fields(fields: list[dict[str, Any]], schema: Mapping[str, Any], path: str) -> Errors:
     seen: set[str] = set()
     for index, field in enumerate(fields):
         where, given = f"{path}[{index}].jsonPath", field.get("jsonPath") or ""
@@ -220,7 +223,7 @@ def _selectable(fields: list[dict[str, Any]], schema: Mapping[str, Any], path: s
             why = f"is an invalid path: expected [ or . but got: {given.partition('.')[0]}"
             yield errors.invalid_value(where, given, why)
         else:
-            yield from (problems := list(_selectable_field(given, schema, where)))
+            yield from (problems := list(_validate_selectable_field(given, schema, where)))
             if any("invalid path" in str(each) for each in problems):
                 continue
             if given in seen:
@@ -230,7 +233,7 @@ def _selectable(fields: list[dict[str, Any]], schema: Mapping[str, Any], path: s
         yield errors.too_many(path, len(seen), MAX_SELECTABLE_FIELDS)
 
 
-def _selectable_field(given: str, schema: Mapping[str, Any], where: str) -> Errors:
+def _validate_selectable_field(given: str, schema: Mapping[str, Any], where: str) -> Errors:
     steps = field_paths.steps(given) or []
     if steps[:1] == ["metadata"]:
         yield errors.invalid_value(where, given, "must not point to fields in metadata")
@@ -247,7 +250,7 @@ def _selectable_field(given: str, schema: Mapping[str, Any], where: str) -> Erro
         yield errors.invalid_value(where, given, why)
 
 
-def _names(path: str, declared: dict[str, Any]) -> Errors:
+def _validate_names(path: str, declared: dict[str, Any]) -> Errors:
     for key, mixed in (("plural", False), ("singular", False), ("kind", True), ("listKind", True)):
         value = declared.get(key) or ""
         problems = list(names.dns1035_label(value.lower() if mixed else value)) if value else []
@@ -265,7 +268,7 @@ def _names(path: str, declared: dict[str, Any]) -> Errors:
             yield errors.invalid_value(f"{path}.categories[{index}]", category, ",".join(problems))
 
 
-def _stored_versions(obj: Object) -> Errors:
+def _validate_stored_versions(obj: Object) -> Errors:
     stored = (obj.get("status") or {}).get("storedVersions") or []
     if dig(obj, "status", "storedVersions") == []:
         yield errors.invalid_value("status.storedVersions", None, "must have at least one stored version")
@@ -284,7 +287,7 @@ def _stored_versions(obj: Object) -> Errors:
             yield errors.invalid_value(f"status.storedVersions[{index}]", version, why)
 
 
-def _approval(obj: Object) -> Errors:
+def _validate_approval(obj: Object) -> Errors:
     if not approval.is_protected(spec_of(obj).get("group", "")):
         return
     where = f"metadata.annotations[{approval.ANNOTATION}]"

@@ -74,24 +74,24 @@ class Follower:
         there = dict(cache.entries())
         for name in [name for name in self._seen if name not in there]:
             del self._seen[name]
-            self._replace(name, None)
+            self._replace_served(name, None)
         for name, entry in there.items():
             if self._seen.get(name) != entry.revision and cache.get(name) is entry:
                 self._seen[name] = entry.revision
-                self._take(name, cache.object(name) or {}, entry.raw)
+                self._serve_definition(name, cache.object(name) or {}, entry.raw)
                 await turns.spend(len(entry.raw))
 
-    def _take(self, name: str, definition: Object, raw: bytes) -> None:
+    def _serve_definition(self, name: str, definition: Object, raw: bytes) -> None:
         if not is_served(definition):
-            self._replace(name, None)
+            self._replace_served(name, None)
             return
         before, digest = self._served.get(name), serves(definition)
         if before is not None and before.serves == digest:
             before.source.raw = raw  # the bytes that the cache holds, so that there is one copy
         else:
-            self._replace(name, served(definition, raw, digest, self._webhook_for))
+            self._replace_served(name, served(definition, raw, digest, self._webhook_for))
 
-    def _replace(self, name: str, after: Served | None) -> None:
+    def _replace_served(self, name: str, after: Served | None) -> None:
         before = self._served.pop(name, None)
         if before is None and after is None:
             return

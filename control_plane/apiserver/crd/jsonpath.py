@@ -52,7 +52,7 @@ _OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
 def find(path: str, obj: Any) -> list[Any]:
     """Return the values at a JSONPath, in order. Raises JSONPathError."""
     try:
-        return list(_walk(compile_path(path), [obj]))
+        return list(_apply_steps(compile_path(path), [obj]))
     except _Impossible:
         return []
 
@@ -91,44 +91,46 @@ def _step(path: str, at: int, before: list[Step]) -> tuple[Sequence[Step], int]:
         matched = _FILTER.match(path, at)
         if matched is None:
             raise JSONPathError("unterminated filter")
-        return [_filter(matched[1])], matched.end()
+        return [_filter_step(matched[1])], matched.end()
     if path.startswith("..", at):
         if before and before[-1] is _everything:
             raise JSONPathError("invalid multiple recursive descent")
         named = _NAME.match(path, at + 2)
         if named is not None and re.match(r"\w", named[0]):
-            return [_everything, _field(named[0])], named.end()
+            return [_everything, _field_step(named[0])], named.end()
         return [_everything], at + 2
     match path[at]:
         case "[":
             end = path.find("]", at)
             if end < 0 or "\n" in path[at:end]:
                 raise JSONPathError("unterminated array")
-            return _brackets(path[at + 1 : end]), end + 1
+            return _parse_brackets(path[at + 1 : end]), end + 1
         case ".":
             named = _NAME.match(path, at + 1)
             assert named is not None, "it matches nothing, too"
-            return [_field(named[0])], named.end()
+            return [_field_step(named[0])], named.end()
         case "'" | '"':
             quoted = _STRING.match(path, at)
             if quoted is None:
                 raise JSONPathError("unterminated quoted string")
-            return [_constant(re.sub(r"\\(.)", r"\1", quoted[1] or quoted[2] or ""))], quoted.end()
-    return _word(path, at)
+            return [_constant_step(re.sub(r"\\(.)", r"\1", quoted[1] or quoted[2] or ""))], quoted.end()
+    return _parse_literal(path, at)
 
 
-def _word(path: str, at: int) -> tuple[Sequence[Step], int]:
+def _parse_literal(path: str, at: int) -> tuple[Sequence[Step], int]:
     if path[at] in "+-" or path[at].isdigit():
         matched = _NUMBER.match(path, at)
         assert matched is not None, "it matches nothing, too"
-        return [_constant(_number(matched[0]))], matched.end()
+        return [_constant_step(_parse_number(matched[0]))], matched.end()
     named = _NAME.match(path, at)
     if named is None or not re.match(r"\w", named[0]):
         raise JSONPathError(f"unrecognized character in action: {path[at]!r}")
-    return [_constant(named[0] == "true") if named[0] in ("true", "false") else _impossible], named.end()
+    return [
+        _constant_step(named[0] == "true") if named[0] in ("true", "false") else _failing_step
+    ], named.end()
 
 
-def _number(text: str) -> float:
+def _parse_number(text: str) -> float:
     for kind in (int, float):
         try:
             return kind(text)
@@ -137,11 +139,11 @@ def _number(text: str) -> float:
     raise JSONPathError(f"cannot parse number {text}")
 
 
-def _brackets(text: str) -> Sequence[Step]:
+def _parse_brackets(text: str) -> Sequence[Step]:
     text = ":" if text == "*" else text
     if "," in text:
-        parts = [tuple(_brackets(each.strip(" "))) for each in text.split(",")]
-        return [lambda values: [found for part in parts for found in _walk(part, values)]]
+        parts = [tuple(_parse_brackets(each.strip(" "))) for each in text.split(",")]
+        return [lambda values: [found for part in parts for found in _apply_steps(part, values)]]
     if key := _QUOTED_KEY.fullmatch(text):
         return compile_path(f".{key[1]}")
     matched = _SLICE.fullmatch(text)
@@ -152,38 +154,38 @@ def _brackets(text: str) -> Sequence[Step]:
         raise JSONPathError("array index - is not a number")
     start = int(first) if first else None
     end, stride = (each if each is None else int(each[1:]) if each[1:] else None for each in others)
-    return [_slice(start, end, stride, others[0] is None)]
+    return [_slice_step(start, end, stride, others[0] is None)]
 
 
 # --- steps
 
 
-def _walk(steps: Sequence[Step], values: Values) -> Values:
+def _apply_steps(steps: Sequence[Step], values: Values) -> Values:
     for step in steps:
         values = step(values)
     return values
 
 
-def _constant(value: Any) -> Step:
+def _constant_step(value: Any) -> Step:
     return lambda values: [value]
 
 
-def _impossible(values: Values) -> Values:
+def _failing_step(values: Values) -> Values:
     raise _Impossible
 
 
-def _field(name: str) -> Step:
+def _field_step(name: str) -> Step:
     if name == "*":
-        return _children
+        return _all_children
     key = name.replace("\\", "")
     return lambda values: [value[key] for value in values if isinstance(value, dict) and key in value]
 
 
-def _children(values: Values) -> Values:
-    return [child for value in values for child in _below(value)]
+def _all_children(values: Values) -> Values:
+    return [child for value in values for child in _children_of(value)]
 
 
-def _below(value: Any) -> Values:
+def _children_of(value: Any) -> Values:
     if isinstance(value, dict):
         return list(value.values())
     return value if isinstance(value, list) else ()
@@ -193,12 +195,12 @@ def _everything(values: Values) -> Values:
     """Evaluate JSONPath's `..`: return every non-empty object and list in the values, outer ones first."""
     found: list[Any] = []
     for value in values:
-        if below := _below(value):
+        if below := _children_of(value):
             found += [value, *_everything(below)]
     return found
 
 
-def _slice(start: int | None, end: int | None, stride: int | None, single: bool) -> Step:
+def _slice_step(start: int | None, end: int | None, stride: int | None, single: bool) -> Step:
     def step(values: Values) -> Values:
         return [found for value in values if value is not None for found in _part(value)]
 
@@ -219,29 +221,31 @@ def _slice(start: int | None, end: int | None, stride: int | None, single: bool)
     return step
 
 
-def _filter(text: str) -> Step:
+def _filter_step(text: str) -> Step:
     compared = _COMPARISON.fullmatch(text)
     if compared is None:
         wanted = compile_path(text)
-        return lambda values: [item for value in values for item in _items(value) if _exists(wanted, item)]
+        return lambda values: [
+            item for value in values for item in _require_list(value) if _path_exists(wanted, item)
+        ]
     left, right = compile_path(compared[1]), compile_path(compared[3])
     holds = _OPERATORS.get(compared[2])
 
     def step(values: Values) -> Values:
-        return [item for value in values for item in _items(value) if _holds(holds, left, right, item)]
+        return [item for value in values for item in _require_list(value) if _holds(holds, left, right, item)]
 
     return step
 
 
-def _items(value: Any) -> Values:
+def _require_list(value: Any) -> Values:
     if not isinstance(value, list):
         raise _Impossible
     return value
 
 
-def _exists(path: Sequence[Step], item: Any) -> bool:
+def _path_exists(path: Sequence[Step], item: Any) -> bool:
     try:
-        return bool(_walk(path, [item]))
+        return bool(_apply_steps(path, [item]))
     except _Impossible:
         return False
 
@@ -251,7 +255,7 @@ def _holds(
 ) -> bool:
     """Tell whether an item passes a JSONPath filter's comparison.
     Raises _Impossible unless it compares two single values of one type."""
-    ours, theirs = _walk(left, [item]), _walk(right, [item])
+    ours, theirs = _apply_steps(left, [item]), _apply_steps(right, [item])
     if not ours or not theirs:
         return False
     if compare is None or len(ours) > 1 or len(theirs) > 1 or type(ours[0]) is not type(theirs[0]):

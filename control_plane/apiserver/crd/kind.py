@@ -50,11 +50,11 @@ class CustomVersion:
         self.name: str = declared.get("name", "")
         self._source = source
         self._additional_columns = declared.get("additionalPrinterColumns") or ()
-        self.deprecation = _deprecation(declared, f"{group}/{declared.get('name', '')} {kind}")
+        self.deprecation = _deprecation_warning(declared, f"{group}/{declared.get('name', '')} {kind}")
         self._converter = converter
         subresources = declared.get("subresources") or {}
         self._scale = Scale(subresources["scale"]) if subresources.get("scale") is not None else None
-        self._selectable = _selectable(declared.get("selectableFields") or ())
+        self._selectable = _selectable_fields(declared.get("selectableFields") or ())
 
     @property
     def selectable_fields(self) -> Mapping[str, tuple[str, ...]]:
@@ -119,7 +119,7 @@ class CustomVersion:
 
     def validate(self, new: Object, old: Object | None, subresource: str = "") -> Sequence[FieldError]:
         parsed = self._parsed
-        found = list(self._by_schema(new, old, subresource))
+        found = list(self._validate_against_schema(new, old, subresource))
         if subresource != "status":  # as in Kubernetes
             found += objectmeta.validate_embedded(new, parsed.with_embedded)
         # A list that had duplicates before may keep them, since they cannot all be repaired at once.
@@ -133,7 +133,7 @@ class CustomVersion:
             return [*found, errors.invalid_value("<nil>", None, _UNCHECKED)]
         return [*found, *rules.validate(new, old)]
 
-    def _by_schema(self, new: Object, old: Object | None, subresource: str) -> list[FieldError]:
+    def _validate_against_schema(self, new: Object, old: Object | None, subresource: str) -> list[FieldError]:
         parsed, found = self._parsed, list[FieldError]()
         if subresource == "status":
             status = (parsed.schema.get("properties") or {}).get("status")
@@ -158,9 +158,11 @@ class CustomVersion:
         return self._converter.convert(objects, self.name)
 
     def version(self, api_version: str) -> CustomKind | None:
+        """Return the version of the same custom resource that has this apiVersion, if any."""
         return self._converter.version(api_version)
 
     def store(self, obj: Object) -> Awaitable[Object]:
+        """Convert a custom resource to the form in which it is stored."""
         numbers.shorten(obj)
         return self._converter.to_storage(obj)
 
@@ -173,13 +175,13 @@ def _below_status(error: FieldError) -> FieldError:
     return replace(error, field="status" if error.field in ("", "<nil>") else f"status.{error.field}")
 
 
-def _deprecation(declared: Mapping[str, Any], what: str) -> str:
+def _deprecation_warning(declared: Mapping[str, Any], what: str) -> str:
     if not declared.get("deprecated"):
         return ""
     return declared.get("deprecationWarning") or f"{what} is deprecated"
 
 
-def _selectable(declared: Sequence[Mapping[str, Any]]) -> dict[str, tuple[str, ...]]:
+def _selectable_fields(declared: Sequence[Mapping[str, Any]]) -> dict[str, tuple[str, ...]]:
     found = {}
     for each in declared:
         path = each.get("jsonPath", "")

@@ -39,7 +39,7 @@ def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Erro
 def _list(items: list[Any], schema: Schema, path: str) -> Errors:
     kind = schema.get("x-kubernetes-list-type")
     if kind == "set":
-        yield from _doubles(items, items, path)
+        yield from _duplicate_errors(items, items, path)
     elif kind == "map":
         for index, item in enumerate(items):
             if not isinstance(item, dict | None):
@@ -51,7 +51,7 @@ def _list(items: list[Any], schema: Schema, path: str) -> Errors:
             {name: item[name] for name in names if name in item} for item in items if isinstance(item, dict)
         ]
         if not _are_distinct(keys):
-            yield from _doubles(keys, keys, path)
+            yield from _duplicate_errors(keys, keys, path)
 
 
 def _are_distinct(keys: list[dict[str, Any]]) -> bool:
@@ -62,7 +62,7 @@ def _are_distinct(keys: list[dict[str, Any]]) -> bool:
         return False
 
 
-def _doubles(items: list[Any], shown: list[Any], path: str) -> Errors:
+def _duplicate_errors(items: list[Any], shown: list[Any], path: str) -> Errors:
     seen: list[Any] = []
     reported: list[Any] = []
     known: set[Any] = set()

@@ -72,12 +72,12 @@ def status_of(definition: Mapping[str, Any], taken: Taken, now: str) -> Object:
         if reported:
             problem = (reason, reported)
         else:
-            _set(accepted, key, wanted.get(key))
-    _set(accepted, "categories", wanted.get("categories"))
+            _set_or_remove(accepted, key, wanted.get(key))
+    _set_or_remove(accepted, "categories", wanted.get("categories"))
     accepted.setdefault("plural", "")
     accepted.setdefault("kind", "")
     status["acceptedNames"] = accepted
-    status["conditions"] = _conditions(list(status.get("conditions") or ()), problem, now)
+    status["conditions"] = _set_name_conditions(list(status.get("conditions") or ()), problem, now)
     if approval.is_protected(definition["spec"].get("group", "")):
         reason, reported = approval.state(definition)
         conforms = "True" if reason == approval.APPROVED else "False"
@@ -85,7 +85,7 @@ def status_of(definition: Mapping[str, Any], taken: Taken, now: str) -> Object:
     return status
 
 
-def _conditions(conditions: list[Object], problem: tuple[str, str] | None, now: str) -> list[Object]:
+def _set_name_conditions(conditions: list[Object], problem: tuple[str, str] | None, now: str) -> list[Object]:
     established = any(each.get("type") == ESTABLISHED and each.get("status") == "True" for each in conditions)
     if problem is None:
         set_condition(conditions, NAMES_ACCEPTED, "True", "NoConflicts", "no conflicts found", now)
@@ -125,17 +125,19 @@ def _conflicts(definition: Mapping[str, Any], wanted: Any, accepted: Any, sort: 
     A name that it already holds stays its own."""
     if isinstance(wanted, list):
         ours = set(accepted or ())
-        reported = [_in_use(x) for x in wanted if x not in ours and taken.by_another(definition, sort, x)]
+        reported = [
+            _name_in_use_message(x) for x in wanted if x not in ours and taken.by_another(definition, sort, x)
+        ]
         return reported[0] if len(reported) == 1 else f"[{', '.join(reported)}]" if reported else ""
     in_use = wanted and wanted != accepted and taken.by_another(definition, sort, wanted)
-    return _in_use(wanted) if in_use else ""
+    return _name_in_use_message(wanted) if in_use else ""
 
 
-def _in_use(name: str) -> str:
+def _name_in_use_message(name: str) -> str:
     return f"{quote(name)} is already in use"
 
 
-def _set(accepted: Object, key: str, value: Any) -> None:
+def _set_or_remove(accepted: Object, key: str, value: Any) -> None:
     if value:
         accepted[key] = value
     else:

@@ -24,11 +24,11 @@ _TOLERANCE = 1e-9
 def validate(value: float, schema: Schema, path: str) -> Errors:
     yield from _range(value, schema, "Checked", path)
     if schema.get("multipleOf") is not None:
-        yield from _multiple_of(value, schema, path)
+        yield from _validate_multiple_of(value, schema, path)
     if schema.get("minimum") is not None:
-        yield from _minimum(value, schema, path)
+        yield from _validate_minimum(value, schema, path)
     if schema.get("maximum") is not None:
-        yield from _maximum(value, schema, path)
+        yield from _validate_maximum(value, schema, path)
 
 
 def _range(value: float, schema: Schema, what: str, path: str) -> Errors:
@@ -45,7 +45,7 @@ def _range(value: float, schema: Schema, what: str, path: str) -> Errors:
         yield errors.invalid_value("<nil>", "", words)
 
 
-def _multiple_of(value: float, schema: Schema, path: str) -> Errors:
+def _validate_multiple_of(value: float, schema: Schema, path: str) -> Errors:
     factor = schema["multipleOf"]
     odd = list(_range(factor, schema, "MultipleOf", path))
     yield from odd
@@ -66,27 +66,27 @@ def _is_whole(quotient: float) -> bool:
     return abs(quotient - round(quotient)) <= _TOLERANCE * max(1.0, abs(quotient))
 
 
-def _minimum(value: float, schema: Schema, path: str) -> Errors:
+def _validate_minimum(value: float, schema: Schema, path: str) -> Errors:
     odd = list(_range(schema["minimum"], schema, "Minimum boundary", path))
     yield from odd
-    limit, exclusive = _limit(value, schema["minimum"], odd), schema.get("exclusiveMinimum")
+    limit, exclusive = _comparable_limit(value, schema["minimum"], odd), schema.get("exclusiveMinimum")
     if value < limit or (exclusive and value == limit):
         words = "greater than" if exclusive else "greater than or equal to"
         message = f"{path} in body should be {words} {number(limit, value)}"
         yield errors.invalid_value(path, value, message)
 
 
-def _maximum(value: float, schema: Schema, path: str) -> Errors:
+def _validate_maximum(value: float, schema: Schema, path: str) -> Errors:
     odd = list(_range(schema["maximum"], schema, "Maximum boundary", path))
     yield from odd
-    limit, exclusive = _limit(value, schema["maximum"], odd), schema.get("exclusiveMaximum")
+    limit, exclusive = _comparable_limit(value, schema["maximum"], odd), schema.get("exclusiveMaximum")
     if value > limit or (exclusive and value == limit):
         words = "less than" if exclusive else "less than or equal to"
         message = f"{path} in body should be {words} {number(limit, value)}"
         yield errors.invalid_value(path, value, message)
 
 
-def _limit(value: float, limit: float, odd: list[FieldError]) -> float:
+def _comparable_limit(value: float, limit: float, odd: list[FieldError]) -> float:
     return int(limit) if isinstance(value, int) and not odd else limit
 
 

@@ -33,13 +33,13 @@ def coerce(obj: Object, schema: Schema) -> list[str]:
     Raises DecodeError.
     """
     dropped: list[str] = []
-    _coerce_one(obj, "", dropped)
+    _coerce_metadata(obj, "", dropped)
     for embedded, path in list(embedded_in(obj, schema)):
-        _coerce_one(embedded, path, dropped)
+        _coerce_metadata(embedded, path, dropped)
     return dropped
 
 
-def _coerce_one(obj: Object, path: str, dropped: list[str]) -> None:
+def _coerce_metadata(obj: Object, path: str, dropped: list[str]) -> None:
     if obj.get("metadata") is None:
         obj.pop("metadata", None)
         return
@@ -55,7 +55,7 @@ def embedded_in(value: Any, schema: Schema, path: str = "") -> Iterator[tuple[Ob
     if isinstance(value, list):
         items = schema.get("items")
         for index, item in enumerate(value if isinstance(items, Mapping) else ()):
-            yield from _found(item, items or {}, f"{path}[{index}]")
+            yield from _embedded_resources(item, items or {}, f"{path}[{index}]")
     if not isinstance(value, dict):
         return
     properties = schema.get("properties") or {}
@@ -64,10 +64,10 @@ def embedded_in(value: Any, schema: Schema, path: str = "") -> Iterator[tuple[Ob
         child = properties.get(key, additional if isinstance(additional, Mapping) else None)
         if child is not None and isinstance(item, dict | list):
             where = f"{path}.{key}".removeprefix(".") if key in properties else f"{path}[{key}]"
-            yield from _found(item, child, where)
+            yield from _embedded_resources(item, child, where)
 
 
-def _found(value: Any, schema: Schema, path: str) -> Iterator[tuple[Object, str]]:
+def _embedded_resources(value: Any, schema: Schema, path: str) -> Iterator[tuple[Object, str]]:
     if schema.get(EMBEDDED) and isinstance(value, dict):
         yield value, path
     yield from embedded_in(value, schema, path)
@@ -75,11 +75,11 @@ def _found(value: Any, schema: Schema, path: str) -> Iterator[tuple[Object, str]
 
 def validate_embedded(obj: Object, schema: Schema) -> Iterator[FieldError]:
     for embedded, path in embedded_in(obj, schema):
-        yield from _type_meta(embedded, path)
-        yield from _object_meta(embedded, path)
+        yield from _validate_type_meta(embedded, path)
+        yield from _validate_object_meta(embedded, path)
 
 
-def _type_meta(embedded: Object, path: str) -> Iterator[FieldError]:
+def _validate_type_meta(embedded: Object, path: str) -> Iterator[FieldError]:
     api_version, kind = embedded.get("apiVersion"), embedded.get("kind")
     if not isinstance(api_version, str) or not api_version:
         yield errors.required(f"{path}.apiVersion")
@@ -93,7 +93,7 @@ def _type_meta(embedded: Object, path: str) -> Iterator[FieldError]:
             yield errors.invalid_value(f"{path}.kind", kind, problem)
 
 
-def _object_meta(embedded: Object, path: str) -> Iterator[FieldError]:
+def _validate_object_meta(embedded: Object, path: str) -> Iterator[FieldError]:
     where = f"{path}.metadata"
     try:  # the metadata of a default value has not been decoded yet
         held = decode(_holder(), {"metadata": embedded.get("metadata")}).object.get("metadata", {})

@@ -50,11 +50,12 @@ class CustomDocuments:
         self._v3: dict[str, _Document] = {}
 
     def change(self, before: Served | None, after: Served | None) -> None:
+        """Replace the OpenAPI pieces of a definition's old resources with those of its new ones."""
         pieces: dict[str, dict[Name, Piece]] = {}
         for resource in before.resources if before else ():
             name = _name(resource)
             del self._v2[name], self._resources[name]
-            known = pieces.setdefault(_key(resource), dict(self._pieces(_key(resource))))
+            known = pieces.setdefault(_document_key(resource), dict(self._pieces(_document_key(resource))))
             del known[name]
         for resource in after.resources if after else ():
             assert after is not None
@@ -62,7 +63,7 @@ class CustomDocuments:
             digest = documents.digest(f"{build.stamp()} {after.serves} {resource.version}".encode())
             self._resources[name] = resource
             self._v2[name] = Piece(digest, partial(_added, resource, True))
-            known = pieces.setdefault(_key(resource), dict(self._pieces(_key(resource))))
+            known = pieces.setdefault(_document_key(resource), dict(self._pieces(_document_key(resource))))
             known[name] = Piece(digest, partial(_added, resource, False))
         for key, members in pieces.items():
             if members:
@@ -82,10 +83,12 @@ class CustomDocuments:
         return {key: self._v3[key].digest for key in sorted(self._v3)}
 
     def v3(self, key: str) -> Rendered | None:
+        """Return the OpenAPI v3 document of a group version of custom resources, if there is one."""
         document = self._v3.get(key)
         return Rendered(_v3_document(document), f'"{document.digest}"') if document is not None else None
 
     def v2(self) -> Sequence[Piece]:
+        """Return the custom resources' additions to the OpenAPI v2 document, sorted by name."""
         return [self._v2[name] for name in sorted(self._v2)]
 
 
@@ -93,7 +96,7 @@ def _name(resource: Resource) -> Name:
     return resource.group_resource, resource.version
 
 
-def _key(resource: Resource) -> str:
+def _document_key(resource: Resource) -> str:
     return documents.group_version_key(resource.group, resource.version)
 
 
@@ -118,7 +121,7 @@ def _added(resource: Resource, v2: bool) -> tuple[Object, Object]:
 
 def _v3_document(document: _Document) -> bytes:
     head, members = orjson.dumps({"openapi": "3.0.0", "info": documents.INFO}), document.pieces.values()
-    shared = _closure((*_COMMON, SCALE) if document.has_scale else _COMMON, _shared())
+    shared = _reachable_definitions((*_COMMON, SCALE) if document.has_scale else _COMMON, _shared())
     schemas = [orjson.dumps(shared)[1:-1], *(each.definitions() for each in members)]
     return b"".join(
         (
@@ -143,10 +146,10 @@ def _shared() -> Mapping[str, Object]:
     for key in _SOURCES:
         raw = (directory / documents.file_name(key)).read_bytes()
         found |= orjson.loads(raw)["components"]["schemas"]
-    return _closure((*_COMMON, SCALE), found)
+    return _reachable_definitions((*_COMMON, SCALE), found)
 
 
-def _closure(roots: Iterable[str], found: Mapping[str, Object]) -> Object:
+def _reachable_definitions(roots: Iterable[str], found: Mapping[str, Object]) -> Object:
     chosen: Object = {}
     pending = list(roots)
     while pending:

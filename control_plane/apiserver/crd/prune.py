@@ -36,7 +36,7 @@ def prune_value(value: Any, schema: Schema) -> list[str]:
 def _prune(value: Any, schema: Schema | None, path: str, dropped: list[str]) -> None:
     if isinstance(value, dict):
         if schema is None:
-            dropped.extend(_child(path, key) for key in value)
+            dropped.extend(_child_path(path, key) for key in value)
             value.clear()
         else:
             _prune_object(value, schema, path, dropped)
@@ -62,18 +62,18 @@ def _prune_object(value: dict[str, Any], schema: Schema, path: str, dropped: lis
         child = properties.get(key)
         if child is not None:
             if type(item) not in _USUAL_SCALARS and isinstance(item, dict | list):
-                _prune(item, child, _child(path, key), dropped)
+                _prune(item, child, _child_path(path, key), dropped)
         elif additional:
             if isinstance(item, dict | list):
                 below = additional if isinstance(additional, Mapping) else None
-                _prune(item, below, _child(path, key), dropped)
+                _prune(item, below, _child_path(path, key), dropped)
         elif not keeps:
             unknown.append(key)
     for key in unknown:
         del value[key]
         if path or key not in META_FIELDS:
-            dropped.append(_child(path, key))
+            dropped.append(_child_path(path, key))
 
 
-def _child(path: str, key: str) -> str:
+def _child_path(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key

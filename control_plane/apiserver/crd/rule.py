@@ -44,6 +44,7 @@ class Case:
 
     @cached_property
     def seen(self) -> Any:
+        """Return the value as the rule sees it in `self`."""
         return cel_types.value_of(self.place.value, self.place.schema)
 
     @cached_property
@@ -86,17 +87,17 @@ class Rule:
     def _compile(self) -> None:
         if not self.text.strip():
             return
-        self.program, self.problem = self._compiled(
+        self.program, self.problem = self._compile_as_type(
             self.text, cel.BOOL, "cel expression must evaluate to a bool"
         )
         expression = self._declared.get("messageExpression", "")
         if self.program is not None and expression:
             wrong = "messageExpression must evaluate to a string"
-            self.message_program, why = self._compiled(expression, cel.STRING, wrong)
+            self.message_program, why = self._compile_as_type(expression, cel.STRING, wrong)
             is_told = not why or why == wrong
             self.message_problem = why if is_told else f"messageExpression {why}"
 
-    def _compiled(self, text: str, wanted: cel.Type, wrong: str) -> tuple[cel.Program | None, str]:
+    def _compile_as_type(self, text: str, wanted: cel.Type, wrong: str) -> tuple[cel.Program | None, str]:
         try:
             program = cel.compile_expression(text, self._variables)
         except cel.CompileError as error:
@@ -132,20 +133,20 @@ class Rule:
         except _CostExceeded as why:
             return Finding(case.invalid(self._cost_message(why)), stops=True)
         except cel.EvaluationError as error:
-            return Finding(case.invalid(self._explain(str(error))))
-        return None if holds is True else self._refuse(case, budget)
+            return Finding(case.invalid(self._evaluation_error(str(error))))
+        return None if holds is True else self._failure_finding(case, budget)
 
     def _evaluate(self, program: cel.Program, case: Case, budget: cel.Budget) -> Any:
         limit = min(cel.PER_CALL_LIMIT, budget.left)
         call = cel.Budget(limit)
         try:
-            return program.evaluate(self._values(case), call)
+            return program.evaluate(self._cel_variables(case), call)
         except cel.BudgetExceeded:
             raise _CostExceeded(is_call=limit == cel.PER_CALL_LIMIT) from None
         finally:
             budget.left -= limit - max(call.left, 0)
 
-    def _values(self, case: Case) -> dict[str, Any]:
+    def _cel_variables(self, case: Case) -> dict[str, Any]:
         old = case.seen_old
         if self.optional:
             old = NONE if case.is_new else Optional(old)
@@ -155,20 +156,20 @@ class Rule:
         if not why.is_call:
             return OUT_OF_BUDGET
         stopped = "no further validation rules will be run due to call cost exceeds limit for rule"
-        return f"'{cel.BudgetExceeded()}': {stopped}: {self._named()}"
+        return f"'{cel.BudgetExceeded()}': {stopped}: {self._message_or_text()}"
 
-    def _explain(self, why: str) -> str:
+    def _evaluation_error(self, why: str) -> str:
         if why.startswith(NO_OVERLOAD):
             return (
                 f"'{why}': call arguments did not match a supported operator, function or macro signature "
-                f"for rule: {self._named()}"
+                f"for rule: {self._message_or_text()}"
             )
-        return f"{why} evaluating rule: {self._named()}"
+        return f"{why} evaluating rule: {self._message_or_text()}"
 
-    def _named(self) -> str:
+    def _message_or_text(self) -> str:
         return self._message or self.text.strip()
 
-    def _refuse(self, case: Case, budget: cel.Budget) -> Finding:
+    def _failure_finding(self, case: Case, budget: cel.Budget) -> Finding:
         may_stay = not self.uses_old_self
         try:
             message = self._told(case, budget)
@@ -177,9 +178,9 @@ class Rule:
             error = errors.invalid_value(path, case.place.kind, self._message_cost_message(why))
             return Finding(error, stops=True, may_stay=may_stay)
         detail = message or self._message or f"failed rule: {self.text.strip()}"
-        return Finding(self._error(case.place, detail), may_stay=may_stay)
+        return Finding(self._field_error(case.place, detail), may_stay=may_stay)
 
-    def _error(self, place: Place, detail: str) -> FieldError:
+    def _field_error(self, place: Place, detail: str) -> FieldError:
         path = field_paths.joined(place.path, self._field_path) or "<nil>"
         value = errors.NO_VALUE if place.kind in ("object", "array") else place.value
         match self._reason:

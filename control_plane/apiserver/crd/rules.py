@@ -32,7 +32,7 @@ class Rules:
         self._schema = schema
         self._compiled: dict[int, Sequence[Rule]] = {}
         self._reaches: dict[int, bool] = {}  # by schema: whether there are rules in it or below
-        self.empty = not self._reach(schema)
+        self.empty = not self._mark_reaching_rules(schema)
 
     def validate(self, new: Object, old: Object | None) -> list[FieldError]:
         """Evaluate the CEL rules on an object, and return the errors.
@@ -77,16 +77,17 @@ class Rules:
         return known
 
     def reach(self, schema: Schema) -> bool:
+        """Return whether a schema or any schema below it has validation rules."""
         return self._reaches.get(id(schema), False)
 
-    def _reach(self, schema: Schema) -> bool:
-        below = [self._reach(child) for child in _children(schema)]
+    def _mark_reaching_rules(self, schema: Schema) -> bool:
+        below = [self._mark_reaching_rules(child) for child in _child_schemas(schema)]
         found = bool(schema.get(RULES)) or any(below)
         self._reaches[id(schema)] = found
         return found
 
 
-def _children(schema: Schema) -> Iterator[Schema]:
+def _child_schemas(schema: Schema) -> Iterator[Schema]:
     yield from (schema.get("properties") or {}).values()
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), Mapping):
@@ -106,29 +107,30 @@ class _Walk:
         self.found: list[FieldError] = []
 
     def object(self, place: Place, is_root: bool = True) -> None:
+        """Evaluate the rules of an object and of all its fields, until one stops the walk."""
         try:
-            self._at(place, is_root)
+            self._visit(place, is_root)
         except _Stop:
             return
 
-    def _at(self, place: Place, is_root: bool = False) -> None:
+    def _visit(self, place: Place, is_root: bool = False) -> None:
         if place.value is None or not self._rules.reach(place.schema):
             return
         self._validate(place, is_root)
         if isinstance(place.value, dict):
-            self._fields(place)
+            self._visit_fields(place)
         elif isinstance(place.value, list) and self._rules.reach(place.schema.get("items", {})):
             for index, item in enumerate(place.value):
                 before = element_of(item, index, place.schema, place.old)
-                self._at(place.below(item, before, place.schema["items"], f"[{index}]"))
+                self._visit(place.below(item, before, place.schema["items"], f"[{index}]"))
 
-    def _fields(self, place: Place) -> None:
+    def _visit_fields(self, place: Place) -> None:
         properties: Mapping[str, Schema] = place.schema.get("properties") or {}
         additional: Schema = place.schema.get("additionalProperties", {})
         for key, item in place.value.items():
             if self._rules.reach(schema := properties.get(key, additional)):
                 step = f".{key}" if key in properties else f"[{key}]"
-                self._at(place.below(item, value_of(place.old, key), schema, step))
+                self._visit(place.below(item, value_of(place.old, key), schema, step))
 
     def _validate(self, place: Place, is_root: bool) -> None:
         rules = self._rules.of(place.schema, is_root)

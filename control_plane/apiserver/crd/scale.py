@@ -30,9 +30,9 @@ class Scale:
     def get(self, obj: Object) -> Object:
         """Return an object's Scale. Raises StatusError InternalError if it has no replicas field."""
         try:
-            replicas = _integer(obj, self._spec_path)
-            current = _integer(obj, self._status_path)
-            selector = _string(obj, self._selector_path) if self._selector_path else None
+            replicas = _integer_at(obj, self._spec_path)
+            current = _integer_at(obj, self._status_path)
+            selector = _string_at(obj, self._selector_path) if self._selector_path else None
         except _WrongType as error:
             raise errors.internal(str(error)) from error
         if replicas is None:
@@ -53,7 +53,7 @@ class Scale:
     def set(self, obj: Object, scale: Object) -> Object:
         """Return a copy of the object with the Scale's replicas. Raises StatusError BadRequest."""
         changed = deepcopy(obj)
-        *parents, last = _steps(self._spec_path)
+        *parents, last = _split_path(self._spec_path)
         holder = changed
         for step in parents:
             holder = holder.setdefault(step, {})
@@ -66,18 +66,18 @@ class Scale:
 
     def validate(self, obj: Object, status_only: bool) -> Iterator[FieldError]:
         if not status_only:
-            yield from _replicas(obj, self._spec_path)
-        yield from _replicas(obj, self._status_path)
+            yield from _validate_replicas(obj, self._spec_path)
+        yield from _validate_replicas(obj, self._status_path)
         if self._selector_path:
             try:
-                _string(obj, self._selector_path)
+                _string_at(obj, self._selector_path)
             except _WrongType as error:
                 yield errors.invalid_value(self._selector_path, "", str(error))
 
 
-def _replicas(obj: Object, path: str) -> Iterator[FieldError]:
+def _validate_replicas(obj: Object, path: str) -> Iterator[FieldError]:
     try:
-        found = _integer(obj, path) or 0
+        found = _integer_at(obj, path) or 0
     except _WrongType as error:
         yield errors.invalid_value(path, 0, str(error))
         return
@@ -87,13 +87,13 @@ def _replicas(obj: Object, path: str) -> Iterator[FieldError]:
         yield errors.invalid_value(path, found, f"should be less than or equal to {MAX_REPLICAS}")
 
 
-def _steps(path: str) -> list[str]:
+def _split_path(path: str) -> list[str]:
     return path.removeprefix(".").split(".")
 
 
-def _at(obj: Object, path: str) -> Any:
+def _value_at(obj: Object, path: str) -> Any:
     found: Any = obj
-    for step in _steps(path):
+    for step in _split_path(path):
         if found is None:
             return None
         if not isinstance(found, dict):
@@ -102,15 +102,15 @@ def _at(obj: Object, path: str) -> Any:
     return found
 
 
-def _integer(obj: Object, path: str) -> int | None:
-    found = _at(obj, path)
+def _integer_at(obj: Object, path: str) -> int | None:
+    found = _value_at(obj, path)
     if found is not None and type(found) is not int:
         raise _WrongType(path, found, "int64")
     return found
 
 
-def _string(obj: Object, path: str) -> str | None:
-    found = _at(obj, path)
+def _string_at(obj: Object, path: str) -> str | None:
+    found = _value_at(obj, path)
     if found is not None and type(found) is not str:
         raise _WrongType(path, found, "string")
     return found

@@ -52,8 +52,8 @@ class Where:
 
 
 def validate(schema: Schema, path: str, status_enabled: bool) -> list[FieldError]:
-    found = list(_root(schema, path, status_enabled))
-    keywords = list(_schema(schema, Where(path, is_root=True, root=path)))
+    found = list(_validate_root(schema, path, status_enabled))
+    keywords = list(_validate_schema(schema, Where(path, is_root=True, root=path)))
     if not any(each.detail.endswith(" is not supported") for each in keywords):  # else it is not structural
         found += structural.validate(schema, path) or _defaults(schema, path, is_root=True)
     found += keywords
@@ -64,7 +64,7 @@ def validate(schema: Schema, path: str, status_enabled: bool) -> list[FieldError
     return found
 
 
-def _root(schema: Schema, path: str, status_enabled: bool) -> Errors:
+def _validate_root(schema: Schema, path: str, status_enabled: bool) -> Errors:
     if status_enabled:
         if schema.get("type") and schema["type"] != "object":
             why = f'only "object" is allowed as the type {_WITH_STATUS}'
@@ -76,10 +76,10 @@ def _root(schema: Schema, path: str, status_enabled: bool) -> Errors:
         yield errors.forbidden_field(f"{path}.nullable", "nullable cannot be true at the root")
 
 
-def _schema(schema: Schema, where: Where) -> Errors:
-    yield from _keywords(schema, where)
+def _validate_schema(schema: Schema, where: Where) -> Errors:
+    yield from _validate_keywords(schema, where)
     yield from _list_and_map(schema, where.path)
-    yield from _rule_fields(schema, where.path)
+    yield from _validate_rule_fields(schema, where.path)
     additional = schema.get("additionalProperties")
     if additional is not None:
         if schema.get("properties") and additional is not True:
@@ -88,21 +88,23 @@ def _schema(schema: Schema, where: Where) -> Errors:
         if isinstance(additional, Mapping):
             inside = "inside additionalProperties applying to object metadata" if where.in_meta else ""
             below = replace(where, path=f"{where.path}.additionalProperties", is_root=False)
-            yield from _schema(additional, replace(below, no_defaults=where.no_defaults or inside))
+            yield from _validate_schema(additional, replace(below, no_defaults=where.no_defaults or inside))
     for name, child in (schema.get("properties") or {}).items():
         if not structural.is_plain_leaf(child):
-            yield from _schema(child, _of_property(schema, name, where))
+            yield from _validate_schema(child, _place_of_property(schema, name, where))
     for keyword in ("allOf", "oneOf", "anyOf"):
         for index, child in enumerate(schema.get(keyword) or ()):
             below = replace(where, path=f"{where.path}.{keyword}[{index}]", is_root=False)
-            yield from _schema(child, below)
+            yield from _validate_schema(child, below)
     if schema.get("not") is not None:
-        yield from _schema(schema["not"], replace(where, path=f"{where.path}.not", is_root=False))
+        yield from _validate_schema(schema["not"], replace(where, path=f"{where.path}.not", is_root=False))
     if isinstance(schema.get("items"), Mapping):
-        yield from _schema(schema["items"], replace(where, path=f"{where.path}.items", is_root=False))
+        yield from _validate_schema(
+            schema["items"], replace(where, path=f"{where.path}.items", is_root=False)
+        )
 
 
-def _of_property(schema: Schema, name: str, where: Where) -> Where:
+def _place_of_property(schema: Schema, name: str, where: Where) -> Where:
     below = replace(where, path=f"{where.path}.properties[{name}]", is_root=False)
     if name in META_FIELDS and (where.is_root or schema.get(EMBEDDED)):
         why = f"in top-level {name}" if where.is_root else where.no_defaults
@@ -110,7 +112,7 @@ def _of_property(schema: Schema, name: str, where: Where) -> Where:
     return below
 
 
-def _keywords(schema: Schema, where: Where) -> Errors:
+def _validate_keywords(schema: Schema, where: Where) -> Errors:
     path, kind = where.path, schema.get("type")
     if kind and kind not in TYPES:
         yield errors.not_supported(f"{path}.type", kind, TYPES)
@@ -156,7 +158,7 @@ def _list_and_map(schema: Schema, path: str) -> Errors:
     items = schema.get("items") if isinstance(schema.get("items"), Mapping) else None
     if schema.get(LIST_TYPE) == "set" and items is not None:
         yield from _set_items(items, path)
-    yield from _map_keys(schema, items, path)
+    yield from _validate_map_keys(schema, items, path)
     if schema.get(LIST_TYPE) in ("set", "map") and items is not None and items.get("nullable"):
         why = f"cannot be nullable when x-kubernetes-list-type is {schema[LIST_TYPE]}"
         yield errors.forbidden_field(f"{path}.items.nullable", why)
@@ -170,7 +172,7 @@ def _set_items(items: Schema, path: str) -> Errors:
         yield errors.invalid_value(f"{path}.items.{MAP_TYPE}", items.get(MAP_TYPE), why)
 
 
-def _map_keys(schema: Schema, items: Schema | None, path: str) -> Errors:
+def _validate_map_keys(schema: Schema, items: Schema | None, path: str) -> Errors:
     kind, keys = schema.get(LIST_TYPE), schema.get(LIST_KEYS) or []
     if keys and kind != "map":
         why = "must be map if x-kubernetes-list-map-keys is non-empty"
@@ -191,10 +193,12 @@ def _map_keys(schema: Schema, items: Schema | None, path: str) -> Errors:
     if len(set(keys)) < len(keys):
         yield errors.invalid_value(f"{path}.{LIST_KEYS}", keys, "must not contain duplicate entries")
     for key in dict.fromkeys(keys):
-        yield from _map_key(key, properties.get(key), key in required, keys, path)
+        yield from _validate_map_key(key, properties.get(key), key in required, keys, path)
 
 
-def _map_key(key: str, declared: Schema | None, required: bool, keys: list[str], path: str) -> Errors:
+def _validate_map_key(
+    key: str, declared: Schema | None, required: bool, keys: list[str], path: str
+) -> Errors:
     where = f"{path}.items.properties[{key}]"
     if declared is None:
         yield errors.invalid_value(
@@ -212,7 +216,7 @@ def _map_key(key: str, declared: Schema | None, required: bool, keys: list[str],
         yield errors.forbidden_field(f"{where}.nullable", why)
 
 
-def _rule_fields(schema: Schema, path: str) -> Errors:
+def _validate_rule_fields(schema: Schema, path: str) -> Errors:
     for index, rule in enumerate(schema.get(RULES) or ()):
         where = f"{path}.{RULES}[{index}]"
         text, message = (rule.get("rule") or "").strip(), (rule.get("message") or "").strip()

@@ -50,14 +50,14 @@ def served(definition: Mapping[str, Any], raw: bytes, serves: str, webhook_for: 
     converter.versions.update(versions)
     terminating = meta.condition_is_true(definition, TERMINATING)
     resources = {
-        each["name"]: _resource(definition, each, storage, versions[each["name"]], terminating)
+        each["name"]: _resource_for_version(definition, each, storage, versions[each["name"]], terminating)
         for each in spec["versions"]
     }
     offered = tuple(resources[each["name"]] for each in spec["versions"] if each.get("served"))
     return Served(name, serves, source, offered, resources[storage], versions)
 
 
-def _resource(
+def _resource_for_version(
     definition: Mapping[str, Any],
     declared: Mapping[str, Any],
     storage: str,

@@ -57,40 +57,40 @@ def is_plain_leaf(schema: Schema) -> bool:
 
 def validate(schema: Schema, path: str) -> list[FieldError]:
     """Return the errors that keep the root schema at `path` from being structural."""
-    found = [*_invariants(schema, _ROOT, path), *_complete(schema, schema, path, path)]
+    found = [*_validate_invariants(schema, _ROOT, path), *_complete(schema, schema, path, path)]
     return sorted(found, key=str)
 
 
-def _invariants(schema: Schema, level: str, path: str) -> Errors:
+def _validate_invariants(schema: Schema, level: str, path: str) -> Errors:
     if schema.get("type") == "array" and not isinstance(schema.get("items"), dict | list):
         yield errors.required(f"{path}.items", "must be specified")
     if isinstance(schema.get("items"), Mapping):
-        yield from _invariants(schema["items"], _ITEM, f"{path}.items")
+        yield from _validate_invariants(schema["items"], _ITEM, f"{path}.items")
     for name, child in (schema.get("properties") or {}).items():
         if not is_plain_leaf(child):
-            yield from _invariants(child, _FIELD, f"{path}.properties[{name}]")
+            yield from _validate_invariants(child, _FIELD, f"{path}.properties[{name}]")
     additional = schema.get("additionalProperties")
     if additional is not None and level == _ROOT:
         yield errors.forbidden_field(f"{path}.additionalProperties", "must not be used at the root")
     if isinstance(additional, Mapping):
-        yield from _invariants(additional, _FIELD, f"{path}.additionalProperties")
-    yield from _extensions(schema, path)
+        yield from _validate_invariants(additional, _FIELD, f"{path}.additionalProperties")
+    yield from _validate_extensions(schema, path)
     first_all_of = (schema.get("allOf") or [{}])[0]
-    yield from _value_validation(
+    yield from _validate_value_keywords(
         schema,
         path,
         skip_any_of=_is_int_or_string(schema.get("anyOf")),
         skip_first_all_of=_is_int_or_string(first_all_of.get("anyOf")),
     )
-    yield from _type(schema, level, path)
-    yield from _meta_fields(schema, level, path)
+    yield from _validate_type(schema, level, path)
+    yield from _validate_meta_fields(schema, level, path)
 
 
 def _is_int_or_string(any_of: Any) -> bool:
     return bool(any_of == _INT_OR_STRING_ANY_OF)
 
 
-def _extensions(schema: Schema, path: str) -> Errors:
+def _validate_extensions(schema: Schema, path: str) -> Errors:
     if schema.get(INT_OR_STRING):
         for key in (PRESERVE, EMBEDDED):
             if schema.get(key):
@@ -98,7 +98,7 @@ def _extensions(schema: Schema, path: str) -> Errors:
                 yield errors.invalid_value(f"{path}.{key}", True, why)
 
 
-def _type(schema: Schema, level: str, path: str) -> Errors:
+def _validate_type(schema: Schema, level: str, path: str) -> Errors:
     kind, where = schema.get("type") or "", f"{path}.type"
     if schema.get(EMBEDDED) and kind != "object":
         why = "must be object if x-kubernetes-embedded-resource is true"
@@ -112,7 +112,7 @@ def _type(schema: Schema, level: str, path: str) -> Errors:
         yield errors.invalid_value(where, kind, "must be object at the root")
 
 
-def _meta_fields(schema: Schema, level: str, path: str) -> Errors:
+def _validate_meta_fields(schema: Schema, level: str, path: str) -> Errors:
     properties = schema.get("properties") or {}
     is_object = level == _ROOT or bool(schema.get(EMBEDDED))
     for name in ("kind", "apiVersion"):
@@ -141,7 +141,7 @@ def _restricts_names_only(metadata: Schema) -> bool:
     return not declared and set(properties) <= {"name", "generateName"}
 
 
-def _value_validation(
+def _validate_value_keywords(
     schema: Schema, path: str, skip_any_of: bool = False, skip_first_all_of: bool = False
 ) -> Errors:
     for keyword in ("anyOf", "allOf", "oneOf"):
@@ -160,7 +160,7 @@ def _value_validation(
 
 def _nested(nested: Schema, path: str, skip_any_of: bool = False) -> Errors:
     """Check a schema inside allOf, anyOf, oneOf or not. It may restrict values, but must not define their shape."""
-    yield from _value_validation(nested, path, skip_any_of)
+    yield from _validate_value_keywords(nested, path, skip_any_of)
     if isinstance(nested.get("items"), Mapping):
         yield from _nested(nested["items"], f"{path}.items")
     for name, child in (nested.get("properties") or {}).items():
@@ -179,23 +179,23 @@ def _complete(nested: Schema, schema: Schema, path: str, nested_path: str) -> Er
     """Check that each field named inside allOf, anyOf, oneOf or not is also specified outside."""
     for keyword in ("allOf", "anyOf", "oneOf"):
         for index, each in enumerate(nested.get(keyword) or ()):
-            yield from _complete_nested(each, schema, path, f"{nested_path}.{keyword}[{index}]")
+            yield from _validate_completeness(each, schema, path, f"{nested_path}.{keyword}[{index}]")
     if nested.get("not") is not None:
-        yield from _complete_nested(nested["not"], schema, path, f"{nested_path}.not")
+        yield from _validate_completeness(nested["not"], schema, path, f"{nested_path}.not")
 
 
-def _complete_nested(nested: Schema, schema: Schema, path: str, nested_path: str) -> Errors:
+def _validate_completeness(nested: Schema, schema: Schema, path: str, nested_path: str) -> Errors:
     yield from _complete(nested, schema, path, nested_path)
     if isinstance(nested.get("items"), Mapping):
         below = f"{nested_path}.items"
         if isinstance(schema.get("items"), Mapping):
-            yield from _complete_nested(nested["items"], schema["items"], f"{path}.items", below)
+            yield from _validate_completeness(nested["items"], schema["items"], f"{path}.items", below)
         else:
             yield errors.required(f"{path}.items", f"because it is defined in {below}")
     properties = schema.get("properties") or {}
     for name, child in (nested.get("properties") or {}).items():
         where, below = f"{path}.properties[{name}]", f"{nested_path}.properties[{name}]"
         if name in properties:
-            yield from _complete_nested(child, properties[name], where, below)
+            yield from _validate_completeness(child, properties[name], where, below)
         else:
             yield errors.required(where, f"because it is defined in {below}")

@@ -6,7 +6,7 @@ corresponding value of the old object, or NEW.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
 from typing import Any
 
 import orjson
@@ -46,7 +46,7 @@ def validate(value: Any, schema: Schema, path: str = "", old: Any = NEW) -> Erro
     elif kind in ("integer", "number"):
         yield from number_rules.validate(value, schema, path)
     elif kind == "object":
-        yield from _children(value, schema, path, old)
+        yield from _validate_children(value, schema, path, old)
     elif kind == "array" and isinstance(schema.get("items"), Mapping):
         items = schema["items"]
         for index, item in enumerate(value):
@@ -132,33 +132,28 @@ def _has_format(schema: Schema) -> bool:
     )
 
 
-def _children(value: dict[str, Any], schema: Schema, path: str, old: Any) -> Errors:
+def _validate_children(value: dict[str, Any], schema: Schema, path: str, old: Any) -> Errors:
     properties = schema.get("properties") or {}
     additional = schema.get("additionalProperties")
     for key, child in properties.items():
         if key in value:
-            yield from validate(value[key], child, _child(path, key), value_of(old, key))
+            yield from validate(value[key], child, _child_path(path, key), value_of(old, key))
     if isinstance(additional, Mapping):
         for key, item in value.items():
             if key not in properties:
-                yield from validate(item, additional, _child(path, key), value_of(old, key))
+                yield from validate(item, additional, _child_path(path, key), value_of(old, key))
 
 
-def _required(value: dict[str, Any], names: Sequence[str], schema: Schema, path: str) -> Errors:
+def _validate_required(value: dict[str, Any], names: Sequence[str], schema: Schema, path: str) -> Errors:
     for name in names:
         if name not in value:
-            yield errors.required(_child(path, name))
+            yield errors.required(_child_path(path, name))
 
 
-def _min_properties(value: dict[str, Any], limit: int, schema: Schema, path: str) -> Errors:
+def _validate_min_properties(value: dict[str, Any], limit: int, schema: Schema, path: str) -> Errors:
     if len(value) < limit:
         words = f"{_where(path)} should have at least {limit} properties"
         yield errors.invalid_value(path, len(value), words)
-
-
-def _max_properties(value: dict[str, Any], limit: int, schema: Schema, path: str) -> Errors:
-    if len(value) > limit:
-        yield errors.too_many(path, len(value), limit)
 
 
 def _min_items(value: list[Any], limit: int, schema: Schema, path: str) -> Errors:
@@ -166,12 +161,12 @@ def _min_items(value: list[Any], limit: int, schema: Schema, path: str) -> Error
         yield errors.invalid_value(path, len(value), f"{_where(path)} should have at least {limit} items")
 
 
-def _max_items(value: list[Any], limit: int, schema: Schema, path: str) -> Errors:
+def _validate_max_size(value: Sized, limit: int, schema: Schema, path: str) -> Errors:
     if len(value) > limit:
         yield errors.too_many(path, len(value), limit)
 
 
-def _unique_items(value: list[Any], wanted: bool, schema: Schema, path: str) -> Errors:
+def _validate_unique_items(value: list[Any], wanted: bool, schema: Schema, path: str) -> Errors:
     if wanted and any(equal(item, other) for at, item in enumerate(value) for other in value[:at]):
         yield errors.invalid_value(path, "", f"{_where(path)} shouldn't contain duplicates")
 
@@ -196,9 +191,9 @@ def _format(value: str, name: str, path: str) -> Errors:
         )
 
 
-def _enum(value: Any, allowed: Sequence[Any], schema: Schema, path: str) -> Errors:
+def _validate_enum(value: Any, allowed: Sequence[Any], schema: Schema, path: str) -> Errors:
     if not any(equal(value, each) or _converts_to(value, each) for each in allowed):
-        shown = [each if isinstance(each, str) else _json(each) for each in allowed]
+        shown = [each if isinstance(each, str) else _canonical_json(each) for each in allowed]
         yield errors.not_supported(path, value, shown)
 
 
@@ -207,11 +202,11 @@ def _converts_to(value: Any, allowed: Any) -> bool:
     return isinstance(value, float) and type(allowed) is int and int(value) == allowed
 
 
-def _json(value: Any) -> str:
+def _canonical_json(value: Any) -> str:
     return orjson.dumps(value, option=orjson.OPT_SORT_KEYS).decode()
 
 
-def _all_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
+def _validate_all_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
     failed = False
     for each in schemas:
         found = list(validate(value, each, path))
@@ -219,17 +214,17 @@ def _all_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) ->
         yield from found
     if failed:
         none = "" if any(is_valid(value, each) for each in schemas) else ". None validated"
-        yield _composition(path, f"must validate all the schemas (allOf){none}")
+        yield _composition_error(path, f"must validate all the schemas (allOf){none}")
 
 
-def _any_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
+def _validate_any_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
     closest = _closest(value, schemas, path)
     if closest is not None:
-        yield _composition(path, "must validate at least one schema (anyOf)")
+        yield _composition_error(path, "must validate at least one schema (anyOf)")
         yield from closest
 
 
-def _one_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
+def _validate_one_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) -> Errors:
     if not schemas:
         return
     found = [list(validate(value, each, path)) for each in schemas]
@@ -237,14 +232,14 @@ def _one_of(value: Any, schemas: Sequence[Schema], schema: Schema, path: str) ->
     if valid == 1:
         return
     message = f"Found {valid} valid alternatives" if valid else "Found none valid"
-    yield _composition(path, f"must validate one and only one schema (oneOf). {message}")
+    yield _composition_error(path, f"must validate one and only one schema (oneOf). {message}")
     if not valid:
         yield from min(found, key=len)
 
 
-def _not(value: Any, schema_not: Schema, schema: Schema, path: str) -> Errors:
+def _validate_not(value: Any, schema_not: Schema, schema: Schema, path: str) -> Errors:
     if is_valid(value, schema_not):
-        yield _composition(path, "must not validate the schema (not)")
+        yield _composition_error(path, "must not validate the schema (not)")
 
 
 def _closest(value: Any, schemas: Sequence[Schema], path: str) -> list[FieldError] | None:
@@ -254,7 +249,7 @@ def _closest(value: Any, schemas: Sequence[Schema], path: str) -> list[FieldErro
     return None if not found or not all(found) else min(found, key=len)
 
 
-def _composition(path: str, words: str) -> FieldError:
+def _composition_error(path: str, words: str) -> FieldError:
     return FieldError(FieldErrorType.INVALID, "<nil>", "", f'"{path}" {words}')
 
 
@@ -262,29 +257,34 @@ def _where(path: str) -> str:
     return f"{path} in body"
 
 
-def _child(path: str, key: str) -> str:
+def _child_path(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
 _Check = Callable[[Any, Any, Schema, str], Errors]
 _EVERY: dict[str, _Check] = {
-    "enum": _enum,
-    "allOf": _all_of,
-    "anyOf": _any_of,
-    "oneOf": _one_of,
-    "not": _not,
+    "enum": _validate_enum,
+    "allOf": _validate_all_of,
+    "anyOf": _validate_any_of,
+    "oneOf": _validate_one_of,
+    "not": _validate_not,
 }
 _BY_TYPE: Mapping[str, Mapping[str, _Check]] = {
-    "null": {"enum": _enum},
+    "null": {"enum": _validate_enum},
     "boolean": _EVERY,
     "integer": _EVERY,
     "number": _EVERY,
     "string": _EVERY,
-    "array": {**_EVERY, "minItems": _min_items, "maxItems": _max_items, "uniqueItems": _unique_items},
+    "array": {
+        **_EVERY,
+        "minItems": _min_items,
+        "maxItems": _validate_max_size,
+        "uniqueItems": _validate_unique_items,
+    },
     "object": {
         **_EVERY,
-        "required": _required,
-        "minProperties": _min_properties,
-        "maxProperties": _max_properties,
+        "required": _validate_required,
+        "minProperties": _validate_min_properties,
+        "maxProperties": _validate_max_size,
     },
 }

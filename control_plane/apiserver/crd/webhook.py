@@ -57,7 +57,7 @@ def webhooks(client: Client, new_uid: Callable[[], str] = lambda: str(uuid.uuid4
         declared = conversion.get("webhook") or {}
         if conversion.get("strategy") != "Webhook" or not declared.get("clientConfig"):
             return None
-        endpoint = _endpoint(declared["clientConfig"])
+        endpoint = _parse_client_config(declared["clientConfig"])
         versions = declared.get("conversionReviewVersions") or ("v1",)
         version = next((each for each in versions if each in _SUPPORTED), "v1")
         return ConversionWebhook(client, endpoint, version, new_uid)
@@ -65,7 +65,7 @@ def webhooks(client: Client, new_uid: Callable[[], str] = lambda: str(uuid.uuid4
     return webhook_for
 
 
-def _endpoint(config: Mapping[str, Any]) -> Endpoint:
+def _parse_client_config(config: Mapping[str, Any]) -> Endpoint:
     service = config.get("service")
     if service is None:
         return Endpoint(config.get("url") or "", None, config.get("caBundle") or "")
@@ -87,23 +87,25 @@ class ConversionWebhook:
         kind = f"{group}/{version}, Kind={objects[0]['kind']}"
         uid = self.new_uid()
         try:
-            raw = await self.client.post(self.endpoint, self._review(uid, objects, api_version), TIMEOUT_S)
+            raw = await self.client.post(
+                self.endpoint, self._make_review(uid, objects, api_version), TIMEOUT_S
+            )
             converted = read_answer(raw, uid, self.version)
         except (Unreachable, Refused) as error:
-            raise _failed(f"conversion webhook for {kind} failed: {error}") from error
+            raise _internal_error(f"conversion webhook for {kind} failed: {error}") from error
         if len(converted) != len(objects):
             message = f"returned {len(converted)} objects, expected {len(objects)}"
-            raise _failed(f"conversion webhook for {kind} {message}")
+            raise _internal_error(f"conversion webhook for {kind} {message}")
         made = []
         for index, (old, new) in enumerate(zip(objects, converted, strict=True)):
             try:
                 made.append(checked(old, new, api_version))
             except Refused as error:
                 message = f"returned invalid converted object at index {index}: {error}"
-                raise _failed(f"conversion webhook for {kind} {message}") from error
+                raise _internal_error(f"conversion webhook for {kind} {message}") from error
         return made
 
-    def _review(self, uid: str, objects: Sequence[Object], api_version: str) -> Object:
+    def _make_review(self, uid: str, objects: Sequence[Object], api_version: str) -> Object:
         return {
             "apiVersion": f"{GROUP}/{self.version}",
             "kind": "ConversionReview",
@@ -111,7 +113,7 @@ class ConversionWebhook:
         }
 
 
-def _failed(message: str) -> errors.StatusError:
+def _internal_error(message: str) -> errors.StatusError:
     return errors.StatusError(500, "InternalError", message, {})
 
 

@@ -29,11 +29,15 @@ def allocate(total: float, wishes: Sequence[SeatDemand]) -> tuple[list[float], f
     """
     assert all(demand.lower <= demand.upper for demand in wishes)
     if total <= sum(demand.lower for demand in wishes):
-        return [demand.lower for demand in wishes], min((_lower(demand) for demand in wishes), default=0.0)
+        return [demand.lower for demand in wishes], min(
+            (_proportion_at_lower(demand) for demand in wishes), default=0.0
+        )
     if total >= sum(demand.upper for demand in wishes):
-        return [demand.upper for demand in wishes], max((_upper(demand) for demand in wishes), default=0.0)
+        return [demand.upper for demand in wishes], max(
+            (_proportion_at_upper(demand) for demand in wishes), default=0.0
+        )
     proportion = _proportion(total, wishes)
-    return [_clamped(demand, proportion) for demand in wishes], proportion
+    return [_allocation_at(demand, proportion) for demand in wishes], proportion
 
 
 def _proportion(total: float, demands: Sequence[SeatDemand]) -> float:
@@ -42,27 +46,27 @@ def _proportion(total: float, demands: Sequence[SeatDemand]) -> float:
     Their sum is a non-decreasing, piecewise linear function of the proportion, so this interpolates between the two
     bends around `total`.
     """
-    bends = sorted({0.0, *map(_lower, demands), *map(_upper, demands)})
-    before, sum_before = bends[0], _sum(demands, bends[0])
+    bends = sorted({0.0, *map(_proportion_at_lower, demands), *map(_proportion_at_upper, demands)})
+    before, sum_before = bends[0], _total_allocation(demands, bends[0])
     for bend in bends[1:]:
-        sum_here = _sum(demands, bend)
+        sum_here = _total_allocation(demands, bend)
         if sum_here >= total:
             return before + (bend - before) * (total - sum_before) / (sum_here - sum_before)
         before, sum_before = bend, sum_here
     return before
 
 
-def _sum(demands: Sequence[SeatDemand], proportion: float) -> float:
-    return sum(_clamped(demand, proportion) for demand in demands)
+def _total_allocation(demands: Sequence[SeatDemand], proportion: float) -> float:
+    return sum(_allocation_at(demand, proportion) for demand in demands)
 
 
-def _clamped(demand: SeatDemand, proportion: float) -> float:
+def _allocation_at(demand: SeatDemand, proportion: float) -> float:
     return max(demand.lower, min(demand.upper, proportion * max(demand.target, _MIN_TARGET)))
 
 
-def _lower(demand: SeatDemand) -> float:
+def _proportion_at_lower(demand: SeatDemand) -> float:
     return demand.lower / max(demand.target, _MIN_TARGET)
 
 
-def _upper(demand: SeatDemand) -> float:
+def _proportion_at_upper(demand: SeatDemand) -> float:
     return demand.upper / max(demand.target, _MIN_TARGET)

@@ -49,14 +49,16 @@ class Controller:
         await maintain(self._storage, self._levels.objects(), self._schemas.objects())
 
     async def run(self) -> None:
-        await asyncio.gather(self._rebalance(), self._maintain(), self._say_status())
+        await asyncio.gather(
+            self._rebalance_forever(), self._maintain_forever(), self._keep_statuses_current()
+        )
 
-    async def _rebalance(self) -> None:
+    async def _rebalance_forever(self) -> None:
         while True:
             await tick(BORROWING_PERIOD_S)
             self._fairness.rebalance()
 
-    async def _maintain(self) -> None:
+    async def _maintain_forever(self) -> None:
         while True:
             await tick(MAINTENANCE_PERIOD_S)
             try:
@@ -64,12 +66,12 @@ class Controller:
             except (StoreError, errors.StatusError) as error:
                 log.warning("cannot maintain the bootstrap objects, trying again", reason=error)
 
-    async def _say_status(self) -> None:
+    async def _keep_statuses_current(self) -> None:
         condition: tuple[int, int] | None = None
         while True:
             seen = self._schemas.changed_at, self._levels.changed_at
             if seen == condition:
-                await self._changed()
+                await self._wait_for_change()
                 continue
             condition = seen if await self._say_all() else None
             if condition is None:
@@ -84,7 +86,7 @@ class Controller:
         self._written = {name: when for name, when in self._written.items() if name in present}
         return all([await self._say(schema, level_of(schema) in names) for schema in schemas])
 
-    async def _changed(self) -> None:
+    async def _wait_for_change(self) -> None:
         timeout_s = until_tick(STATUS_RESYNC_S, asyncio.get_running_loop().time())
         waits = [asyncio.create_task(cache.wait(timeout_s)) for cache in (self._schemas, self._levels)]
         try:

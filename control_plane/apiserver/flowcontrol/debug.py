@@ -39,13 +39,13 @@ class Dumps:
         rows: Sequence[Sequence[Any]]
         match request.path.removeprefix(PREFIX):
             case "dump_priority_levels":
-                rows = [_LEVELS.split(", "), *map(_level, self._levels())]
+                rows = [_LEVELS.split(", "), *map(_level_row, self._levels())]
             case "dump_queues":
                 rows = [_QUEUES.split(", "), *(row for each in self._levels() for row in _queues(each))]
             case "dump_requests":
                 detailed = bool(request.first("includeRequestDetails"))
                 head = _REQUESTS + (f", {_DETAILS}" if detailed else "")
-                rows = [head.split(", "), *self._requests(detailed)]
+                rows = [head.split(", "), *self._request_rows(detailed)]
             case _:
                 raise errors.path_not_found()
         return Response(200, _table(rows).encode(), TEXT)
@@ -53,18 +53,20 @@ class Dumps:
     def _levels(self) -> list[Level]:
         return sorted(self._fairness.levels.by_name.values(), key=lambda level: level.name)
 
-    def _requests(self, detailed: bool) -> Iterator[Sequence[Any]]:
+    def _request_rows(self, detailed: bool) -> Iterator[Sequence[Any]]:
         for level in self._levels():
             for index, queue in sorted(level.queues.queues.items()):
                 for place, ticket in enumerate(queue.waiting):
-                    yield self._request(level, ticket, index, place, detailed)
+                    yield self._request_row(level, ticket, index, place, detailed)
             for ticket in level.queues.executing:
                 index = ticket.queue.index if ticket.queue is not None else -1
-                yield self._request(level, ticket, index, -1, detailed)
+                yield self._request_row(level, ticket, index, -1, detailed)
 
-    def _request(self, level: Level, ticket: Ticket, queue: int, place: int, detailed: bool) -> Sequence[Any]:
+    def _request_row(
+        self, level: Level, ticket: Ticket, queue: int, place: int, detailed: bool
+    ) -> Sequence[Any]:
         about: Waiting | Seat = ticket.owner
-        times = [self._time(ticket.arrived_s), self._time(ticket.started_s)]
+        times = [self._format_time(ticket.arrived_s), self._format_time(ticket.started_s)]
         row = [
             *(level.name, ticket.tally.schema, queue, place, about.distinguisher),
             *(times[0], ticket.seats_initial, ticket.final_seats, f"{ticket.linger_s:g}s", times[1]),
@@ -76,11 +78,11 @@ class Dumps:
             row += [version, info.resource, info.subresource]
         return row
 
-    def _time(self, clock_s: float) -> str:
+    def _format_time(self, clock_s: float) -> str:
         return meta.rfc3339(self._since_epoch_s + clock_s) if clock_s else ""
 
 
-def _level(level: Level) -> Sequence[Any]:
+def _level_row(level: Level) -> Sequence[Any]:
     queues = level.queues
     active = sum(1 for queue in queues.queues.values() if queue.waiting)
     states = [queues.is_idle, level.quiescing]

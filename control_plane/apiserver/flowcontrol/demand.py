@@ -22,7 +22,7 @@ class Integrator:
         self._x = self._xdt = self._xxdt = self._elapsed_s = self._highest = 0.0
 
     def set(self, x: float, now_s: float) -> None:
-        self._advance(now_s)
+        self._integrate_until(now_s)
         self._x = x
         if x > self._highest:
             self._highest = x
@@ -30,7 +30,7 @@ class Integrator:
     def reset(self, now_s: float) -> tuple[float, float, float, float]:
         """End the measuring period, and return the maximum, average and standard deviation of the demand in it, and
         its length in seconds."""
-        self._advance(now_s)
+        self._integrate_until(now_s)
         highest, elapsed_s = self._highest, self._elapsed_s
         average = self._xdt / elapsed_s if elapsed_s > 0 else 0.0
         variance = self._xxdt / elapsed_s - average * average if elapsed_s > 0 else 0.0
@@ -38,7 +38,7 @@ class Integrator:
         self._highest = self._x
         return highest, average, math.sqrt(max(0.0, variance)), elapsed_s
 
-    def _advance(self, now_s: float) -> None:
+    def _integrate_until(self, now_s: float) -> None:
         elapsed_s = now_s - self._since_s
         self._since_s = now_s
         area = self._x * elapsed_s

@@ -45,8 +45,8 @@ class Watches:
 
         A watch of one node's pods is not counted.
         """
-        if (info.resource, info.group) == ("pods", "") and _names_node(info.field_selector):
-            return _nothing
+        if (info.resource, info.group) == ("pods", "") and _selects_one_node(info.field_selector):
+            return _do_nothing
         key = (info.group, info.resource, info.namespace, info.name)
         self._count[key] = self._count.get(key, 0) + 1
 
@@ -72,11 +72,11 @@ class Watches:
         return found
 
 
-def _names_node(selector: str) -> bool:
+def _selects_one_node(selector: str) -> bool:
     return any(term.startswith("spec.nodeName=") and term[-1] != "=" for term in selector.split(","))
 
 
-def _nothing() -> None:
+def _do_nothing() -> None:
     pass
 
 

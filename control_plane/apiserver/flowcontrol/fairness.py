@@ -78,6 +78,7 @@ class Seat(Admitted):
             self._fairness.finish(ticket, self.level)
 
     def release(self) -> None:
+        """Give back the request's seats, and call its end callback once."""
         self.begun()
         ends, self._ends = self._ends, None
         if ends is not None:
@@ -129,13 +130,13 @@ class Fairness:
             await self._wait(ticket, level, info, flow, user)
             request.waited_s = self._clock() - now_s
         elif state is State.REJECTED:
-            raise self._refusal(level)
+            raise self._record_rejection(level)
         return Seat(self, flow, ticket, info, user)
 
     def finish(self, ticket: Ticket, level: Level) -> None:
         wake(level.queues.finish(ticket, self._clock()))
         if ticket.linger_s > 0:
-            asyncio.get_running_loop().call_later(ticket.linger_s, self._release, ticket, level)
+            asyncio.get_running_loop().call_later(ticket.linger_s, self._release_seats, ticket, level)
 
     def refresh(self) -> None:
         """Reload the priority levels and FlowSchemas from the watch caches, and wake the
@@ -151,7 +152,7 @@ class Fairness:
         }
         self.schemas = [
             _Schema(each, each["metadata"]["name"], level_of(each), matcher(each))
-            for each in sorted(objects.values(), key=_precedence)
+            for each in sorted(objects.values(), key=_precedence_order)
         ]
         self._known.clear()
 
@@ -159,7 +160,7 @@ class Fairness:
         wake(self.levels.rebalance(self._clock()))
         self._known.clear()
 
-    def _release(self, ticket: Ticket, level: Level) -> None:
+    def _release_seats(self, ticket: Ticket, level: Level) -> None:
         wake(level.queues.release(ticket, self._clock()))
 
     def _flow(self, info: RequestInfo, user: UserInfo) -> _Flow:
@@ -216,7 +217,7 @@ class Fairness:
             raise
         if timed_out and ticket.state is State.WAITING:
             self._abandon(ticket, level, timed_out=True)
-            raise self._refusal(level)
+            raise self._record_rejection(level)
 
     def _abandon(self, ticket: Ticket, level: Level, *, timed_out: bool) -> None:
         if ticket.state is State.EXECUTING:  # it was dispatched at that very moment
@@ -224,7 +225,7 @@ class Fairness:
             return
         wake(level.queues.cancel(ticket, self._clock(), timed_out=timed_out))
 
-    def _refusal(self, level: Level) -> errors.StatusError:
+    def _record_rejection(self, level: Level) -> errors.StatusError:
         level.retry_after.note(self._clock())
         return errors.too_many_requests(retry_after_s=level.retry_after.seconds)
 
@@ -248,5 +249,5 @@ def level_of(schema: Mapping[str, Any]) -> str:
     return str((schema["spec"].get("priorityLevelConfiguration") or {}).get("name", ""))
 
 
-def _precedence(schema: Object) -> tuple[int, str]:
+def _precedence_order(schema: Object) -> tuple[int, str]:
     return int(schema["spec"].get("matchingPrecedence") or 0), schema["metadata"]["name"]

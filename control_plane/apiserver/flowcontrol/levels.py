@@ -21,7 +21,6 @@ from control_plane.apiserver.flowcontrol.queueset import NO_QUEUES, UNLIMITED, Q
 from control_plane.apiserver.flowcontrol.retry_after import RetryAfter
 
 MAX_SEATS_SHARE = 0.15  # one request's largest share of a level's nominal seats, where requests queue
-DEFAULT_HAND_SIZE = 8
 
 
 class Broken(ValueError):
@@ -106,8 +105,8 @@ class Levels:
                 level.quiescing = True
                 found[name] = level
         self.by_name = found
-        self._divide()
-        return self._apply(now_s)
+        self._divide_seats()
+        return self._apply_limits(now_s)
 
     def rebalance(self, now_s: float) -> list[Ticket]:
         """Redistribute the seats among the priority levels by their recent demand, and return the
@@ -116,9 +115,9 @@ class Levels:
             del self.by_name[name]
         for level in self.by_name.values():
             level.stats.update(level.queues.demand.reset(now_s))
-        return self._apply(now_s)
+        return self._apply_limits(now_s)
 
-    def _divide(self) -> None:
+    def _divide_seats(self) -> None:
         shares = sum(level.shares for level in self.by_name.values()) or 1
         for level in self.by_name.values():
             level.nominal = math.ceil(self._seats * level.shares / shares)
@@ -132,7 +131,7 @@ class Levels:
                 widest = min(math.ceil(level.nominal * MAX_SEATS_SHARE), level.nominal // level.hand_size)
                 level.max_seats = max(1, widest)
 
-    def _apply(self, now_s: float) -> list[Ticket]:
+    def _apply_limits(self, now_s: float) -> list[Ticket]:
         served: list[Ticket] = []
         for name, limit in self._limits().items():
             level = self.by_name[name]

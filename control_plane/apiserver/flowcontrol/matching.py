@@ -35,8 +35,8 @@ def distinguisher(schema: Object, user: UserInfo, info: RequestInfo) -> str:
 class _Rule:
     def __init__(self, rule: Object) -> None:
         subjects = rule.get("subjects") or ()
-        self._users = {_name(each, "user") for each in subjects if each.get("kind") == "User"}
-        self._groups = {_name(each, "group") for each in subjects if each.get("kind") == "Group"}
+        self._users = {_subject_name(each, "user") for each in subjects if each.get("kind") == "User"}
+        self._groups = {_subject_name(each, "group") for each in subjects if each.get("kind") == "Group"}
         accounts = [
             each.get("serviceAccount") or {} for each in subjects if each.get("kind") == "ServiceAccount"
         ]
@@ -66,23 +66,25 @@ class _Rule:
         return bool(self._namespaces) and user.name.startswith(self._namespaces)
 
 
-def _name(subject: Object, kind: str) -> str:
+def _subject_name(subject: Object, kind: str) -> str:
     return str((subject.get(kind) or {}).get("name", ""))
 
 
 def _matches_resource(rule: Object, info: RequestInfo) -> bool:
     resource = f"{info.resource}/{info.subresource}" if info.subresource else info.resource
-    if not (_has(rule, "verbs", info.verb) and _has(rule, "resources", resource)):
+    if not (_lists_or_wildcard(rule, "verbs", info.verb) and _lists_or_wildcard(rule, "resources", resource)):
         return False
-    if not _has(rule, "apiGroups", info.group):
+    if not _lists_or_wildcard(rule, "apiGroups", info.group):
         return False
     if not info.namespace:
         return bool(rule.get("clusterScope"))
-    return _has(rule, "namespaces", info.namespace)
+    return _lists_or_wildcard(rule, "namespaces", info.namespace)
 
 
 def _matches_path(rule: Object, info: RequestInfo) -> bool:
-    return _has(rule, "verbs", info.verb) and _covers(rule.get("nonResourceURLs") or (), info.path)
+    return _lists_or_wildcard(rule, "verbs", info.verb) and _covers(
+        rule.get("nonResourceURLs") or (), info.path
+    )
 
 
 def _covers(urls: Iterable[str], path: str) -> bool:
@@ -95,6 +97,6 @@ def _covers(urls: Iterable[str], path: str) -> bool:
     )
 
 
-def _has(rule: Object, key: str, value: str) -> bool:
+def _lists_or_wildcard(rule: Object, key: str, value: str) -> bool:
     listed = rule.get(key) or ()
     return value in listed or listed == [_ALL]

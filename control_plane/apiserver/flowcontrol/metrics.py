@@ -52,7 +52,7 @@ class FlowControlCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         tallies = list(self._fairness.tallies.values())
-        yield from _of_flows(tallies)
+        yield from _flow_metrics(tallies)
         levels = self._fairness.levels
         for name, (text, value) in _GAUGES_OF_LEVELS.items():
             gauge = GaugeMetricFamily(_PREFIX + name, text, labels=("priority_level",))
@@ -64,7 +64,7 @@ class FlowControlCollector(Collector):
         )
 
 
-def _of_flows(tallies: list[Tally]) -> Iterator[Metric]:
+def _flow_metrics(tallies: list[Tally]) -> Iterator[Metric]:
     for name, (text, value) in _GAUGES_OF_FLOWS.items():
         gauge = GaugeMetricFamily(_PREFIX + name, text, labels=_FLOW)
         for tally in tallies:
@@ -73,7 +73,7 @@ def _of_flows(tallies: list[Tally]) -> Iterator[Metric]:
     for name, (text, buckets) in _HISTOGRAMS.items():
         histogram = HistogramMetricFamily(_PREFIX + name, text, labels=_FLOW)
         for tally in tallies:
-            _add(histogram, _labels(tally), buckets(tally))
+            _add_histogram(histogram, _labels(tally), buckets(tally))
         yield histogram
     dispatched = CounterMetricFamily(_PREFIX + "dispatched_requests", "Requests served.", labels=_FLOW)
     refused = CounterMetricFamily(
@@ -94,9 +94,9 @@ def _of_flows(tallies: list[Tally]) -> Iterator[Metric]:
         late.add_metric(labels, tally.unaccommodated)
         for reason, count in tally.rejected.items():
             refused.add_metric((*labels, reason), count)
-        _add(waits, (*labels, "true"), tally.waited_s)
-        _add(waits, (*labels, "false"), tally.refused_after_s)
-        _add(serves, (*labels, "regular"), tally.executed_s)
+        _add_histogram(waits, (*labels, "true"), tally.waited_s)
+        _add_histogram(waits, (*labels, "false"), tally.refused_after_s)
+        _add_histogram(serves, (*labels, "regular"), tally.executed_s)
     yield from (dispatched, refused, late, waits, serves)
 
 
@@ -104,5 +104,5 @@ def _labels(tally: Tally) -> tuple[str, str]:
     return tally.level, tally.schema
 
 
-def _add(family: HistogramMetricFamily, labels: tuple[str, ...], buckets: Buckets) -> None:
+def _add_histogram(family: HistogramMetricFamily, labels: tuple[str, ...], buckets: Buckets) -> None:
     family.add_metric(labels, buckets.cumulative(), buckets.total)

@@ -124,7 +124,7 @@ class QueueSet:
         if not hand:
             if self._wanted != UNLIMITED and not self._fits(ticket.seats):
                 return self._reject(ticket, "concurrency-limit")
-            self._begin(ticket, now_s)
+            self._start_executing(ticket, now_s)
             return State.EXECUTING
         self._sync(now_s)
         queue = self._shortest(hand)
@@ -136,9 +136,9 @@ class QueueSet:
             queue.next_r = self.virtual_r
             self.queues[queue.index] = queue
         if self.waiting == 0 and self.seats_in_use < self.limit and self._fits(ticket.seats):
-            self._bound(queue, ticket)
+            self._bound_virtual_start(queue, ticket)
             ticket.tally.queue_length.observe(1)
-            self._begin(ticket, now_s)
+            self._start_executing(ticket, now_s)
         else:
             self._enqueue(ticket, queue, now_s)
         return ticket.state
@@ -159,7 +159,7 @@ class QueueSet:
             self._sync(now_s)
             queue.executing -= 1
             queue.next_r -= ticket.seats_initial * (EXPECTED_SERVICE_S - (now_s - ticket.started_s))
-            self._settle(queue)
+            self._bound_or_drop_queue(queue)
         return [] if ticket.linger_s > 0 else self.release(ticket, now_s)
 
     def release(self, ticket: Ticket, now_s: float) -> list[Ticket]:
@@ -177,7 +177,7 @@ class QueueSet:
             return []
         self._sync(now_s)
         self._dequeue(ticket, ticket.queue)
-        self._settle(ticket.queue)
+        self._bound_or_drop_queue(ticket.queue)
         ticket.state = State.REJECTED
         self.rejected += 1
         self.timed_out += timed_out
@@ -227,7 +227,7 @@ class QueueSet:
         queue.waiting.append(ticket)
         queue.waiting_work += ticket.work
         self._with_waiting[queue] = None
-        self._bound(queue, queue.waiting[0])
+        self._bound_virtual_start(queue, queue.waiting[0])
         self.waiting += 1
         self.waiting_seats += ticket.seats
         tally = ticket.tally
@@ -251,13 +251,13 @@ class QueueSet:
         ticket.tally.waiting -= 1
         ticket.tally.waiting_seats -= ticket.seats
 
-    def _settle(self, queue: Queue) -> None:
+    def _bound_or_drop_queue(self, queue: Queue) -> None:
         if queue.waiting:
-            self._bound(queue, queue.waiting[0])
+            self._bound_virtual_start(queue, queue.waiting[0])
         elif not queue.executing:
             del self.queues[queue.index]
 
-    def _begin(self, ticket: Ticket, now_s: float) -> None:
+    def _start_executing(self, ticket: Ticket, now_s: float) -> None:
         ticket.state = State.EXECUTING
         ticket.started_s = now_s
         self.executing[ticket] = None
@@ -284,12 +284,12 @@ class QueueSet:
                 ticket.tally.unaccommodated += 1
                 break
             self._dequeue(ticket, queue)
-            self._begin(ticket, now_s)
-            self._settle(queue)
+            self._start_executing(ticket, now_s)
+            self._bound_or_drop_queue(queue)
             served.append(ticket)
         return served
 
-    def _bound(self, queue: Queue, oldest: Ticket) -> None:
+    def _bound_virtual_start(self, queue: Queue, oldest: Ticket) -> None:
         if queue.next_r < oldest.arrived_r:
             queue.next_r = oldest.arrived_r
 

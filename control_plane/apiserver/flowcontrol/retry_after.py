@@ -25,15 +25,16 @@ class RetryAfter:
         self._history: deque[tuple[int, int]] = deque(maxlen=2 * MAX_RETRY_AFTER_S)
 
     def note(self, now_s: float) -> None:
+        """Count a rejected request, and adapt the Retry-After when a new second begins."""
         second = int(now_s)
         if second == self._second:
             self._count += 1
             return
         self._history.append((self._second, self._count))
         self._second, self._count = second, 1
-        self._adjust(second)
+        self._adapt_to_rejections(second)
 
-    def _adjust(self, now: int) -> None:
+    def _adapt_to_rejections(self, now: int) -> None:
         refused = sum(count for second, count in self._history if now - second <= self.seconds)
         if now - self._raised_at >= self.seconds and refused >= 3 * self.seconds:
             self.seconds = min(self.seconds * 2, MAX_RETRY_AFTER_S)

@@ -51,7 +51,7 @@ async def applied(ctx: Context, patch_body: bytes, live: Object | None, options:
         _reset(ctx) if live is not None else NOTHING,  # a node is created with its status
         conversion.shows(ctx.core.registry, ctx.resource),
         ctx.resource.custom,
-        _unowned(ctx),
+        _unowned_paths(ctx),
     )
     if has_duplicates:
         _check_duplicates(ctx, patch_body, options)
@@ -163,7 +163,7 @@ def _reset(ctx: Context) -> Paths:
     return frozenset({("f:status",)}) if "status" in ctx.resource.subresources else NOTHING
 
 
-def _unowned(ctx: Context) -> Paths:
+def _unowned_paths(ctx: Context) -> Paths:
     paths = strategy_for(ctx.stored_resource).unowned(ctx.info.subresource)
     return frozenset(tuple(f"f:{name}" for name in path) for path in paths)
 

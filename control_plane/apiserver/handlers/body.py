@@ -115,13 +115,13 @@ def _decode(codec: codecs.Codec, body: bytes, kind: str) -> tuple[Object, list[s
     try:
         value, problems = codec.decode(body)
     except BodyError as error:
-        raise _unrecognized(kind, str(error), body) from error
+        raise _unrecognized_error(kind, str(error), body) from error
     if not isinstance(value, dict):
-        raise _unrecognized(kind, "couldn't get version/kind; json parse error: not an object", body)
+        raise _unrecognized_error(kind, "couldn't get version/kind; json parse error: not an object", body)
     return value, problems
 
 
-def _unrecognized(kind: str, why: str, body: bytes) -> errors.StatusError:
+def _unrecognized_error(kind: str, why: str, body: bytes) -> errors.StatusError:
     if not body:
         return errors.bad_request(
             f"the object provided is unrecognized (must be of type {kind}): {why} (<empty>)"

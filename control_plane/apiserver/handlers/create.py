@@ -80,7 +80,7 @@ async def _insert(ctx: Context, obj: Object, base: str, dry_run: bool) -> Object
             revision = await core.objects.create(ctx.resource, ctx.namespace, metadata["name"], stored, also)
         except Changed as error:
             if not base:
-                raise _exists(ctx, metadata["name"], error) from error
+                raise _already_exists_error(ctx, metadata["name"], error) from error
             if names == MAX_NAME_ATTEMPTS:
                 resource = ctx.resource
                 raise errors.generate_name_conflict(
@@ -102,7 +102,7 @@ async def _check_absent(ctx: Context, name: str) -> None:
         raise Changed(found)
 
 
-def _exists(ctx: Context, name: str, changed: Changed) -> errors.StatusError:
+def _already_exists_error(ctx: Context, name: str, changed: Changed) -> errors.StatusError:
     error = errors.already_exists(ctx.resource.group, ctx.resource.resource, name)
     current = changed.current
     if current is not None and current.object["metadata"].get("deletionTimestamp"):

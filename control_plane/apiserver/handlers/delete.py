@@ -70,7 +70,7 @@ async def delete(ctx: Context) -> Response:
         return respond.stored_object(ctx, outcome.object, 202 if options.explicitly_cascading else 200)
     if ctx.resource.group_resource in _RETURNED:
         return respond.stored_object(ctx, outcome.object)
-    return respond.plain_object(ctx, _success(ctx, outcome.object))
+    return respond.plain_object(ctx, _success_status(ctx, outcome.object))
 
 
 async def read_options(ctx: Context) -> DeleteOptions:
@@ -155,7 +155,7 @@ def check_preconditions(ctx: Context, current: Stored, options: DeleteOptions) -
         )
 
 
-def _success(ctx: Context, obj: Object) -> Object:
+def _success_status(ctx: Context, obj: Object) -> Object:
     resource = ctx.resource
     details = {"name": ctx.info.name, "group": resource.group, "kind": resource.resource}
     return errors.success({**details, "uid": obj["metadata"].get("uid", "")})
@@ -173,14 +173,14 @@ async def delete_collection(ctx: Context) -> Response:
 
     async def work() -> None:
         for item in items:
-            await _delete_one(ctx, item, options)
+            await _delete_if_present(ctx, item, options)
 
     await asyncio.gather(*(work() for _ in range(COLLECTION_WORKERS)))
     target = negotiate(ctx.request.headers.get("Accept", ""), offer_transforms=False)
     return await answer(ctx, target, page, listing)
 
 
-async def _delete_one(ctx: Context, item: str, options: DeleteOptions) -> None:
+async def _delete_if_present(ctx: Context, item: str, options: DeleteOptions) -> None:
     namespace, _, name = item.rpartition("/")
     try:
         await delete_object(replace(ctx, info=ctx.info.but(name=name, namespace=namespace)), options)

@@ -102,13 +102,13 @@ def deletion(obj: Object, strategy: Strategy, options: DeleteOptions, now_s: flo
     if not held and grace_s == 0:
         changed = bool(strategy.hooks.grace) and metadata.get("deletionGracePeriodSeconds") != 0
         if changed:
-            _mark(obj, 0, now_s)
+            _mark_for_deletion(obj, 0, now_s)
         return Deletion(obj, remove=True, changed=changed)
-    if was_marked and not _shortens(metadata, options, grace_s):
+    if was_marked and not _shortens_grace(metadata, options, grace_s):
         if not held and not metadata.get("deletionGracePeriodSeconds"):
             return Deletion(obj, remove=True, changed=False)
     else:
-        _mark(obj, grace_s, now_s)
+        _mark_for_deletion(obj, grace_s, now_s)
         changed = True
     if finalizers:
         metadata["finalizers"] = finalizers
@@ -121,7 +121,7 @@ def _has_spec_finalizers(obj: Object) -> bool:
     return obj["kind"] == "Namespace" and bool((obj.get("spec") or {}).get("finalizers"))
 
 
-def _mark(obj: Object, grace_s: int, now_s: float) -> None:
+def _mark_for_deletion(obj: Object, grace_s: int, now_s: float) -> None:
     metadata = obj["metadata"]
     is_first = not metadata.get("deletionTimestamp")
     until_s, grace_s = _end_of_grace(metadata, grace_s, now_s)
@@ -146,7 +146,7 @@ def _end_of_grace(metadata: Object, grace_s: int, now_s: float) -> tuple[float, 
     return until_s, grace_s
 
 
-def _shortens(metadata: Object, options: DeleteOptions, grace_s: int) -> bool:
+def _shortens_grace(metadata: Object, options: DeleteOptions, grace_s: int) -> bool:
     current = metadata.get("deletionGracePeriodSeconds") or 0
     return options.grace_period_s is not None and grace_s < current
 

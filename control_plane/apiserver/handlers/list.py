@@ -83,13 +83,13 @@ async def page_of(ctx: Context, options: ListOptions, chosen: Selection) -> Page
     """
     core = ctx.core
     if options.continue_token:
-        return await _continued(ctx, options, chosen)
+        return await _list_continued(ctx, options, chosen)
     version = parse_resource_version(options.resource_version)
     if not options.resource_version:
         if not await core.freshness.caught_up():
             return await _from_store(ctx, options, chosen, 0, "")
     elif version and _is_exact(options):
-        return await _exact(ctx, options, chosen, version)
+        return await _list_exact_version(ctx, options, chosen, version)
     elif version:
         await core.freshness.not_older_than(version)
     return await _from_cache(ctx, options.limit, chosen, core.feed.revision, "")
@@ -100,16 +100,16 @@ def _is_exact(options: ListOptions) -> bool:
     return match == "Exact" or (not match and options.limit > 0)
 
 
-async def _exact(ctx: Context, options: ListOptions, chosen: Selection, version: int) -> Page:
+async def _list_exact_version(ctx: Context, options: ListOptions, chosen: Selection, version: int) -> Page:
     try:
-        return await _at(ctx, options, chosen, version, "")
+        return await _list_at_revision(ctx, options, chosen, version, "")
     except Compacted as error:
         raise errors.expired(_LIST_TOO_OLD) from error
     except FutureRevision as error:
         raise ctx.core.freshness.too_large(version) from error
 
 
-async def _continued(ctx: Context, options: ListOptions, chosen: Selection) -> Page:
+async def _list_continued(ctx: Context, options: ListOptions, chosen: Selection) -> Page:
     if options.resource_version not in ("", "0"):
         raise errors.bad_request("specifying resource version is not allowed when using continue")
     token = continuation.parse(options.continue_token)
@@ -118,14 +118,16 @@ async def _continued(ctx: Context, options: ListOptions, chosen: Selection) -> P
     if token.revision == continuation.INCONSISTENT:
         return await _from_store(ctx, options, chosen, 0, token.start)
     try:
-        return await _at(ctx, options, chosen, token.revision, token.start)
+        return await _list_at_revision(ctx, options, chosen, token.revision, token.start)
     except Compacted as error:
         raise continuation.ContinueExpired(token.start) from error
     except FutureRevision as error:
         raise ctx.core.freshness.too_large(token.revision) from error
 
 
-async def _at(ctx: Context, options: ListOptions, chosen: Selection, revision: int, start: str) -> Page:
+async def _list_at_revision(
+    ctx: Context, options: ListOptions, chosen: Selection, revision: int, start: str
+) -> Page:
     if revision < ctx.core.horizon.revision:
         raise Compacted(ctx.core.horizon.revision)
     if ctx.cache.changed_at <= revision <= ctx.core.feed.revision and ctx.cache.floor <= revision:
@@ -199,7 +201,9 @@ async def _as_asked(ctx: Context, found: list[tuple[str, bytes, int]]) -> list[t
 async def answer(ctx: Context, target: Target, page: Page, options: ListOptions) -> Response:
     head = {"kind": list_kind(ctx), "apiVersion": ctx.resource.api_version, "metadata": page.metadata()}
     if cached := respond.cache_codec(ctx, target):
-        return _of_parts(ctx, await cached.cached_list(ctx, head, page.items, page.raws), cached.media_type)
+        return _response_from_parts(
+            ctx, await cached.cached_list(ctx, head, page.items, page.raws), cached.media_type
+        )
     resource, version, now_s = ctx.resource, target.version, ctx.core.clock()
     is_kept_so = target.media_type == JSON and resource.is_storage_version and not resource.custom
 
@@ -223,7 +227,7 @@ async def answer(ctx: Context, target: Target, page: Page, options: ListOptions)
     return respond.encoded(ctx, target, {**head, "items": items})
 
 
-def _of_parts(ctx: Context, parts: Sequence[bytes | memoryview], content_type: str) -> Response:
+def _response_from_parts(ctx: Context, parts: Sequence[bytes | memoryview], content_type: str) -> Response:
     if sum(map(len, parts)) <= JOINED_BYTES:
         return Response(200, b"".join(parts), content_type, warnings=ctx.warnings)
     return Response(200, b"", content_type, warnings=ctx.warnings, rest=parts)

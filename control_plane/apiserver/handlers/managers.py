@@ -30,7 +30,9 @@ def record_create(ctx: Context, new: Object, options: WriteOptions, node: Node |
     if is_apply(ctx):
         return
     node, owned = node or patch_schema.node_of(ctx.resource), _owned_part(ctx, new)
-    server_side.track_create(owned, node, _manager(ctx, options), _now(ctx), subresource=ctx.info.subresource)
+    server_side.track_create(
+        owned, node, _field_manager(ctx, options), _now(ctx), subresource=ctx.info.subresource
+    )
 
 
 async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) -> None:
@@ -48,7 +50,7 @@ async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) 
             before,
             after,
             patch_schema.node_of(resource),
-            _manager(ctx, options),
+            _field_manager(ctx, options),
             _now(ctx),
             ctx.info.subresource,
             show,
@@ -56,7 +58,7 @@ async def record(ctx: Context, new: Object, old: Object, options: WriteOptions) 
         )
     except StatusError:  # a conversion webhook gave no usable answer
         after["metadata"].pop("managedFields", None)
-    _carry_over(after["metadata"], new["metadata"])
+    _copy_managed_fields(after["metadata"], new["metadata"])
 
 
 def _owned_part(ctx: Context, obj: Object) -> Object:
@@ -65,18 +67,18 @@ def _owned_part(ctx: Context, obj: Object) -> Object:
     Unchanged metadata is not copied.
     """
     for path in strategy_for(ctx.stored_resource).unowned(ctx.info.subresource):
-        obj = _without(obj, path)
+        obj = _without_path(obj, path)
     return obj
 
 
-def _without(obj: Object, path: tuple[str, ...]) -> Object:
+def _without_path(obj: Object, path: tuple[str, ...]) -> Object:
     first, rest = path[0], path[1:]
     if not rest:
         return {key: value for key, value in obj.items() if key != first}
-    return {**obj, first: _without(obj.get(first) or {}, rest)}
+    return {**obj, first: _without_path(obj.get(first) or {}, rest)}
 
 
-def _carry_over(metadata: Object, to: Object) -> None:
+def _copy_managed_fields(metadata: Object, to: Object) -> None:
     managed = metadata.get("managedFields")
     if managed is not None:
         to["managedFields"] = managed
@@ -84,7 +86,7 @@ def _carry_over(metadata: Object, to: Object) -> None:
         to.pop("managedFields", None)
 
 
-def _manager(ctx: Context, options: WriteOptions) -> str:
+def _field_manager(ctx: Context, options: WriteOptions) -> str:
     return options.field_manager or _from_user_agent(ctx)
 
 

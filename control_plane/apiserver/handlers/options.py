@@ -76,7 +76,7 @@ def write_options(request: Request, kind: str) -> WriteOptions:
     validation = request.first("fieldValidation", WARN) or WARN
     if validation not in (STRICT, WARN, IGNORE):
         problems.append(errors.not_supported("fieldValidation", validation, sorted((IGNORE, STRICT, WARN))))
-    _refuse(kind, problems)
+    _raise_if_invalid(kind, problems)
     return WriteOptions(
         dry_run="All" in request.query.get("dryRun", []),
         field_manager=request.first("fieldManager"),
@@ -98,7 +98,7 @@ def delete_options(request: Request, body: dict[str, Any] | None) -> DeleteOptio
     if propagation not in ("", ORPHAN, BACKGROUND, FOREGROUND):
         known = (FOREGROUND, BACKGROUND, ORPHAN, "nil")
         problems.append(errors.not_supported("propagationPolicy", propagation, known))
-    _refuse("DeleteOptions", problems)
+    _raise_if_invalid("DeleteOptions", problems)
     if orphan is not None:
         propagation = ORPHAN if orphan else BACKGROUND
     grace = fields.get("gracePeriodSeconds")
@@ -140,7 +140,7 @@ def list_options(request: Request) -> ListOptions:
         limit=max(limit, 0),
         continue_token=request.first("continue"),
         timeout_s=_integer("timeoutSeconds", timeout) if timeout else None,
-        allow_bookmarks=_flag(request, "allowWatchBookmarks"),
+        allow_bookmarks=_query_flag(request, "allowWatchBookmarks"),
         send_initial_events=parse_flag(initial[0]) if initial else None,
         include_object=request.first("includeObject") or "Metadata",
     )
@@ -168,7 +168,7 @@ def check_list(options: ListOptions, watch: bool) -> None:
         problems.append(forbidden("resourceVersionMatch", why))
     elif match:
         problems.extend(_match_problems(match, version, options.continue_token))
-    _refuse("ListOptions", problems)
+    _raise_if_invalid("ListOptions", problems)
 
 
 def _match_problems(match: str, version: str, token: str) -> list[FieldError]:
@@ -217,12 +217,12 @@ def _manager_problems(manager: str) -> list[FieldError]:
     return problems
 
 
-def _refuse(kind: str, problems: list[FieldError]) -> None:
+def _raise_if_invalid(kind: str, problems: list[FieldError]) -> None:
     if problems:
         raise errors.invalid(META_GROUP, kind, "", problems)
 
 
-def _flag(request: Request, name: str) -> bool:
+def _query_flag(request: Request, name: str) -> bool:
     values = request.query.get(name) or ["false"]
     return parse_flag(values[0])
 

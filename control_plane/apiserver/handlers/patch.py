@@ -83,13 +83,13 @@ def checked(
         )
     except DecodeError as error:
         if not is_strategic:
-            raise _invalid(result, str(error)) from error
+            raise _invalid_patch_error(result, str(error)) from error
         problem = errors.invalid_value("patch", strategic_errors.shown(sent), strategic_errors.reason(error))
         raise errors.invalid("", "", "", [problem]) from error
     found.update(untouched)
     problems = [*problems, *unknown]
     if problems and options.field_validation == STRICT:
-        raise _invalid(result, "strict decoding error: " + ", ".join(problems))
+        raise _invalid_patch_error(result, "strict decoding error: " + ", ".join(problems))
     body.warn_of(ctx, problems, options.field_validation)
     return found
 
@@ -99,7 +99,7 @@ def _check_kind(result: Object, gvk: body.GVK) -> None:
     try:
         body.fill_kind(result, gvk)
     except StatusError as error:
-        raise _invalid(result, error.message) from error
+        raise _invalid_patch_error(result, error.message) from error
 
 
 def _untouched(ctx: Context, result: Object, served: Object) -> Object:
@@ -116,5 +116,5 @@ def _untouched(ctx: Context, result: Object, served: Object) -> Object:
     }
 
 
-def _invalid(result: Object, why: str) -> StatusError:
+def _invalid_patch_error(result: Object, why: str) -> StatusError:
     return errors.invalid("", "", "", [errors.invalid_value("patch", orjson.dumps(result).decode(), why)])

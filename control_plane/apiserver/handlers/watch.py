@@ -80,14 +80,14 @@ async def watch(ctx: Context) -> Response:
         start = await _start(ctx, options, version, chosen)
     except StatusError as error:
         failure = encoder.error(error)
-        return _streamed(ctx, encoder, lambda write: write(failure), {})
+        return _watch_response(ctx, encoder, lambda write: write(failure), {})
     interval_s = _preferred_interval_s(ctx)
     session = Session(ctx, options, chosen, encoder, start, interval_s or BOOKMARK_INTERVAL_S)
     headers = {"Preference-Applied": f"bookmarks={interval_s}"} if interval_s else {}
-    return _streamed(ctx, encoder, session.run, headers)
+    return _watch_response(ctx, encoder, session.run, headers)
 
 
-def _streamed(ctx: Context, encoder: Encoder, stream: Stream, headers: dict[str, str]) -> Response:
+def _watch_response(ctx: Context, encoder: Encoder, stream: Stream, headers: dict[str, str]) -> Response:
     if websocket.is_asked_for(ctx.request):
         return websocket.answer_watch(ctx.request, stream, is_json=encoder.content_type == JSON)
     return Response(
@@ -165,7 +165,7 @@ class Session:
     async def run(self, write: Write) -> None:
         clock = self._ctx.core.monotonic
         began = clock()
-        ends_at = began + self._timeout_s()
+        ends_at = began + self._choose_timeout_s()
         bookmark_at = self._next_bookmark(clock(), ends_at)
         await self._send_initial(write)
         self._ctx.request.begun()
@@ -196,7 +196,7 @@ class Session:
         except StatusError as error:  # a conversion webhook does not answer
             await write(self._encoder.error(error))
 
-    def _timeout_s(self) -> float:
+    def _choose_timeout_s(self) -> float:
         asked_s = self._options.timeout_s
         if asked_s is not None and asked_s > 0:
             return asked_s
@@ -244,7 +244,7 @@ class Session:
     async def _frames(self, changes: list[Change]) -> list[bytes]:
         """Encode changes as watch events for this client, filtered by its selectors and in the
         version that it asked for."""
-        new = [each for each in changes if self._concerns(each)]
+        new = [each for each in changes if self._is_new_and_in_scope(each)]
         frames = []
         for change in await conversion.working_changes(self._ctx.resource, new):
             seen_as = change.type if self._chosen.all else _seen_as(self._chosen, change)
@@ -252,7 +252,7 @@ class Session:
                 frames.append(self._encoder.frame(seen_as, change))
         return frames
 
-    def _concerns(self, change: Change) -> bool:
+    def _is_new_and_in_scope(self, change: Change) -> bool:
         return change.revision > self._start.revision and self._chosen.covers(change.item)
 
     async def _send_bookmark(self, write: Write) -> None:
@@ -312,7 +312,7 @@ class Encoder:
     def frame(self, event_type: str, change: Change) -> bytes:
         if (shared := self._shared_frame) is not None:
             return shared(change, event_type)
-        return self._own_frame(event_type, change)
+        return self._encode_event(event_type, change)
 
     def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
         resource = self._ctx.resource
@@ -332,7 +332,7 @@ class Encoder:
     def error(self, error: StatusError) -> bytes:
         return self._codec.encode_event(ERROR, error.status())
 
-    def _own_frame(self, event_type: str, change: Change) -> bytes:
+    def _encode_event(self, event_type: str, change: Change) -> bytes:
         raw, transform = change.raw(event_type), self._target.transform
         if transform and transform != "Table":
             return self._codec.encode_event(event_type, tables.partial_of(raw, self._target.version))

@@ -162,18 +162,18 @@ async def guaranteed_update(
             current = fresh
             continue
         if dry_run:
-            return Outcome(_at(plan.new, current.revision), removed=plan.remove)
+            return Outcome(_set_revision(plan.new, current.revision), removed=plan.remove)
         idle = not plan.remove and plan.also is None and _unchanged(plan.new, current)
         if idle and not await ctx.core.objects.is_stale(ctx.resource, ctx.namespace, name):
             if certain:
-                return Outcome(_at(plan.new, current.revision))
+                return Outcome(_set_revision(plan.new, current.revision))
             fresh, certain = await current_object(ctx, name, live=True)
             if fresh is not None and fresh.revision == current.revision:
-                return Outcome(_at(plan.new, current.revision))
+                return Outcome(_set_revision(plan.new, current.revision))
             current = fresh
             continue
         try:
-            revision = await _carry_out(ctx, name, plan, current.revision)
+            revision = await _commit_plan(ctx, name, plan, current.revision)
         except Changed as error:
             winner = error.current
             current = await conversion.working(ctx.resource, winner) if winner is not None else None
@@ -183,11 +183,11 @@ async def guaranteed_update(
             await ctx.core.freshness.caught_up()
             current, certain = await current_object(ctx, name, live=True)
         else:
-            return Outcome(_at(plan.new, revision), removed=plan.remove)
+            return Outcome(_set_revision(plan.new, revision), removed=plan.remove)
     raise errors.conflict(ctx.resource.group, ctx.resource.resource, name)
 
 
-async def _carry_out(ctx: Context, name: str, plan: Plan, expected_revision: int) -> int:
+async def _commit_plan(ctx: Context, name: str, plan: Plan, expected_revision: int) -> int:
     objects = ctx.core.objects
     if plan.remove:
         return await objects.remove(ctx.resource, ctx.namespace, name, expected_revision, plan.also)
@@ -230,7 +230,7 @@ def opened(obj: Object, *parts: str) -> Object:
     return {**obj, **{part: dict(obj[part]) for part in parts if isinstance(obj.get(part), dict)}}
 
 
-def _at(obj: Object, revision: int) -> Object:
+def _set_revision(obj: Object, revision: int) -> Object:
     obj["metadata"]["resourceVersion"] = str(revision)
     return obj
 

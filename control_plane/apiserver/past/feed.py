@@ -59,10 +59,10 @@ class PastFeed(Feed):
         found = self._caches.get(prefix)
         if found is None:
             found = self._caches[prefix] = ResourceCache()
-            found.reset(self._all(prefix), self.revision)
+            found.reset(self._entries_under(prefix), self.revision)
         return found
 
-    def _all(self, prefix: bytes) -> dict[str, Entry]:
+    def _entries_under(self, prefix: bytes) -> dict[str, Entry]:
         normal, entries = self._normals.get(prefix), dict[str, Entry]()
         for key, revision in self._state.under(prefix):
             place = keys.split(key)

@@ -32,13 +32,13 @@ async def refusal(request: Request, info: RequestInfo, what: str) -> StatusError
     """
     if info.subresource in RUNNING or info.verb == "proxy":
         kept = RUNNING.get(info.subresource, "servers")
-        return _refused(f"{what} is a state that was kept: it has objects, but no {kept}")
+        return _method_not_allowed(f"{what} is a state that was kept: it has objects, but no {kept}")
     if request.method in READS or _is_review(info) or await _is_dry_run(request):
         return None
-    return _refused(f"{what} is read-only: nothing in it can be changed")
+    return _method_not_allowed(f"{what} is read-only: nothing in it can be changed")
 
 
-def _refused(why: str) -> StatusError:
+def _method_not_allowed(why: str) -> StatusError:
     return StatusError(405, "MethodNotAllowed", why, {})
 
 

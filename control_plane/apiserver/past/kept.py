@@ -23,6 +23,7 @@ class KeptState:
         self._objects = state.objects
 
     def under(self, prefix: bytes) -> Sequence[tuple[bytes, int]]:
+        """Return the sorted keys that begin with a prefix, each with its revision."""
         collection = keys.prefix_of(prefix)
         start = "/".join((*keys.resource_at(collection), "")) if collection else ""
         found = ((key_of(name), name) for name in self._objects if name.startswith(start))

@@ -71,7 +71,7 @@ def main(argv: list[str]) -> int:
 async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     directory: Path = args.directory
     authority = _certificates(directory)
-    source = _source(args, directory / "ca.crt")
+    source = _open_source(args, directory / "ca.crt")
     views = Views(source, lambda name: _remove_kubeconfigs(directory, name))
     _remove_kubeconfigs(directory, "*")  # those of an earlier process are stale
     shutil.rmtree(directory / "cache", ignore_errors=True)
@@ -87,13 +87,15 @@ async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     server = await asyncio.start_unix_server(control.serve, sock=listener, limit=MAX_LINE_BYTES)
     log.info("ready", directory=directory)
     try:
-        await lifecycle.until_stopped(asyncio.create_task(_until_idle(views, directory, args.idle_timeout)))
+        await lifecycle.until_stopped(
+            asyncio.create_task(_wait_until_idle(views, directory, args.idle_timeout))
+        )
     finally:
         server.close()
         await http.stop()
 
 
-def _source(args: argparse.Namespace, client_ca_file: Path) -> Source:
+def _open_source(args: argparse.Namespace, client_ca_file: Path) -> Source:
     if (args.snapshot is None) == (args.journal_directory is None):
         raise FatalError("either --snapshot or --journal-directory is needed")
     if args.snapshot is not None:
@@ -116,7 +118,7 @@ def _remove_kubeconfigs(directory: Path, name: str) -> None:
         each.unlink()
 
 
-async def _until_idle(views: Views, directory: Path, timeout_s: float) -> None:
+async def _wait_until_idle(views: Views, directory: Path, timeout_s: float) -> None:
     seen, since_s = -1, time.monotonic()
     while (directory / CONTROL).exists():
         if views.requests != seen or views.held():
@@ -149,13 +151,13 @@ class _Control:
         with suppress(ConnectionError, ValueError):
             wanted = orjson.loads(await reader.readline())
             if -CLOCK_SKEW.total_seconds() < time.time() - self._began_s < LEAF_LIFETIME.total_seconds():
-                writer.write(orjson.dumps(await self._answer(wanted)) + b"\n")
+                writer.write(orjson.dumps(await self._answer_request(wanted)) + b"\n")
                 await writer.drain()
             else:  # the certificates are not valid; a command that gets no answer starts another server
                 self._ending.set()
         writer.close()
 
-    async def _answer(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
+    async def _answer_request(self, wanted: Mapping[str, Any]) -> dict[str, Any]:
         self._views.requests += 1
         if wanted.get("end"):
             self._ending.set()
@@ -168,9 +170,9 @@ class _Control:
         except Exception as error:
             log.exception("cannot open a state")
             return {"error": f"{type(error).__name__}: {error}"}
-        return {"kubeconfig": str(self._kubeconfig(opened.name, reader)), **opened.facts}
+        return {"kubeconfig": str(self._ensure_kubeconfig(opened.name, reader)), **opened.facts}
 
-    def _kubeconfig(self, name: str, reader: readers.Reader) -> Path:
+    def _ensure_kubeconfig(self, name: str, reader: readers.Reader) -> Path:
         path = self._directory / f"{name}.{abs(hash(reader)):x}.kubeconfig"
         if not path.exists():
             user = self._authority.issue_client(reader.user, reader.groups)

@@ -42,7 +42,7 @@ def reader(paths: str, administrator: Path | None) -> Reader:
     if config is None:
         return Reader()
     try:
-        return _of_certificate(config) if config.cert_data else _of_token(config)
+        return _reader_from_certificate(config) if config.cert_data else _reader_from_token(config)
     except (OSError, ValueError, LookupError, TypeError) as error:
         raise UnreadableState(
             "the user of your kubeconfig has neither a certificate nor the token of a service account; "
@@ -62,23 +62,23 @@ def context(paths: str, administrator: Path | None) -> KubeConfig | None:
 
 def _load(path: str) -> KubeConfig | None:
     try:
-        return _parsed(path, Path(path).read_bytes())
+        return _load_kubeconfig(path, Path(path).read_bytes())
     except (OSError, CertsError):
         return None
 
 
 @lru_cache(maxsize=MAX_KNOWN)
-def _parsed(path: str, _content: bytes) -> KubeConfig:
+def _load_kubeconfig(path: str, _content: bytes) -> KubeConfig:
     return KubeConfig.load(path)
 
 
-def _of_certificate(config: KubeConfig) -> Reader:
+def _reader_from_certificate(config: KubeConfig) -> Reader:
     named = x509.load_pem_x509_certificate(config.cert_data).subject.get_attributes_for_oid
     groups = tuple(str(each.value) for each in named(NameOID.ORGANIZATION_NAME))
     return Reader(str(named(NameOID.COMMON_NAME)[0].value), groups, config.namespace)
 
 
-def _of_token(config: KubeConfig) -> Reader:
+def _reader_from_token(config: KubeConfig) -> Reader:
     token = config.token or Path(config.token_file).read_text()
     user = str(orjson.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["sub"])
     if not user.startswith(SERVICE_ACCOUNT):

@@ -71,15 +71,16 @@ class SnapshotState:
             )
 
     def under(self, prefix: bytes) -> Sequence[tuple[bytes, int]]:
+        """Return the sorted keys that begin with a prefix, each with its revision."""
         begin, end = bisect_left(self._keys, prefix), bisect_left(self._keys, prefix_end(prefix))
-        return [(key, self._revision(self._entries[key])) for key in self._keys[begin:end]]
+        return [(key, self._revision_at(self._entries[key])) for key in self._keys[begin:end]]
 
     def get(self, key: bytes) -> KeyValue | None:
         """Return the store entry of a key in the snapshot, or None. Raises Undecodable if it is damaged."""
         at = self._entries.get(key)
         if at is None:
             return None
-        start, size = self._value(at)
+        start, size = self._value_extent(at)
         try:
             found = read(_Stored, self._reader.data[start : start + size])
         except Malformed as error:
@@ -89,11 +90,11 @@ class SnapshotState:
         )
         return self._values.decrypted(kv) if self._values is not None else kv
 
-    def _revision(self, at: int) -> int:
+    def _revision_at(self, at: int) -> int:
         start = at + LEAF_ELEMENT.unpack_from(self._reader.data, at)[1]
         return int.from_bytes(self._reader.data[start : start + 8])
 
-    def _value(self, at: int) -> tuple[int, int]:
+    def _value_extent(self, at: int) -> tuple[int, int]:
         _, offset, key_size, value_size = LEAF_ELEMENT.unpack_from(self._reader.data, at)
         return at + offset + key_size, value_size
 
@@ -111,6 +112,7 @@ class ValuesState:
             raise UnreadableState(f"cannot read {path}: {error}") from error
 
     def under(self, prefix: bytes) -> Sequence[tuple[bytes, int]]:
+        """Return the sorted keys that begin with a prefix, each with its revision."""
         return sorted((key, self.revision) for key in self._stored if key.startswith(prefix))
 
     def get(self, key: bytes) -> KeyValue | None:

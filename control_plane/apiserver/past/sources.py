@@ -67,7 +67,7 @@ class JournalSource:
             now_ms = int(time.time() * 1000)
             self._doubt = self._journal.doubt(wanted["time_ms"], now_ms) if "time_ms" in wanted else ""
         except BadJournal as error:
-            raise UnreadableState(_why(self._journal, error)) from error
+            raise UnreadableState(_explain_unavailable(self._journal, error)) from error
         except OSError as error:
             raise UnreadableState(
                 f"cannot read the journal in {self._directory}: {error.strerror}"
@@ -116,7 +116,7 @@ def decrypting(config: Path | None) -> Values | None:
         raise UnreadableState(str(error)) from error
 
 
-def _why(journal: Journal, error: BadJournal) -> str:
+def _explain_unavailable(journal: Journal, error: BadJournal) -> str:
     begins = journal.begins()
     if begins is None:
         return journal.why_empty()

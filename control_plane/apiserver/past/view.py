@@ -61,7 +61,7 @@ class View:
         self, state: State, client_ca_file: Path, what: str, clock: Callable[[], float] = time.time
     ) -> None:
         self._what = what
-        self._core, authorization = _core(state, clock)
+        self._core, authorization = _build_core(state, clock)
         core = self._core
         reader = CacheReader(core.feed, core.objects, core.registry, core.freshness)
         core.admission = _admission(core, reader, authorization)
@@ -95,7 +95,7 @@ class View:
         return failure(error, request) if error is not None else await self._pipeline(request)
 
 
-def _core(state: State, clock: Callable[[], float]) -> tuple[Core, Authorization]:
+def _build_core(state: State, clock: Callable[[], float]) -> tuple[Core, Authorization]:
     client = PastClient(state)
     feed = PastFeed(client, state)
     registry = Registry.builtin()

@@ -48,11 +48,11 @@ def apply_patch(content_type: str, body: bytes, current: Object, schema: PatchSc
     try:
         patched = apply(current, _parse(body), schema)
     except PatchError as error:
-        raise _status(error) from error
+        raise _to_status_error(error) from error
     except RecursionError as error:
         raise api_errors.bad_request("invalid JSON patch: exceeded max depth") from error
     if not isinstance(patched, dict):
-        raise _status(PatchDoesNotApply("the patched document is not an object"))
+        raise _to_status_error(PatchDoesNotApply("the patched document is not an object"))
     unshared: Object = copied(patched)  # callers go on to change it
     return unshared
 
@@ -64,7 +64,7 @@ def _parse(body: bytes) -> Any:
         raise MalformedPatch("invalid JSON patch") from error
 
 
-def _json(current: Object, patch: Any, _: PatchSchema | None) -> Any:
+def _apply_json(current: Object, patch: Any, _: PatchSchema | None) -> Any:
     return apply_json_patch(current, patch)
 
 
@@ -74,7 +74,7 @@ def _merge(current: Object, patch: Any, _: PatchSchema | None) -> Any:
     return apply_merge_patch(current, patch)
 
 
-def _strategic(current: Object, patch: Any, schema: PatchSchema | None) -> Any:
+def _apply_strategic(current: Object, patch: Any, schema: PatchSchema | None) -> Any:
     if not isinstance(patch, dict):
         raise MalformedPatch("invalid JSON document")
     typed = [key for key in ("apiVersion", "kind") if isinstance(patch.get(key), str | None)]
@@ -85,14 +85,14 @@ def _strategic(current: Object, patch: Any, schema: PatchSchema | None) -> Any:
 _Apply = Callable[[Object, Any, PatchSchema | None], Any]
 
 _FUNCTIONS: dict[str, _Apply] = {
-    JSON_PATCH: _json,
+    JSON_PATCH: _apply_json,
     MERGE_PATCH: _merge,
-    STRATEGIC_MERGE_PATCH: _strategic,
+    STRATEGIC_MERGE_PATCH: _apply_strategic,
 }
-_FUNCTIONS_WITHOUT_SCHEMA: dict[str, _Apply] = {JSON_PATCH: _json, MERGE_PATCH: _merge}
+_FUNCTIONS_WITHOUT_SCHEMA: dict[str, _Apply] = {JSON_PATCH: _apply_json, MERGE_PATCH: _merge}
 
 
-def _status(error: PatchError) -> api_errors.StatusError:
+def _to_status_error(error: PatchError) -> api_errors.StatusError:
     if isinstance(error, PatchTooLarge):
         return api_errors.StatusError(413, "RequestEntityTooLarge", str(error))
     if isinstance(error, PatchDoesNotApply):

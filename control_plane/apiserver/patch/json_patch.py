@@ -58,7 +58,7 @@ class _State:
 
 
 def _add(state: _State, operation: Operation) -> None:
-    path = _text(operation, "path", "add")
+    path = _required_string(operation, "path", "add")
     container, key = _locate(state.document, path)
     if container is None:
         raise PatchDoesNotApply(f'add operation does not apply: doc is missing path: "{path}": missing value')
@@ -66,7 +66,7 @@ def _add(state: _State, operation: Operation) -> None:
 
 
 def _remove(state: _State, operation: Operation) -> None:
-    path = _text(operation, "path", "remove")
+    path = _required_string(operation, "path", "remove")
     container, key = _locate(state.document, path)
     if container is None:
         raise PatchDoesNotApply(
@@ -76,7 +76,7 @@ def _remove(state: _State, operation: Operation) -> None:
 
 
 def _replace(state: _State, operation: Operation) -> None:
-    path = _text(operation, "path", "replace")
+    path = _required_string(operation, "path", "replace")
     value = operation.get("value")
     if path == "":
         if not isinstance(value, dict | list):
@@ -100,7 +100,7 @@ def _replace(state: _State, operation: Operation) -> None:
 
 
 def _move(state: _State, operation: Operation) -> None:
-    source = _text(operation, "from", "move")
+    source = _required_string(operation, "from", "move")
     container, key = _locate(state.document, source)
     if container is None:
         raise PatchDoesNotApply(
@@ -109,7 +109,7 @@ def _move(state: _State, operation: Operation) -> None:
     where = f"error in move for path: '{key}'"
     value = _get(container, key, where)
     _delete(container, key, where)
-    path = _text(operation, "path", "move")
+    path = _required_string(operation, "path", "move")
     container, key = _locate(state.document, path)
     if container is None:
         raise PatchDoesNotApply(
@@ -119,14 +119,14 @@ def _move(state: _State, operation: Operation) -> None:
 
 
 def _copy(state: _State, operation: Operation) -> None:
-    source = _text(operation, "from", "copy")
+    source = _required_string(operation, "from", "copy")
     container, key = _locate(state.document, source)
     if container is None:
         raise PatchDoesNotApply(
             f"copy operation does not apply: doc is missing from path: {source}: missing value"
         )
     value = _get(container, key, f"error in copy for from: '{source}'")
-    path = _text(operation, "path", "copy")
+    path = _required_string(operation, "path", "copy")
     container, key = _locate(state.document, path)
     if container is None:
         raise PatchDoesNotApply(
@@ -142,7 +142,7 @@ def _copy(state: _State, operation: Operation) -> None:
 
 
 def _test(state: _State, operation: Operation) -> None:
-    path = _text(operation, "path", "test")
+    path = _required_string(operation, "path", "test")
     wanted = operation.get("value")
     if path == "":
         present = state.document
@@ -165,7 +165,7 @@ _OPERATIONS: dict[str, Callable[[_State, Operation], None]] = {
 }
 
 
-def _text(operation: Operation, name: str, kind: str) -> str:
+def _required_string(operation: Operation, name: str, kind: str) -> str:
     value = operation.get(name)
     if not isinstance(value, str):
         raise PatchDoesNotApply(f"{kind} operation failed to decode {name}: missing value")
@@ -204,7 +204,7 @@ def _index(items: list[Any], token: str, end: int) -> int | None:
 def _get(container: Container, key: str, where: str) -> Any:
     if isinstance(container, dict):
         return container.get(key)
-    return container[_must_index(container, key, len(container), where)]
+    return container[_require_index(container, key, len(container), where)]
 
 
 def _insert(container: Container, key: str, value: Any, where: str) -> None:
@@ -213,19 +213,19 @@ def _insert(container: Container, key: str, value: Any, where: str) -> None:
     elif key == "-":
         container.append(value)
     else:
-        container.insert(_must_index(container, key, len(container) + 1, where), value)
+        container.insert(_require_index(container, key, len(container) + 1, where), value)
 
 
 def _delete(container: Container, key: str, where: str) -> None:
     if isinstance(container, list):
-        del container[_must_index(container, key, len(container), where)]
+        del container[_require_index(container, key, len(container), where)]
     elif key in container:
         del container[key]
     else:
         raise PatchDoesNotApply(f"{where}: Unable to remove nonexistent key: {key}: missing value")
 
 
-def _must_index(items: list[Any], key: str, end: int, where: str) -> int:
+def _require_index(items: list[Any], key: str, end: int, where: str) -> int:
     index = _index(items, key, end)
     if index is None:
         raise PatchDoesNotApply(f"{where}: Unable to access invalid index: {key}: invalid index referenced")

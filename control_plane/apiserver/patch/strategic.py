@@ -47,7 +47,7 @@ def apply_strategic_merge_patch(original: Map, patch: Map, schema: PatchSchema |
 
 def merge_map(original: Map, patch: Map, schema: PatchSchema | None) -> Map:
     if DIRECTIVE in patch:
-        return _directed(patch)
+        return _apply_directive(patch)
     patch = dict(patch)
     result = _retain_keys(original, patch)
     patch.pop(RETAIN_KEYS_DIRECTIVE, None)
@@ -64,7 +64,7 @@ def merge_map(original: Map, patch: Map, schema: PatchSchema | None) -> Map:
     return result
 
 
-def _directed(patch: Map) -> Map:
+def _apply_directive(patch: Map) -> Map:
     directive = patch[DIRECTIVE]
     if directive == REPLACE:
         return {key: value for key, value in patch.items() if key != DIRECTIVE}
@@ -76,10 +76,10 @@ def _directed(patch: Map) -> Map:
 def _merge_field(result: Map, key: str, value: Any, schema: PatchSchema | None) -> None:
     present = result.get(key)
     if isinstance(present, dict) and isinstance(value, dict):
-        meta = _field(schema, key)
+        meta = _field_meta(schema, key)
         result[key] = value if meta.strategy == REPLACE else merge_map(present, value, meta.schema)
     elif isinstance(present, list) and isinstance(value, list):
-        result[key] = _merge_list(present, value, _field(schema, key))
+        result[key] = _merge_list(present, value, _field_meta(schema, key))
     else:
         _set_cleaned(result, key, value)
 
@@ -153,7 +153,7 @@ def _merge_ordered_lists(result: Map, patch: Map, schema: PatchSchema | None) ->
         for value in (order, original, patched):
             if not isinstance(value, list):
                 raise MalformedPatch(f"expected a array, but received a {type_name(value)}")
-        result[key] = _merge_in_order(original, patched, order, _field(schema, key))
+        result[key] = _merge_in_order(original, patched, order, _field_meta(schema, key))
 
 
 def _merge_in_order(original: list[Any], patch: list[Any], order: list[Any], meta: FieldMeta) -> list[Any]:
@@ -198,7 +198,7 @@ def _directive_target(directive: str, malformed: str) -> str:
     return target
 
 
-def _field(schema: PatchSchema | None, key: str) -> FieldMeta:
+def _field_meta(schema: PatchSchema | None, key: str) -> FieldMeta:
     return (schema.field(key) if schema is not None else None) or _UNKNOWN
 
 

@@ -94,7 +94,7 @@ def in_order(merged: list[Any], order: list[Any], server_order: list[Any], merge
     named: list[tuple[int, Any]] = []
     server_only: list[Any] = []
     for item in merged:
-        rank = _position(ranks, key_of(item, merge_key))
+        rank = _index_of(ranks, key_of(item, merge_key))
         if rank < 0:
             server_only.append(item)
         else:
@@ -112,9 +112,9 @@ def _interleave(left: list[Any], right: list[Any], server: list[Any], merge_key:
         return right
     result: list[Any] = []
     right_at = 0
-    positions = [_position(server, key_of(item, merge_key)) for item in right]
+    positions = [_index_of(server, key_of(item, merge_key)) for item in right]
     for item in left:
-        position = _position(server, key_of(item, merge_key))
+        position = _index_of(server, key_of(item, merge_key))
         while right_at < len(right) and not 0 <= position < positions[right_at]:
             result.append(right[right_at])
             right_at += 1
@@ -122,7 +122,7 @@ def _interleave(left: list[Any], right: list[Any], server: list[Any], merge_key:
     return result + right[right_at:]
 
 
-def _position(keys: list[Any], key: Any) -> int:
+def _index_of(keys: list[Any], key: Any) -> int:
     if type(key) is str:  # a string equals no value of another type
         return keys.index(key) if key in keys else -1
     return next((at for at, candidate in enumerate(keys) if same(candidate, key)), -1)

@@ -46,6 +46,7 @@ class Authors:
 
 
 def note(working: tuple[Request, RequestInfo, UserInfo] | None, revision: int, time_ms: int) -> Note:
+    """Return the journal's note of who made a revision: the user of the request, or else the server itself."""
     if working is None:
         return Note(revision, time_ms, *SELF)
     request, info, user = working

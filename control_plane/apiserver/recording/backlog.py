@@ -47,6 +47,7 @@ class Backlog:
             self._waiting.append((key, revision, time_ms, kind, value))
 
     def learn(self, notes: Iterable[Note]) -> None:
+        """Remember who made these revisions."""
         self._notes.update({note.revision: note for note in notes})
 
     def forget(self, revision: int) -> None:

@@ -52,7 +52,7 @@ def add_flags(flags: Parser) -> None:
     )
     add(
         "--journal-max-bytes",
-        type=_size,
+        type=_parse_size_flag,
         default=DEFAULTS.max_bytes,
         help="largest size of the journal on disk; 0: no journal",
     )
@@ -74,7 +74,7 @@ def build(chosen: JournalOptions, feed: Feed, freshness: Freshness, encrypt: Enc
     return Recording(Authors(NoteWriter(chosen.directory), time.time), recorder)
 
 
-def _size(text: str) -> int:
+def _parse_size_flag(text: str) -> int:
     if not (text.isascii() and text.isdigit() and (int(text) >= MIN_BYTES or int(text) == 0)):
         raise argparse.ArgumentTypeError(f"{text!r} is neither 0 nor a number of bytes from {MIN_BYTES}")
     return int(text)

@@ -91,7 +91,7 @@ class Recorder:
         try:
             server = await asyncio.start_unix_server(self._answer, sock=catch_up.listen(self._directory))
             with closing(server):
-                await self._pause(START_DELAY_S)
+                await self._sleep_unless_hurried(START_DELAY_S)
                 await self._record()
         finally:
             os.close(lock)
@@ -113,7 +113,7 @@ class Recorder:
                     self._write_rest(writer, notes)
                     await self._begin(writer, self._feed.revision, self._now_ms())
                 await self._wake.wait()
-                await self._pause(FLUSH_S)
+                await self._sleep_unless_hurried(FLUSH_S)
         except asyncio.CancelledError:
             with suppress(OSError):  # what is not written is still in the store's history
                 self._write_rest(writer, notes)
@@ -123,7 +123,7 @@ class Recorder:
             self._backlog = Backlog(self._encrypt)
             writer.close()
 
-    async def _pause(self, longest_s: float) -> None:
+    async def _sleep_unless_hurried(self, longest_s: float) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(longest_s):
                 await self._hurry.wait()
@@ -152,7 +152,7 @@ class Recorder:
         """
         backlog, caches, present = self._backlog, self._feed.caches, self._feed.revision
         since = min(max(last, history.begins(caches)), present)
-        self._feed.observer = self._saw
+        self._feed.observer = self._on_event
         for key, revision, kind, entry in history.since(caches, since):
             backlog.add(key, revision, 0, kind, history.value_of(entry) if entry is not None else b"")
         backlog.learn(notes.read(self._clock()))
@@ -170,18 +170,18 @@ class Recorder:
         there = history.at(self._feed.caches, revision)
         with closing(writer.begin(revision, time_ms)) as new:
             for start in range(0, len(there), BATCH):
-                new.keep(self._kept(there[start : start + BATCH], time_ms))
+                new.keep(self._record_existing(there[start : start + BATCH], time_ms))
                 await asyncio.sleep(0)
             await asyncio.to_thread(new.sync)
             writer.take(new, self._now_ms())
 
-    def _kept(self, there: Sequence[tuple[bytes, Entry]], time_ms: int) -> Iterator[Recorded]:
+    def _record_existing(self, there: Sequence[tuple[bytes, Entry]], time_ms: int) -> Iterator[Recorded]:
         for key, entry in there:
             value = history.value_of(entry)
             if one := recorded(key, entry.revision, time_ms, Kind.KEPT, value, self._encrypt):
                 yield one
 
-    def _saw(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         self._backlog.saw(event, int(self._clock() * 1000))
         if self._backlog:
             self._wake.set()

@@ -91,7 +91,7 @@ class ServiceAllocator:
                 self._check_address(service, given[index], networks, held)
                 chosen.append(given[index])
             else:
-                chosen.append(self._free_address(networks))
+                chosen.append(self._allocate_free_address(networks))
         spec["clusterIPs"] = chosen
         spec["clusterIP"] = chosen[0]
 
@@ -106,11 +106,11 @@ class ServiceAllocator:
         )
         return [each for each in dict.fromkeys((*self.networks, *added)) if f"IPv{each.version}" == family]
 
-    def _free_address(self, networks: Sequence[Network]) -> str:
+    def _allocate_free_address(self, networks: Sequence[Network]) -> str:
         for network in networks:
             with suppress(Exhausted):
                 return choose_address(network, self._addresses.__contains__, self._random)
-        raise errors.internal(f"failed to allocate a serviceIP: range is full ({_listed(networks)})")
+        raise errors.internal(f"failed to allocate a serviceIP: range is full ({_format_networks(networks)})")
 
     def _check_address(
         self, service: Object, address: str, networks: Sequence[Network], held: set[str]
@@ -121,14 +121,14 @@ class ServiceAllocator:
             inside = False
         if not inside:
             why = f"the provided IP ({address}) is not in the valid range. "
-            why += f"The range of valid IPs is {_listed(networks)}"
+            why += f"The range of valid IPs is {_format_networks(networks)}"
         elif (name := _canonical(address)) not in held and name in self._addresses:
             why = "provided IP is already allocated"
         else:
             return
         shown = cluster_ips(service["spec"])
         detail = f"failed to allocate IP {address}: {why}"
-        raise _invalid(service, [errors.invalid_value("spec.clusterIPs", shown, detail)])
+        raise _invalid_service(service, [errors.invalid_value("spec.clusterIPs", shown, detail)])
 
     def _choose_ports(self, service: Object, held: set[int]) -> None:
         spec = service["spec"]
@@ -180,7 +180,7 @@ class ServiceAllocator:
             why = "provided port is already allocated"
         else:
             return
-        raise _invalid(service, [errors.invalid_value(field, port, why)])
+        raise _invalid_service(service, [errors.invalid_value(field, port, why)])
 
     def _difference(self, service: Object, addresses: set[str], ports: set[int]) -> Also | None:
         """Return the writes that allocate what a service has newly taken, and release what it no longer holds."""
@@ -195,7 +195,7 @@ class ServiceAllocator:
             key = PORT_PREFIX + str(port).encode()
             compares.append(Compare.mod_revision(key, "=", 0))
             operations.append(Op.put(key, codec.encode(_port_object(service, port))))
-        operations.extend(_released(addresses - now_addresses, ports - now_ports))
+        operations.extend(_release_operations(addresses - now_addresses, ports - now_ports))
         return Also(compares, operations) if operations else None
 
     def _address_object(self, service: Object, address: str) -> Object:
@@ -225,11 +225,11 @@ class ServiceAllocator:
 
 def release(service: Object) -> Also | None:
     """Return the writes that release a deleted service's addresses and node ports, or None."""
-    operations = _released(set(_held_addresses(service)), set(_held_ports(service)))
+    operations = _release_operations(set(_held_addresses(service)), set(_held_ports(service)))
     return Also((), operations) if operations else None
 
 
-def _released(addresses: set[str], ports: set[int]) -> list[Operation]:
+def _release_operations(addresses: set[str], ports: set[int]) -> list[Operation]:
     return [
         *(Op.delete(ADDRESS_PREFIX + address.encode()) for address in sorted(addresses)),
         *(Op.delete(PORT_PREFIX + str(port).encode()) for port in sorted(ports)),
@@ -241,7 +241,7 @@ def _held_addresses(service: Object) -> list[str]:
     return [] if is_external(spec) else [_canonical(ip) for ip in cluster_ips(spec) if ip and ip != HEADLESS]
 
 
-def _listed(networks: Sequence[Network]) -> str:
+def _format_networks(networks: Sequence[Network]) -> str:
     return ", ".join(map(str, networks))
 
 
@@ -265,5 +265,5 @@ def _port_object(service: Object, port: int) -> Object:
     return {"apiVersion": "v1", "kind": "NodePort", "metadata": {"name": str(port)}, "spec": owner}
 
 
-def _invalid(service: Object, problems: Sequence[FieldError]) -> errors.StatusError:
+def _invalid_service(service: Object, problems: Sequence[FieldError]) -> errors.StatusError:
     return errors.invalid("", "Service", service["metadata"].get("name", ""), problems)

@@ -53,10 +53,10 @@ def complete(service: Object, old: Object | None, available: Sequence[str]) -> N
         _release_second(spec, before)
         ips = cluster_ips(spec)
     families = list(spec.get("ipFamilies") or ())
-    _refuse(service, [*_too_many(spec, policy), *_of_no_range(ips, families, available)])
+    _raise_if_invalid(service, [*_single_stack_errors(spec, policy), *_of_no_range(ips, families, available)])
     families += [family_of(ip) for ip in ips[len(families) :] if ip != HEADLESS]
     if not free:
-        _refuse(service, _not_to_be_had(families, policy, available))
+        _raise_if_invalid(service, _not_to_be_had(families, policy, available))
     families = families or [available[0]]
     if policy != SINGLE and len(families) == 1:
         families += [each for each in (_ALL_FAMILIES if free else available) if each not in families]
@@ -76,7 +76,7 @@ def _release_second(spec: Object, before: Object) -> None:
             spec[field] = spec[field][:1]
 
 
-def _too_many(spec: Object, policy: str) -> list[FieldError]:
+def _single_stack_errors(spec: Object, policy: str) -> list[FieldError]:
     wanted = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
     return [
         errors.invalid_value("spec.ipFamilyPolicy", policy, f"{wanted} {what} are specified")
@@ -109,6 +109,6 @@ def _not_to_be_had(families: Sequence[str], policy: str, available: Sequence[str
     ]
 
 
-def _refuse(service: Object, problems: Sequence[FieldError]) -> None:
+def _raise_if_invalid(service: Object, problems: Sequence[FieldError]) -> None:
     if problems:
         raise errors.invalid("", "Service", service["metadata"].get("name", ""), problems)

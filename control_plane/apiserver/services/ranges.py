@@ -44,8 +44,8 @@ class PortRange:
     def choose(self, taken: Callable[[int], bool], random: Random) -> int:
         """Choose a free port at random. Raises Exhausted."""
         size = self.last - self.first + 1
-        band = _band(size, 16, 32, 128)
-        return self.first + _choose(size, band, lambda offset: taken(self.first + offset), random)
+        band = _static_band_size(size, 16, 32, 128)
+        return self.first + _pick_free_offset(size, band, lambda offset: taken(self.first + offset), random)
 
 
 def choose_address(network: Network, taken: Callable[[str], bool], random: Random) -> str:
@@ -57,20 +57,20 @@ def choose_address(network: Network, taken: Callable[[str], bool], random: Rando
     def is_taken(offset: int) -> bool:
         return taken(str(make(first + offset)))
 
-    return str(make(first + _choose(size, _band(size, 16, 16, 256), is_taken, random)))
+    return str(make(first + _pick_free_offset(size, _static_band_size(size, 16, 16, 256), is_taken, random)))
 
 
 def first_address(network: Network) -> str:
     return str(network.network_address + 1)
 
 
-def _band(size: int, smallest: int, divisor: int, largest: int) -> int:
+def _static_band_size(size: int, smallest: int, divisor: int, largest: int) -> int:
     if size <= smallest:
         return 0
     return min(max(smallest, size // divisor), largest)
 
 
-def _choose(size: int, band: int, taken: Callable[[int], bool], random: Random) -> int:
+def _pick_free_offset(size: int, band: int, taken: Callable[[int], bool], random: Random) -> int:
     if size <= 0:
         raise Exhausted
     for _ in range(RANDOM_ATTEMPTS):

@@ -50,7 +50,7 @@ def with_revision(stored: bytes, revision: int) -> bytes:
     """Return a stored object's JSON with its resourceVersion added. Raises Undecodable."""
     at = stored.find(_METADATA, 0, _HEAD_SIZE_BYTES)
     if at > 0 and _is_ours(stored[:at]):
-        return _spliced(stored, at, revision)
+        return _insert_revision(stored, at, revision)
     return encode_with_revision(_parse(stored), revision)
 
 
@@ -73,20 +73,20 @@ def kind_of(raw: bytes) -> tuple[str, str]:
     """Return the apiVersion and the kind in an object's JSON."""
     at = raw.find(_METADATA, 0, _HEAD_SIZE_BYTES)
     if at > 0 and _is_ours(head := raw[:at]):
-        return _kind_in(head)
+        return _parse_type_meta(head)
     obj = decode(raw)
     return obj.get("apiVersion", ""), obj.get("kind", "")
 
 
 @lru_cache(maxsize=1024)
-def _kind_in(head: bytes) -> tuple[str, str]:
+def _parse_type_meta(head: bytes) -> tuple[str, str]:
     begun = orjson.loads(head.removesuffix(b",") + b"}")
     return begun["apiVersion"], begun["kind"]
 
 
 def encode_with_revision(obj: Object, revision: int) -> bytes:
     stored = encode(obj)
-    return _spliced(stored, stored.index(_METADATA), revision)
+    return _insert_revision(stored, stored.index(_METADATA), revision)
 
 
 @lru_cache(maxsize=1024)
@@ -102,7 +102,7 @@ def _is_ours(head: bytes) -> bool:
     )
 
 
-def _spliced(stored: bytes, at: int, revision: int) -> bytes:
+def _insert_revision(stored: bytes, at: int, revision: int) -> bytes:
     at += len(_METADATA)
     separator = b"" if stored[at : at + 1] == b"}" else b","
     return b'%b"resourceVersion":"%d"%b%b' % (stored[:at], revision, separator, stored[at:])

@@ -38,14 +38,14 @@ class Horizon:
         while True:
             try:
                 found = await client.range(KEY)
-                self._learn(found.kvs)
+                self._advance_from(found.kvs)
                 async for response in client.watch(KEY, start_revision=found.revision + 1):
-                    self._learn([event.kv for event in response.events])
+                    self._advance_from([event.kv for event in response.events])
             except StoreError as error:
                 log.info("cannot follow the compactions of the store, trying again", reason=error)
             await asyncio.sleep(RETRY_DELAY_S)
 
-    def _learn(self, found: Sequence[KeyValue]) -> None:
+    def _advance_from(self, found: Sequence[KeyValue]) -> None:
         for each in found:
             if each.value.isdigit():
                 self.revision = max(self.revision, int(each.value))

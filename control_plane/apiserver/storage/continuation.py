@@ -38,6 +38,7 @@ class Continuation:
 
 
 def after(revision: int, last_item: str) -> Continuation:
+    """Return the continuation of a list that resumes after an item."""
     return Continuation(revision, last_item + "\x00")
 
 

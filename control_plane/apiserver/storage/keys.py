@@ -41,7 +41,7 @@ def _built_in() -> Iterator[tuple[str, str]]:
                     yield (row.stored_as or place)[0], row.resource
 
 
-def _places() -> dict[tuple[str, str], bytes]:
+def _builtin_prefixes() -> dict[tuple[str, str], bytes]:
     places = {
         (group, resource): _ELSEWHERE.get((group, resource), resource)
         for group, resource in _built_in()
@@ -51,7 +51,7 @@ def _places() -> dict[tuple[str, str], bytes]:
     return {each: f"/registry/{place}/".encode() for each, place in places.items()}
 
 
-_PLACES = _places()
+_PLACES = _builtin_prefixes()
 _RESOURCES = {prefix: resource for resource, prefix in _PLACES.items()}
 FORMER: Mapping[bytes, bytes] = {
     f"/registry/{group or 'core'}/{resource}/".encode(): prefix

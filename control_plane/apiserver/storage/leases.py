@@ -31,12 +31,12 @@ class EventLeases:
         if self._ttl_s <= 0:
             return 0
         async with self._lock:
-            if not self._usable():
+            if not self._can_reuse_lease():
                 granted = await self._client.lease_grant(self._ttl_s + int(REUSE_S))
                 self._id, self._granted_at, self._keys = granted.id, self._clock(), 0
             self._keys += 1
             return self._id
 
-    def _usable(self) -> bool:
+    def _can_reuse_lease(self) -> bool:
         young = self._clock() - self._granted_at < REUSE_S
         return self._id != 0 and young and self._keys < MAX_KEYS_PER_LEASE

@@ -30,7 +30,7 @@ async def measured(operation: str, key: bytes, request: Awaitable[T]) -> T:
         if CURRENT.get() is None:
             return await request
         with child(f"etcd {operation}", {"resource": labels[2], "group": labels[1]}):
-            return await _traced(request)
+            return await _with_trace_headers(request)
     except Exception:
         metrics.STORE_ERRORS.add(labels)
         raise
@@ -38,7 +38,7 @@ async def measured(operation: str, key: bytes, request: Awaitable[T]) -> T:
         metrics.STORE_DURATIONS.observe(labels, perf_counter() - began)
 
 
-async def _traced(request: Awaitable[T]) -> T:
+async def _with_trace_headers(request: Awaitable[T]) -> T:
     lines = "".join(f"{name}: {value}\r\n" for name, value in outgoing().items())
     token = EXTRA_HEADERS.set(lines.encode("latin-1"))
     try:

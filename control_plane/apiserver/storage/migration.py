@@ -62,10 +62,10 @@ async def migrate(client: StoreClient) -> int:
         return 0
     if moved:
         log.info("migrated the objects of a previous version to their current keys", count=moved)
-    return await _mark(client)
+    return await _ensure_format_marker(client)
 
 
-async def _mark(client: StoreClient) -> int:
+async def _ensure_format_marker(client: StoreClient) -> int:
     new = Compare.mod_revision(MARKER, "=", 0)
     answer = await client.txn([new], [Op.put(MARKER, FORMAT)], [Op.range(MARKER)])
     [found] = answer.responses
@@ -131,10 +131,10 @@ async def _move(client: StoreClient, batch: Sequence[KeyValue]) -> int:
     The next pass finds what somebody else changed meanwhile.
     """
     try:
-        answer = await _try(client, batch)
+        answer = await _move_batch(client, batch)
     except LeaseNotFound:  # the lease of an Event has just expired
         if len(batch) == 1:
-            await client.txn([_unchanged(batch[0])], [Op.delete(batch[0].key)])
+            await client.txn([_compare_unchanged(batch[0])], [Op.delete(batch[0].key)])
             return 0
     else:
         if answer.succeeded:
@@ -144,8 +144,8 @@ async def _move(client: StoreClient, batch: Sequence[KeyValue]) -> int:
     return sum([await _move(client, [kv]) for kv in batch])
 
 
-async def _try(client: StoreClient, batch: Sequence[KeyValue]) -> TxnResponse:
-    compares = [_unchanged(kv) for kv in batch]
+async def _move_batch(client: StoreClient, batch: Sequence[KeyValue]) -> TxnResponse:
+    compares = [_compare_unchanged(kv) for kv in batch]
     compares += [Compare.mod_revision(_place(kv.key), "=", 0) for kv in batch]
     writes: list[Operation] = [Op.put(_place(kv.key), _rewritten(kv), kv.lease) for kv in batch]
     return await client.txn(compares, [*writes, *(Op.delete(kv.key) for kv in batch)])
@@ -171,13 +171,13 @@ async def _give_way(client: StoreClient, kv: KeyValue) -> int:
     """Delete an object at its legacy key if a newer one exists at today's key.
     Return 0, the number of objects moved."""
     there = Compare.mod_revision(_place(kv.key), ">", 0)
-    answer = await client.txn([_unchanged(kv), there], [Op.delete(kv.key)])
+    answer = await client.txn([_compare_unchanged(kv), there], [Op.delete(kv.key)])
     if answer.succeeded:
         log.warning("dropped an object of a previous version: there is a newer one", key=kv.key.decode())
     return 0
 
 
-def _unchanged(kv: KeyValue) -> Compare:
+def _compare_unchanged(kv: KeyValue) -> Compare:
     return Compare.mod_revision(kv.key, "=", kv.mod_revision)
 
 

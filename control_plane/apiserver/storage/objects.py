@@ -68,7 +68,7 @@ class Objects:
         """Read an object from the store linearizably, or return None."""
         key = self.key(resource, namespace, name)
         found = await measured("get", key, self._client.range(key))
-        return self._stored(found.kvs)
+        return self._decode_first(found.kvs)
 
     async def is_stale(self, resource: Resource, namespace: str, name: str) -> bool:
         """Tell whether an object should be rewritten even if unchanged, because it was encrypted with
@@ -83,7 +83,9 @@ class Objects:
         lease = (
             await self._leases.lease() if (resource.storage_group, resource.resource) == ("", "events") else 0
         )
-        return await self._put(self.key(resource, namespace, name), 0, codec.encode(obj), also, lease)
+        return await self._put_if_unchanged(
+            self.key(resource, namespace, name), 0, codec.encode(obj), also, lease
+        )
 
     async def swap(
         self,
@@ -102,7 +104,7 @@ class Objects:
             await self._leases.lease() if (resource.storage_group, resource.resource) == ("", "events") else 0
         )
         key = self.key(resource, namespace, name)
-        return await self._put(key, expected_revision, codec.encode(obj), also, lease)
+        return await self._put_if_unchanged(key, expected_revision, codec.encode(obj), also, lease)
 
     async def remove(
         self,
@@ -117,8 +119,8 @@ class Objects:
         Raises Changed or AlsoFailed.
         """
         key = self.key(resource, namespace, name)
-        response = await self._txn(key, expected_revision, Op.delete(key), also)
-        self._check(response, expected_revision)
+        response = await self._guarded_txn(key, expected_revision, Op.delete(key), also)
+        self._raise_if_txn_failed(response, expected_revision)
         if self.wrote is not None:
             self.wrote(key, response.revision, False)
         return response.revision
@@ -142,31 +144,35 @@ class Objects:
         ]
         return found, revision or page.revision, page.more, page.count
 
-    async def _put(self, key: bytes, expected: int, value: bytes, also: Also | None, lease: int) -> int:
-        response = await self._txn(key, expected, Op.put(key, value, lease), also)
-        self._check(response, expected)
+    async def _put_if_unchanged(
+        self, key: bytes, expected: int, value: bytes, also: Also | None, lease: int
+    ) -> int:
+        response = await self._guarded_txn(key, expected, Op.put(key, value, lease), also)
+        self._raise_if_txn_failed(response, expected)
         if self.wrote is not None:
             self.wrote(key, response.revision, expected > 0)
         return response.revision
 
-    async def _txn(self, key: bytes, expected: int, write: Operation, also: Also | None) -> TxnResponse:
+    async def _guarded_txn(
+        self, key: bytes, expected: int, write: Operation, also: Also | None
+    ) -> TxnResponse:
         more = also or Also()
         compares = [Compare.mod_revision(key, "=", expected), *more.compares]
         operation = "delete" if isinstance(write, Op.delete) else "update" if expected else "create"
         request = self._client.txn(compares, [write, *more.operations], [Op.range(key)])
         return await measured(operation, key, request)
 
-    def _check(self, response: TxnResponse, expected: int) -> None:
+    def _raise_if_txn_failed(self, response: TxnResponse, expected: int) -> None:
         if response.succeeded:
             return
         read = response.responses[0]
         assert isinstance(read, RangeResponse)
-        current = self._stored(read.kvs)
+        current = self._decode_first(read.kvs)
         if (current.revision if current else 0) == expected:
             raise AlsoFailed
         raise Changed(current)
 
-    def _stored(self, kvs: Sequence[KeyValue]) -> Stored | None:
+    def _decode_first(self, kvs: Sequence[KeyValue]) -> Stored | None:
         if not kvs:
             return None
         kv = kvs[0]

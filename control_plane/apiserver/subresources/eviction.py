@@ -185,7 +185,7 @@ def _check_and_count(budget: Object, pod: Object, now: str) -> None:
     generation = budget["metadata"].get("generation", 0)
     name = budget["metadata"]["name"]
     if status.get("observedGeneration", 0) < generation:
-        raise _refusal(name, f"The disruption budget {name} is still being processed by the server.")
+        raise _budget_error(name, f"The disruption budget {name} is still being processed by the server.")
     allowed = status.get("disruptionsAllowed", 0)
     if allowed < 0:
         raise errors.forbidden("policy", "poddisruptionbudgets", name, "pdb disruptions allowed is negative")
@@ -194,9 +194,9 @@ def _check_and_count(budget: Object, pod: Object, now: str) -> None:
         why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
         raise errors.forbidden("policy", "poddisruptionbudgets", name, why)
     if allowed == 0:
-        raise _refusal(name, f"The disruption budget {name} {_why_not(budget)}")
+        raise _budget_error(name, f"The disruption budget {name} {_why_not(budget)}")
     if allowed == 1:
-        _say_exhausted(status, now)
+        _set_no_disruption_condition(status, now)
     status["disruptionsAllowed"] = allowed - 1
     status["disruptedPods"] = {**disrupted, pod["metadata"]["name"]: now}
 
@@ -214,7 +214,7 @@ def _why_not(budget: Object) -> str:
     return f"{refuses} ({condition.get('reason', '')}): {message}" if message else refuses
 
 
-def _say_exhausted(status: Object, now: str) -> None:
+def _set_no_disruption_condition(status: Object, now: str) -> None:
     condition = {
         "type": "DisruptionAllowed",
         "status": "False",
@@ -227,7 +227,7 @@ def _say_exhausted(status: Object, now: str) -> None:
     status["conditions"] = [*others, condition]
 
 
-def _refusal(name: str, message: str) -> errors.StatusError:
+def _budget_error(name: str, message: str) -> errors.StatusError:
     cause = {"reason": "DisruptionBudget", "message": message}
     return errors.StatusError(
         429,

@@ -15,11 +15,11 @@ async def update(ctx: Context) -> Response:
     options = write_options(ctx.request, "UpdateOptions")
     obj = await body.read_object(ctx, ctx.resource.gvk, options.field_validation)
     updating.check_name(ctx, obj)
-    outcome = await updating.replace(ctx, obj, options, _finalizers_only)
+    outcome = await updating.replace(ctx, obj, options, _keep_only_finalizers)
     return respond.stored_object(ctx, outcome.object)
 
 
-def _finalizers_only(new: dict[str, Any], old: dict[str, Any]) -> None:
+def _keep_only_finalizers(new: dict[str, Any], old: dict[str, Any]) -> None:
     finalizers = (new.get("spec") or {}).get("finalizers")
     version = new["metadata"].get("resourceVersion")
     new["metadata"] = dict(old["metadata"])

@@ -50,7 +50,7 @@ async def update(ctx: Context) -> Response:
     write.check_identity(ctx, given)
 
     async def change(current: Stored) -> write.Plan:
-        return await _rescale(ctx, given, current, options)
+        return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
     return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
@@ -60,20 +60,20 @@ async def patch(ctx: Context) -> Response:
     options = write_options(ctx.request, "PatchOptions")
     patch_body = await body.read_body(ctx)
     if is_apply(ctx):
-        return await _apply(ctx, patch_body, options)
+        return await _apply_scale(ctx, patch_body, options)
 
     async def change(current: Stored) -> write.Plan:
         before = to_scale(ctx.resource, _with_replicas(ctx.resource, current.object))
         given = apply_patch(ctx.request.content_type(), patch_body, before, patch_schema.of_kind(SCALE_GVK))
         body.fill_kind(given, SCALE_GVK)
         given = patching.checked(ctx, given, SCALE_GVK, {}, patch_body, options)
-        return await _rescale(ctx, given, current, options)
+        return await _plan_rescale(ctx, given, current, options)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
     return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
 
 
-async def _apply(ctx: Context, patch_body: bytes, options: WriteOptions) -> Response:
+async def _apply_scale(ctx: Context, patch_body: bytes, options: WriteOptions) -> Response:
     config = server_side.read(patch_body, SCALE_GVK)
     server_side.check_manager(options)
     write.check_identity(ctx, {"metadata": {**config.get("metadata", {})}})
@@ -96,7 +96,7 @@ async def _apply(ctx: Context, patch_body: bytes, options: WriteOptions) -> Resp
         )
         owners = applied["metadata"].get("managedFields") or []
         managed = scaling.carried_over(entries, owners, replicas, obj["apiVersion"])
-        return await _rescale(ctx, applied, current, options, managed)
+        return await _plan_rescale(ctx, applied, current, options, managed)
 
     outcome = await write.guaranteed_update(ctx, change, options.dry_run)
     return respond.plain_object(ctx, to_scale(ctx.resource, outcome.object))
@@ -120,7 +120,7 @@ def _replicas_of(resource: Resource, obj: Object) -> trees.Tree:
     return trees.difference(obj, from_scale(resource, obj, other), patch_schema.node_of(resource))[0]
 
 
-async def _rescale(
+async def _plan_rescale(
     ctx: Context, scale: Object, current: Stored, options: WriteOptions, managed: list[Object] | None = None
 ) -> write.Plan:
     replicas = (scale.get("spec") or {}).get("replicas") or 0

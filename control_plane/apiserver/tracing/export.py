@@ -65,7 +65,7 @@ class Tracing:
     def request(self, request: Request, info: RequestInfo, user: UserInfo) -> Iterator[None]:
         """Trace a request in a span that begins after its authentication."""
         parent = None
-        if TRACEPARENT in request.headers and _trusted(user):
+        if TRACEPARENT in request.headers and _is_trusted(user):
             carrier = {key: request.headers.get(key, "") for key in (TRACEPARENT, TRACESTATE)}
             parent = self._propagator.extract(carrier)
         span = self._tracer.start_span(
@@ -89,6 +89,7 @@ class Tracing:
 
     @contextmanager
     def begun(self, name: str, parent: Any, attributes: Mapping[str, str]) -> Iterator[Span]:
+        """Run a block inside a new child span of `parent`."""
         context = self._trace.set_span_in_context(parent)
         with self._tracer.start_as_current_span(name, context=context, attributes=dict(attributes)) as span:
             yield _Span(self, span)
@@ -103,7 +104,7 @@ class Tracing:
         self._provider.shutdown()
 
 
-def _trusted(user: UserInfo) -> bool:
+def _is_trusted(user: UserInfo) -> bool:
     return not {PRIVILEGED_GROUP, MONITORING_GROUP}.isdisjoint(user.groups)
 
 

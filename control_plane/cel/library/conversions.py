@@ -29,7 +29,7 @@ def to_int(value: float) -> int:
 
 @declare("function int(string) -> int")
 def parse_int(text: str) -> int:
-    return operators.integer(_digits(text, "int"), int)
+    return operators.integer(_parse_integer(text, "int"), int)
 
 
 @declare("function int(timestamp) -> int")
@@ -48,7 +48,7 @@ def to_uint(value: float) -> int:
 
 @declare("function uint(string) -> uint")
 def parse_uint(text: str) -> int:
-    return operators.integer(_digits(text, "uint"), Uint)
+    return operators.integer(_parse_integer(text, "uint"), Uint)
 
 
 @declare(
@@ -66,7 +66,7 @@ def parse_double(text: str) -> float:
             raise ValueError(text)
         return value
     except ValueError:
-        raise _unfit("string", "double") from None
+        raise _conversion_error("string", "double") from None
 
 
 @declare(
@@ -105,7 +105,7 @@ def same_bool(value: bool) -> bool:
 def parse_bool(text: str) -> bool:
     if text in _TRUE or text in _FALSE:
         return text in _TRUE
-    raise _unfit("string", "bool")
+    raise _conversion_error("string", "bool")
 
 
 @declare("function duration(duration) -> duration", "function duration(string) -> duration")
@@ -113,11 +113,11 @@ def parse_bool(text: str) -> bool:
 def to_duration(value: Any) -> Duration:
     """Convert a value to a duration. An integer passes the type checker, but fails here."""
     if isinstance(value, int):
-        raise _unfit("int", "google.protobuf.Duration")
+        raise _conversion_error("int", "google.protobuf.Duration")
     try:
         return value if isinstance(value, Duration) else Duration.parse(value)
     except EvaluationError:
-        raise _unfit("string", "google.protobuf.Duration") from None
+        raise _conversion_error("string", "google.protobuf.Duration") from None
 
 
 @declare("function int(duration) -> int")
@@ -130,7 +130,7 @@ def to_timestamp(value: Any) -> Timestamp:
     try:
         return value if isinstance(value, Timestamp) else Timestamp.parse(value)
     except EvaluationError:
-        raise _unfit("string", "google.protobuf.Timestamp") from None
+        raise _conversion_error("string", "google.protobuf.Timestamp") from None
 
 
 @declare("function timestamp(int) -> timestamp")
@@ -140,12 +140,12 @@ def from_epoch(value: int) -> Timestamp:
     return at
 
 
-def _unfit(given: str, wanted: str) -> EvaluationError:
+def _conversion_error(given: str, wanted: str) -> EvaluationError:
     return EvaluationError(f"type conversion error from '{given}' to '{wanted}'")
 
 
-def _digits(text: str, kind: str) -> int:
+def _parse_integer(text: str, kind: str) -> int:
     signed = text.removeprefix("-").removeprefix("+") if kind == "int" else text
     if not signed.isascii() or not signed.isdigit():
-        raise _unfit("string", kind)
+        raise _conversion_error("string", kind)
     return int(text)

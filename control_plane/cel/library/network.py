@@ -76,7 +76,7 @@ def _is_mapped(address: Address) -> bool:
     return isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped is not None
 
 
-def _is(parse: Any, text: str) -> bool:
+def _can_parse(parse: Any, text: str) -> bool:
     try:
         parse(text)
     except EvaluationError:
@@ -86,7 +86,7 @@ def _is(parse: Any, text: str) -> bool:
 
 @declare("function isIP(string) -> bool")
 def is_ip(text: str) -> bool:
-    return _is(parse_ip, text)
+    return _can_parse(parse_ip, text)
 
 
 @declare("function ip(string) -> net.IP")
@@ -140,7 +140,7 @@ def is_global_unicast(value: IP) -> bool:
 
 @declare("function isCIDR(string) -> bool")
 def is_cidr(text: str) -> bool:
-    return _is(parse_cidr, text)
+    return _can_parse(parse_cidr, text)
 
 
 @declare("function cidr(string) -> net.CIDR")
@@ -178,10 +178,10 @@ def contains_ip_text(value: CIDR, text: str) -> bool:
 
 @declare("method containsCIDR(net.CIDR, net.CIDR) -> bool")
 def contains_cidr(value: CIDR, other: CIDR) -> bool:
-    return _holds(value, other)
+    return _contains_cidr(value, other)
 
 
-def _holds(value: CIDR, other: CIDR) -> bool:
+def _contains_cidr(value: CIDR, other: CIDR) -> bool:
     same = value.network.version == other.network.version
     return same and value.network.prefixlen <= other.network.prefixlen and other.address in value.network
 
@@ -189,6 +189,6 @@ def _holds(value: CIDR, other: CIDR) -> bool:
 @declare("method containsCIDR(net.CIDR, string) -> bool")
 def contains_cidr_text(value: CIDR, text: str) -> bool:
     try:
-        return _holds(value, parse_cidr(text))
+        return _contains_cidr(value, parse_cidr(text))
     except EvaluationError:
         raise no_overload() from None

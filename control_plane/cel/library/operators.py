@@ -20,39 +20,39 @@ def _declare(name: str, function: Callable[..., Any], *signatures: str) -> None:
     LIBRARY.declare(*(f"function {name}{each}" for each in signatures))(function)
 
 
-def _compiled(*arguments: Any) -> Any:
+def _never_called(*arguments: Any) -> Any:
     raise AssertionError("the compiler has code of its own for this operator")
 
 
-def _alike(types: tuple[str, ...]) -> list[str]:
+def _same_type_signatures(types: tuple[str, ...]) -> list[str]:
     return [f"({each}, {each}) -> {each}" for each in types]
 
 
-_declare("_?_:_", _compiled, "(bool, <A>, <A>) -> <A>")
-_declare("_&&_", _compiled, "(bool, bool) -> bool")
-_declare("_||_", _compiled, "(bool, bool) -> bool")
+_declare("_?_:_", _never_called, "(bool, <A>, <A>) -> <A>")
+_declare("_&&_", _never_called, "(bool, bool) -> bool")
+_declare("_||_", _never_called, "(bool, bool) -> bool")
 _declare("!_", operators.negated, "(bool) -> bool")
-_declare("@not_strictly_false", _compiled, "(bool) -> bool")
+_declare("@not_strictly_false", _never_called, "(bool) -> bool")
 _declare("_==_", operators.equal, "(<A>, <A>) -> bool")
 _declare("_!=_", operators.unequal, "(<A>, <A>) -> bool")
 _declare(
     "_+_",
     operators.add,
-    *_alike(("bytes", "double", "duration")),
+    *_same_type_signatures(("bytes", "double", "duration")),
     "(duration, timestamp) -> timestamp",
     "(timestamp, duration) -> timestamp",
     "(int, int) -> int",
     "(list(<A>), list(<A>)) -> list(<A>)",
-    *_alike(("string", "uint")),
+    *_same_type_signatures(("string", "uint")),
 )
-_declare("_/_", operators.divide, *_alike(("double", "int", "uint")))
-_declare("_%_", operators.modulo, *_alike(("int", "uint")))
-_declare("_*_", operators.multiply, *_alike(("double", "int", "uint")))
+_declare("_/_", operators.divide, *_same_type_signatures(("double", "int", "uint")))
+_declare("_%_", operators.modulo, *_same_type_signatures(("int", "uint")))
+_declare("_*_", operators.multiply, *_same_type_signatures(("double", "int", "uint")))
 _declare("-_", operators.negate, "(double) -> double", "(int) -> int")
 _declare(
     "_-_",
     operators.subtract,
-    *_alike(("double", "duration", "int")),
+    *_same_type_signatures(("double", "duration", "int")),
     "(timestamp, duration) -> timestamp",
     "(timestamp, timestamp) -> duration",
     "(uint, uint) -> uint",
@@ -68,7 +68,7 @@ _declare("_>=_", operators.at_least, *_COMPARED)
 _declare("@in", operators.contains, "(<A>, list(<A>)) -> bool", "(<A>, map(<A>, <B>)) -> bool")
 _declare(
     "_[_]",
-    _compiled,
+    _never_called,
     "(list(<A>), int) -> <A>",
     "(map(<A>, <B>), <A>) -> <B>",
     "(optional(list(<A>)), int) -> optional(<A>)",
@@ -76,7 +76,7 @@ _declare(
 )
 _declare(
     "_[?_]",
-    _compiled,
+    _never_called,
     "(list(<A>), int) -> optional(<A>)",
     "(optional(list(<A>)), int) -> optional(<A>)",
     "(map(<A>, <B>), <A>) -> optional(<B>)",

@@ -36,7 +36,7 @@ def compiled(pattern: str) -> Any:
         raise EvaluationError(f"error parsing regexp: {_GO_WORDS.get(what, what)}: `{where}`") from None
 
 
-def _sought(pattern: str) -> Any:
+def _compile_regex(pattern: str) -> Any:
     try:
         return compiled(pattern)
     except EvaluationError as error:
@@ -50,7 +50,7 @@ def matches(text: str, pattern: str) -> bool:
 
 @declare("method find(string, string) -> string")
 def find(text: str, pattern: str) -> str:
-    found = _sought(pattern).search(text)
+    found = _compile_regex(pattern).search(text)
     return str(found[0]) if found is not None else ""
 
 
@@ -58,5 +58,5 @@ def find(text: str, pattern: str) -> str:
     "method findAll(string, string) -> list(string)", "method findAll(string, string, int) -> list(string)"
 )
 def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
-    found = [each[0] for each in _sought(pattern).finditer(text)]
+    found = [each[0] for each in _compile_regex(pattern).finditer(text)]
     return found if limit < 0 else found[:limit]

@@ -47,7 +47,11 @@ def parse(text: str, normalize: bool = False) -> Semver:
         raise EvaluationError("No Major.Minor.Patch elements found")
     rest, plus, build = parts[2].partition("+")
     patch, minus, pre_release = rest.partition("-")
-    numbers = _number("major", parts[0]), _number("minor", parts[1]), _number("patch", patch)
+    numbers = (
+        _parse_number("major", parts[0]),
+        _parse_number("minor", parts[1]),
+        _parse_number("patch", patch),
+    )
     words = tuple(pre_release.split(".")) if minus else ()
     for word in words:
         _check_word(word, "Prerelease", "prerelease")
@@ -56,7 +60,7 @@ def parse(text: str, normalize: bool = False) -> Semver:
     return Semver(*numbers, words)
 
 
-def _number(which: str, text: str) -> int:
+def _parse_number(which: str, text: str) -> int:
     if _DIGITS.fullmatch(text) is None:
         raise EvaluationError(f'Invalid character(s) found in {which} number "{text}"')
     if len(text) > 1 and text.startswith("0"):
@@ -77,13 +81,13 @@ def _check_word(word: str, what: str, where: str) -> None:
 
 def _normalized(text: str) -> str:
     """Normalize a version: remove a leading v and leading zeros, and fill it up to three numbers."""
-    parts = [_shortened(each) for each in text.removeprefix("v").split(".", 2)]
+    parts = [_strip_leading_zeros(each) for each in text.removeprefix("v").split(".", 2)]
     if len(parts) < 3 and set(parts[-1]) & set("+-"):
         raise EvaluationError("short version cannot contain PreRelease/Build meta data")
     return ".".join([*parts, "0", "0"][: max(3, len(parts))])
 
 
-def _shortened(part: str) -> str:
+def _strip_leading_zeros(part: str) -> str:
     if len(part) < 2:
         return part
     found = part.lstrip("0")

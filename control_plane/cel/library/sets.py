@@ -11,18 +11,18 @@ LIBRARY = Library()
 declare = LIBRARY.declare
 
 
-def _covers(one: list[Any], other: list[Any]) -> bool:
+def _contains_all(one: list[Any], other: list[Any]) -> bool:
     return all(any(operators.equal(item, each) for each in one) for item in other)
 
 
 @declare("function sets.contains(list(<A>), list(<A>)) -> bool")
 def contains(one: list[Any], other: list[Any]) -> bool:
-    return _covers(one, other)
+    return _contains_all(one, other)
 
 
 @declare("function sets.equivalent(list(<A>), list(<A>)) -> bool")
 def equivalent(one: list[Any], other: list[Any]) -> bool:
-    return _covers(one, other) and _covers(other, one)
+    return _contains_all(one, other) and _contains_all(other, one)
 
 
 @declare("function sets.intersects(list(<A>), list(<A>)) -> bool")

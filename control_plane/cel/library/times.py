@@ -59,26 +59,26 @@ def milliseconds(at: Timestamp, zone: str = "") -> int:
     return at.nanos % NANOS // 1_000_000
 
 
-def _whole(value: Duration, unit: int) -> int:
+def _whole_units(value: Duration, unit: int) -> int:
     count = abs(value.nanos) // unit
     return -count if value.nanos < 0 else count
 
 
 @declare("method getHours(duration) -> int")
 def hours(value: Duration) -> int:
-    return _whole(value, 3600 * NANOS)
+    return _whole_units(value, 3600 * NANOS)
 
 
 @declare("method getMinutes(duration) -> int")
 def minutes(value: Duration) -> int:
-    return _whole(value, 60 * NANOS)
+    return _whole_units(value, 60 * NANOS)
 
 
 @declare("method getSeconds(duration) -> int")
 def seconds(value: Duration) -> int:
-    return _whole(value, NANOS)
+    return _whole_units(value, NANOS)
 
 
 @declare("method getMilliseconds(duration) -> int")
 def duration_milliseconds(value: Duration) -> int:
-    return _whole(value, 1_000_000)
+    return _whole_units(value, 1_000_000)

@@ -39,7 +39,7 @@ opaque("kubernetes.URL", URL)
 
 def parse(text: str) -> URL:
     try:
-        return _parsed(text)
+        return _parse_url(text)
     except _Wrong as why:
         raise EvaluationError(
             f'URL parse error during conversion from string: parse "{text}": {why}'
@@ -50,7 +50,7 @@ class _Wrong(Exception):
     pass
 
 
-def _parsed(text: str) -> URL:
+def _parse_url(text: str) -> URL:
     if _CONTROL.search(text):
         raise _Wrong("net/url: invalid control character in URL")
     if not text:
@@ -69,12 +69,12 @@ def _parsed(text: str) -> URL:
     host = ""
     if rest.startswith("//") and (scheme or not rest.startswith("///")):
         authority, slash, path = rest[2:].partition("/")
-        host, rest = _host(authority), slash + path
+        host, rest = _parse_host(authority), slash + path
     _check_escapes(rest)
     return URL(text, scheme, host, rest, query)
 
 
-def _host(authority: str) -> str:
+def _parse_host(authority: str) -> str:
     user, _, host = authority.rpartition("@")
     if _NO_USER.search(user):
         raise _Wrong("net/url: invalid userinfo")

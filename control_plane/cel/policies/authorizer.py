@@ -87,22 +87,24 @@ def _path_check(check: PathCheck, verb: str) -> Answer:
     return check.asker.ask(Question(verb, path=check.path))
 
 
-def _resource(check: GroupCheck, resource: str) -> ResourceCheck:
+def _resource_check(check: GroupCheck, resource: str) -> ResourceCheck:
     return ResourceCheck(check.asker, Question("", check.group, "*", resource))
 
 
-def _with(name: str) -> Any:
+def _setter(name: str) -> Any:
     return lambda check, value: ResourceCheck(check.asker, replace(check.question, **{name: value}))
 
 
-def _check(check: ResourceCheck, verb: str) -> Answer:
+def _check_verb(check: ResourceCheck, verb: str) -> Answer:
     return check.asker.ask(replace(check.question, verb=verb))
 
 
 _COST = 350_000  # the cost of one check, as Kubernetes counts it
 
 
-def _method(name: str, parameters: str, result: str, function: Callable[..., Any], cost: int = 1) -> Overload:
+def _method_overload(
+    name: str, parameters: str, result: str, function: Callable[..., Any], cost: int = 1
+) -> Overload:
     def qualified(type_: str) -> str:
         return f"{PACKAGE}.{type_}" if type_[0].isupper() else type_
 
@@ -111,19 +113,23 @@ def _method(name: str, parameters: str, result: str, function: Callable[..., Any
 
 
 FUNCTIONS = (
-    _method("path", "Authorizer, string", "PathCheck", lambda value, path: PathCheck(value.asker, path)),
-    _method("group", "Authorizer, string", "GroupCheck", lambda value, group: GroupCheck(value.asker, group)),
-    _method("serviceAccount", "Authorizer, string, string", "Authorizer", _service_account),
-    _method("check", "PathCheck, string", "Decision", _path_check, _COST),
-    _method("resource", "GroupCheck, string", "ResourceCheck", _resource),
-    _method("subresource", "ResourceCheck, string", "ResourceCheck", _with("subresource")),
-    _method("namespace", "ResourceCheck, string", "ResourceCheck", _with("namespace")),
-    _method("name", "ResourceCheck, string", "ResourceCheck", _with("name")),
-    _method("fieldSelector", "ResourceCheck, string", "ResourceCheck", _with("field_selector")),
-    _method("labelSelector", "ResourceCheck, string", "ResourceCheck", _with("label_selector")),
-    _method("check", "ResourceCheck, string", "Decision", _check, _COST),
-    _method("allowed", "Decision", "bool", lambda answer: answer.allowed),
-    _method("reason", "Decision", "string", lambda answer: answer.reason),
-    _method("errored", "Decision", "bool", lambda answer: bool(answer.error)),
-    _method("error", "Decision", "string", lambda answer: answer.error),
+    _method_overload(
+        "path", "Authorizer, string", "PathCheck", lambda value, path: PathCheck(value.asker, path)
+    ),
+    _method_overload(
+        "group", "Authorizer, string", "GroupCheck", lambda value, group: GroupCheck(value.asker, group)
+    ),
+    _method_overload("serviceAccount", "Authorizer, string, string", "Authorizer", _service_account),
+    _method_overload("check", "PathCheck, string", "Decision", _path_check, _COST),
+    _method_overload("resource", "GroupCheck, string", "ResourceCheck", _resource_check),
+    _method_overload("subresource", "ResourceCheck, string", "ResourceCheck", _setter("subresource")),
+    _method_overload("namespace", "ResourceCheck, string", "ResourceCheck", _setter("namespace")),
+    _method_overload("name", "ResourceCheck, string", "ResourceCheck", _setter("name")),
+    _method_overload("fieldSelector", "ResourceCheck, string", "ResourceCheck", _setter("field_selector")),
+    _method_overload("labelSelector", "ResourceCheck, string", "ResourceCheck", _setter("label_selector")),
+    _method_overload("check", "ResourceCheck, string", "Decision", _check_verb, _COST),
+    _method_overload("allowed", "Decision", "bool", lambda answer: answer.allowed),
+    _method_overload("reason", "Decision", "string", lambda answer: answer.reason),
+    _method_overload("errored", "Decision", "bool", lambda answer: bool(answer.error)),
+    _method_overload("error", "Decision", "string", lambda answer: answer.error),
 )

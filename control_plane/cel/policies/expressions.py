@@ -71,11 +71,11 @@ def compile_one(
     except cel.CompileError as error:
         return Expression(text, None, f"{error.step}: {error}")
     if program.result_type not in wanted:
-        return Expression(text, None, _mismatch(program.result_type, wanted))
+        return Expression(text, None, _type_mismatch_message(program.result_type, wanted))
     return Expression(text, program)
 
 
-def _mismatch(found: cel.Type, wanted: Sequence[cel.Type]) -> str:
+def _type_mismatch_message(found: cel.Type, wanted: Sequence[cel.Type]) -> str:
     shown = str(wanted[0]) if len(wanted) == 1 else f"one of [{' '.join(map(str, wanted))}]"
     return f"must evaluate to {shown} but got {found}"
 
@@ -100,14 +100,14 @@ def compile_variables(
     for each in given:
         name = each.get("name", "")
         known = dict(fields)
-        holder = {**environment, "variables": _holder(known)}
+        holder = {**environment, "variables": _variables_type(known)}
         expression = compile_any(each.get("expression", ""), holder)
         found.append(Named(name, expression))
         fields[name] = expression.program.result_type if expression.program is not None else cel.DYN
-    return found, {**environment, "variables": _holder(fields)}
+    return found, {**environment, "variables": _variables_type(fields)}
 
 
-def _holder(fields: Mapping[str, cel.Type]) -> cel.Type:
+def _variables_type(fields: Mapping[str, cel.Type]) -> cel.Type:
     return cel.object_of("kubernetes.variables", lambda: fields)
 
 

@@ -58,11 +58,11 @@ def resources_of(policy: Object) -> list[GVR]:
 def check(policy: Object, types: Sequence[Checked], params: cel.Type | None = None) -> list[Object]:
     """Type-check a policy's expressions, and return the expressionWarnings for its status."""
     spec = policy.get("spec") or {}
-    environments = [(each, _environment(spec, each, params)) for each in types[:MAX_TYPES]]
+    environments = [(each, _variable_types(spec, each, params)) for each in types[:MAX_TYPES]]
     return [
         {"fieldRef": path, "warning": warning}
-        for path, text in _expressions(spec)
-        if (warning := "".join(_problems(text, environments)))
+        for path, text in _expressions_with_paths(spec)
+        if (warning := "".join(_errors_by_type(text, environments)))
     ]
 
 
@@ -70,7 +70,7 @@ def object_type(schema: Schema, components: Mapping[str, Schema]) -> cel.Type:
     """Return the CEL type of an OpenAPI v3 schema whose references are among `components`."""
 
     def resolve(given: Schema) -> Schema:
-        return _resolved(given, components)
+        return _resolve_reference(given, components)
 
     return type_of(schema, resolve=resolve) or cel.DYN
 
@@ -83,7 +83,7 @@ def kind_schema(components: Mapping[str, Schema], group: str, version: str, kind
     return next(found, None)
 
 
-def _resolved(schema: Schema, components: Mapping[str, Schema]) -> Schema:
+def _resolve_reference(schema: Schema, components: Mapping[str, Schema]) -> Schema:
     references = [schema, *(schema.get("allOf") or ())]
     for each in references:
         target = components.get(str(each.get("$ref", "")).removeprefix(_REFERENCE))
@@ -97,7 +97,7 @@ def _leaf(schema: Schema) -> Schema:
     return {INT_OR_STRING: True} if "oneOf" in schema or schema.get("format") == "int-or-string" else schema
 
 
-def _environment(spec: Object, checked: Checked, params: cel.Type | None) -> Mapping[str, cel.Type]:
+def _variable_types(spec: Object, checked: Checked, params: cel.Type | None) -> Mapping[str, cel.Type]:
     names = known_names(params=bool(spec.get("paramKind")))
     names |= {"object": checked.type, "oldObject": checked.type}
     if params is not None and "params" in names:
@@ -105,20 +105,22 @@ def _environment(spec: Object, checked: Checked, params: cel.Type | None) -> Map
     return compile_variables(spec.get("variables") or (), names)[1]
 
 
-def _expressions(spec: Object) -> Iterator[tuple[str, str]]:
+def _expressions_with_paths(spec: Object) -> Iterator[tuple[str, str]]:
     for index, validation in enumerate(spec.get("validations") or ()):
         for field in ("expression", "messageExpression"):
             if validation.get(field):
                 yield f"spec.validations[{index}].{field}", validation[field]
 
 
-def _problems(text: str, environments: Sequence[tuple[Checked, Mapping[str, cel.Type]]]) -> Iterator[str]:
+def _errors_by_type(
+    text: str, environments: Sequence[tuple[Checked, Mapping[str, cel.Type]]]
+) -> Iterator[str]:
     for checked, names in environments:
-        if problem := _problem(text, names):
+        if problem := _compile_error(text, names):
             yield f"{checked}: {problem}\n"
 
 
-def _problem(text: str, names: Mapping[str, cel.Type]) -> str:
+def _compile_error(text: str, names: Mapping[str, cel.Type]) -> str:
     try:
         cel.compile_expression(text, names, FUNCTIONS)
     except cel.CompileError as error:

@@ -39,7 +39,7 @@ async def serve(path: Path, messages: Messages, services: Services) -> Any:
 
     server = grpc.aio.server()
     for service, methods in services.items():
-        handlers = {name: _handler(grpc, messages, method) for name, method in methods.items()}
+        handlers = {name: _unary_handler(grpc, messages, method) for name, method in methods.items()}
         server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, handlers),))
     path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
     path.unlink(missing_ok=True)
@@ -52,7 +52,7 @@ async def serve(path: Path, messages: Messages, services: Services) -> Any:
     return server
 
 
-def _handler(grpc: Any, messages: Messages, method: Method) -> Any:
+def _unary_handler(grpc: Any, messages: Messages, method: Method) -> Any:
     async def handle(data: bytes, context: Any) -> bytes:
         try:
             return messages.encode(method.answered, await method.work(messages.decode(method.asked, data)))

@@ -73,7 +73,7 @@ class DiskDriver:
     async def start(self) -> None:
         """Start the CSI identity and controller services, unless they run already. Raises ImportError, OSError."""
         if self._server is None:
-            services = {"csi.v1.Identity": self._identity(), "csi.v1.Controller": self._controller()}
+            services = {"csi.v1.Identity": self._identity(), "csi.v1.Controller": self._controller_methods()}
             self._server = await server.serve(self.endpoint, CSI, services)
 
     async def serve_node(self, name: str) -> None:
@@ -88,7 +88,7 @@ class DiskDriver:
         await _stop(self._of_nodes.pop(name, []))
         endpoint = kubelet / "plugins" / NAME / "csi.sock"
         services = {"csi.v1.Identity": self._identity(), "csi.v1.Node": _Node(self.disks, name).methods()}
-        registration = {"pluginregistration.Registration": _registration(endpoint)}
+        registration = {"pluginregistration.Registration": _registration_methods(endpoint)}
         self._of_nodes[name] = [
             await server.serve(endpoint, CSI, services),
             await server.serve(place, REGISTRATION, registration),
@@ -115,15 +115,15 @@ class DiskDriver:
 
     # ---- volumes
 
-    def _controller(self) -> dict[str, Method]:
+    def _controller_methods(self) -> dict[str, Method]:
         abilities = (CREATES, PUBLISHES, _CLONES, EXPANDS, SEVERAL_WRITERS)
         able = {"capabilities": [{"rpc": {"type": each}} for each in abilities]}
         calls: dict[str, tuple[str, Work]] = {
             "CreateVolume": ("CreateVolumeResponse", self._create),
             "DeleteVolume": ("Nothing", self._delete),
-            "ControllerPublishVolume": ("ControllerPublishVolumeResponse", self._publish),
-            "ControllerUnpublishVolume": ("Nothing", self._unpublish),
-            "ControllerExpandVolume": ("ControllerExpandVolumeResponse", self._expand),
+            "ControllerPublishVolume": ("ControllerPublishVolumeResponse", self._attach_disk),
+            "ControllerUnpublishVolume": ("Nothing", self._detach_disk),
+            "ControllerExpandVolume": ("ControllerExpandVolumeResponse", self._expand_disk),
             "ValidateVolumeCapabilities": ("ValidateVolumeCapabilitiesResponse", self._validate),
         }
         made = {
@@ -162,7 +162,7 @@ class DiskDriver:
         if "volume" not in content:
             raise Refused("INVALID_ARGUMENT", "disks have no snapshots")
         if name not in self._copies:
-            source = _given(content["volume"], "volume_id")
+            source = _required_field(content["volume"], "volume_id")
             task = asyncio.create_task(asyncio.to_thread(self.disks.clone, name, size_bytes, source))
             task.add_done_callback(lambda _: self._copies.pop(name))
             self._copies[name] = source, task
@@ -174,15 +174,15 @@ class DiskDriver:
         self.disks.delete(asked.get("volume_id", ""))
         return {}
 
-    async def _publish(self, asked: Fields) -> Fields:
-        self.disks.attach(asked.get("volume_id", ""), _given(asked, "node_id"))
+    async def _attach_disk(self, asked: Fields) -> Fields:
+        self.disks.attach(asked.get("volume_id", ""), _required_field(asked, "node_id"))
         return {}
 
-    async def _unpublish(self, asked: Fields) -> Fields:
-        self.disks.detach(asked.get("volume_id", ""), _given(asked, "node_id"))
+    async def _detach_disk(self, asked: Fields) -> Fields:
+        self.disks.detach(asked.get("volume_id", ""), _required_field(asked, "node_id"))
         return {}
 
-    async def _expand(self, asked: Fields) -> Fields:
+    async def _expand_disk(self, asked: Fields) -> Fields:
         size_bytes = (asked.get("capacity_range") or {}).get("required_bytes", 0)
         return {"capacity_bytes": self.disks.grow(asked.get("volume_id", ""), size_bytes).size_bytes}
 
@@ -205,22 +205,22 @@ class _Node:
         return {
             "NodeGetInfo": _answer("NodeGetInfoResponse", {"node_id": self._name}),
             "NodeGetCapabilities": _answer("CapabilitiesResponse", {}),
-            "NodePublishVolume": Method("NodePublishVolumeRequest", "Nothing", _translated(self._publish)),
+            "NodePublishVolume": Method("NodePublishVolumeRequest", "Nothing", _translated(self._mount_disk)),
             "NodeUnpublishVolume": Method(
-                "NodeUnpublishVolumeRequest", "Nothing", _translated(self._unpublish)
+                "NodeUnpublishVolumeRequest", "Nothing", _translated(self._unmount_disk)
             ),
         }
 
-    async def _publish(self, asked: Fields) -> Fields:
+    async def _mount_disk(self, asked: Fields) -> Fields:
         disk = self._disks.with_data(asked.get("volume_id", ""))
         if disk.node != self._name:
             raise Refused("FAILED_PRECONDITION", f"disk {disk.id} is not attached to {self._name}")
-        target = Path(_given(asked, "target_path"))
+        target = Path(_required_field(asked, "target_path"))
         mounts.show(self._disks.data(disk.id), target, read_only=bool(asked.get("readonly")))
         return {}
 
-    async def _unpublish(self, asked: Fields) -> Fields:
-        mounts.hide(Path(_given(asked, "target_path")))
+    async def _unmount_disk(self, asked: Fields) -> Fields:
+        mounts.hide(Path(_required_field(asked, "target_path")))
         return {}
 
 
@@ -239,7 +239,7 @@ def unsupported(capabilities: Any) -> str:
     return ""
 
 
-def _registration(endpoint: Path) -> dict[str, Method]:
+def _registration_methods(endpoint: Path) -> dict[str, Method]:
     async def respond(_: Fields) -> Fields:
         return {}
 
@@ -259,7 +259,7 @@ def _answer(name: str, fields: Fields) -> Method:
     return Method("Nothing", name, work)
 
 
-def _given(asked: Fields, field: str) -> str:
+def _required_field(asked: Fields, field: str) -> str:
     if not asked.get(field):
         raise Refused("INVALID_ARGUMENT", f"{field} is missing")
     return str(asked[field])

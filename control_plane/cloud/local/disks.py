@@ -52,18 +52,18 @@ class Disks:
 
     def get(self, disk: str) -> Disk:
         try:
-            return msgspec.json.decode((self._place(disk) / RECORD).read_bytes(), type=Disk)
+            return msgspec.json.decode((self._directory_of(disk) / RECORD).read_bytes(), type=Disk)
         except FileNotFoundError:
             raise NoDisk(f"there is no disk {disk}") from None
 
     def with_data(self, disk: str) -> Disk:
         """Return a disk after checking that its data directory and its record still exist. Raises NoDisk."""
-        if not (self.data(disk).is_dir() and (self._place(disk) / RECORD).exists()):
+        if not (self.data(disk).is_dir() and (self._directory_of(disk) / RECORD).exists()):
             raise NoDisk(f"{lost_volumes.GONE}: there is no disk {disk} in {self._directory}")
         return self.get(disk)
 
     def data(self, disk: str) -> Path:
-        return self._place(disk) / DATA
+        return self._directory_of(disk) / DATA
 
     def create(self, name: str, size_bytes: int) -> Disk:
         """Create a disk, or return the existing one of that name. Raises ValueError for an invalid name."""
@@ -81,7 +81,7 @@ class Disks:
             return self.get(name)
         draft = self.drafts.copy(self.data(self.with_data(source).id), name)
         tree_copy.discard(self.data(name))  # remove what an interrupted attempt has left
-        self._place(name).mkdir(exist_ok=True)
+        self._directory_of(name).mkdir(exist_ok=True)
         draft.rename(self.data(name))
         return self._write(Disk(name, size_bytes))
 
@@ -115,15 +115,15 @@ class Disks:
             return
         try:
             tree_copy.discard(self.data(disk))
-            shutil.rmtree(self._place(disk))
+            shutil.rmtree(self._directory_of(disk))
         except OSError as error:
             raise CloudError(f"cannot delete disk {disk}: {error.strerror}: {error.filename}") from error
 
-    def _place(self, disk: str) -> Path:
+    def _directory_of(self, disk: str) -> Path:
         if not _ID.fullmatch(disk):
             raise ValueError(f"{disk!r} cannot be the id of a disk")
         return self._directory / disk
 
     def _write(self, disk: Disk) -> Disk:
-        write_atomic(self._place(disk.id) / RECORD, msgspec.json.encode(disk))
+        write_atomic(self._directory_of(disk.id) / RECORD, msgspec.json.encode(disk))
         return disk

@@ -40,10 +40,10 @@ class LocalInstances:
     async def describe(self, node: Object) -> Instance:
         """Describe a node's instance. Its addresses are left to the node, which knows them."""
         return Instance(
-            provider_id(_name(node)), TYPE, self._zone(_name(node)), REGION, default_zone=ZONES[0]
+            provider_id(_name(node)), TYPE, self._zone_of(_name(node)), REGION, default_zone=ZONES[0]
         )
 
-    def _zone(self, name: str) -> str:
+    def _zone_of(self, name: str) -> str:
         number = re.search(r"\d+$", name)
         return self._zones[(int(number[0]) - 1 if number else 0) % len(self._zones)]
 

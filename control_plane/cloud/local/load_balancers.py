@@ -73,7 +73,7 @@ class LocalLoadBalancers:
         """Choose the address and ports of a service's load balancer. Injected faults apply only to new ones."""
         if self._faults is not None and not load_balancers.ingress(service):
             self._faults.meet(LOAD_BALANCER, meta.uid_of(service))
-        address = self._address(service)
+        address = self._assign_address(service)
         self._given[meta.uid_of(service)] = address
         ports, remarks, displaced = [], [], False
         numbers = {(port["port"], port["protocol"]) for port in service["spec"]["ports"]}
@@ -83,7 +83,7 @@ class LocalLoadBalancers:
             if protocol not in protocols.FORWARDED:
                 served["error"] = load_balancers.NOT_SERVED
                 remarks.append(f"port {number} is not served, because {protocol} is not supported")
-            elif (place := self._place(number, protocol, numbers)).at != number:
+            elif (place := self._find_host_port(number, protocol, numbers)).at != number:
                 served["error"] = load_balancers.elsewhere(place.at)
                 remarks.append(f"port {number} is served at {address}:{place.at}, because {place.why}")
                 displaced = True
@@ -96,15 +96,15 @@ class LocalLoadBalancers:
         if self._faults is not None:
             self._faults.forget(LOAD_BALANCER, meta.uid_of(service))
 
-    def _address(self, service: Object) -> str:
+    def _assign_address(self, service: Object) -> str:
         uid = meta.uid_of(service)
         others = [each for each in self._services() if meta.uid_of(each) != uid]
-        taken = {address for each in others for address in _addresses_of(each)}
+        taken = {address for each in others for address in _local_ingress_ips(each)}
         taken |= {address for owner, address in self._given.items() if owner != uid}
         wanted = service["spec"].get("loadBalancerIP")
         if wanted:
-            return self._wanted(wanted, taken)
-        for address in (*_addresses_of(service), self._given.get(uid, "")):
+            return self._check_requested_ip(wanted, taken)
+        for address in (*_local_ingress_ips(service), self._given.get(uid, "")):
             if address and address not in taken:
                 return address
         free = (str(each) for each in self._addresses.hosts() if str(each) not in taken)
@@ -113,7 +113,7 @@ class LocalLoadBalancers:
             raise CloudError(f"all addresses of {self._addresses} are taken by other services")
         return found
 
-    def _wanted(self, address: str, taken: set[str]) -> str:
+    def _check_requested_ip(self, address: str, taken: set[str]) -> str:
         try:
             is_ours = IPv4Address(address) in set(self._addresses.hosts())
         except ValueError:
@@ -124,7 +124,7 @@ class LocalLoadBalancers:
             raise CloudError(f"loadBalancerIP {address} is taken by another service")
         return address
 
-    def _place(self, number: int, protocol: str, numbers: set[tuple[int, str]]) -> _Place:
+    def _find_host_port(self, number: int, protocol: str, numbers: set[tuple[int, str]]) -> _Place:
         probe, why = str(self._addresses.network_address), ""
         for at in (number, *protocols.substitutes(number, protocol)):
             if at != number and (at, protocol) in numbers:
@@ -136,7 +136,7 @@ class LocalLoadBalancers:
         raise CloudError(f"port {number} cannot be served: {why}, and those {STEP:,} further up are taken")
 
 
-def _addresses_of(service: Object) -> list[str]:
+def _local_ingress_ips(service: Object) -> list[str]:
     if service["spec"].get("type") != "LoadBalancer":
         return []
     found = [each.get("ip") or "" for each in load_balancers.ingress(service)]

@@ -49,26 +49,28 @@ class LocalRoutes:
         }
         return [
             Route(destination, owners.get(gateway, ""), (gateway,))
-            for destination, gateway in map(_parse, self._ask(GET, DUMP, MESSAGE.pack(*bytes(8), 0)))
+            for destination, gateway in map(
+                _parse, self._netlink_request(GET, DUMP, MESSAGE.pack(*bytes(8), 0))
+            )
             if gateway
         ]
 
     async def create(self, route: Route) -> None:
-        self._ask(NEW, ACKNOWLEDGE | REPLACE_OR_CREATE, _encode(route))
+        self._netlink_request(NEW, ACKNOWLEDGE | REPLACE_OR_CREATE, _encode(route))
 
     async def delete(self, route: Route) -> None:
-        self._ask(DELETE, ACKNOWLEDGE, _encode(route))
+        self._netlink_request(DELETE, ACKNOWLEDGE, _encode(route))
 
-    def _ask(self, kind: int, flags: int, body: bytes) -> list[bytes]:
+    def _netlink_request(self, kind: int, flags: int, body: bytes) -> list[bytes]:
         try:
-            self._socket = self._socket or made_in(self._namespace, _netlink)
+            self._socket = self._socket or made_in(self._namespace, _open_netlink)
             self._socket.send(HEADER.pack(HEADER.size + len(body), kind, REQUEST | flags, 1, 0) + body)
-            return list(_answers(self._socket))
+            return list(_read_replies(self._socket))
         except OSError as error:
             raise CloudError(f"the cluster's network refuses it: {error.strerror or error}") from error
 
 
-def _answers(asked: socket.socket) -> Iterator[bytes]:
+def _read_replies(asked: socket.socket) -> Iterator[bytes]:
     while True:
         data = asked.recv(ANSWER_BYTES)
         while data:
@@ -107,7 +109,7 @@ def _encode(route: Route) -> bytes:
     return message + b"".join(ATTRIBUTE.pack(ATTRIBUTE.size + len(data), name) + data for name, data in pairs)
 
 
-def _netlink() -> socket.socket:
+def _open_netlink() -> socket.socket:
     made = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
     made.settimeout(TIMEOUT_S)
     return made

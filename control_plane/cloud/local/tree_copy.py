@@ -42,7 +42,7 @@ class Drafts:
             discard(draft)
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             draft.mkdir()
-            with _opened(source, _DIRECTORY) as old, _opened(draft, _DIRECTORY) as new:
+            with _open_nofollow(source, _DIRECTORY) as old, _open_nofollow(draft, _DIRECTORY) as new:
                 _Copy(new).directory(old, new, ())
                 if ctypes.CDLL(None, use_errno=True).syncfs(new) != 0:
                     raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
@@ -67,7 +67,7 @@ def discard(directory: Path) -> None:
 
 
 @contextmanager
-def _opened(name: str | Path, flags: int, parent: int | None = None) -> Iterator[int]:
+def _open_nofollow(name: str | Path, flags: int, parent: int | None = None) -> Iterator[int]:
     descriptor = os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600, dir_fd=parent)
     try:
         yield descriptor
@@ -85,19 +85,19 @@ class _Copy:
             raise OSError(errno.ENAMETOOLONG, f"it has more than {MAX_DEPTH} levels of directories")
         for name in os.listdir(old):
             try:
-                self._entry(old, new, (*path, name))
+                self._copy_entry(old, new, (*path, name))
             except OSError as error:
                 if error.errno not in _GONE:
                     raise
         _copy_attributes(old, new)
 
-    def _entry(self, old: int, new: int, path: tuple[str, ...]) -> None:
+    def _copy_entry(self, old: int, new: int, path: tuple[str, ...]) -> None:
         name = path[-1]
         status = os.stat(name, dir_fd=old, follow_symlinks=False)
         if stat.S_ISDIR(status.st_mode):
-            with _opened(name, _DIRECTORY, old) as inner_old:
+            with _open_nofollow(name, _DIRECTORY, old) as inner_old:
                 os.mkdir(name, 0o700, dir_fd=new)
-                with _opened(name, _DIRECTORY, new) as inner_new:
+                with _open_nofollow(name, _DIRECTORY, new) as inner_new:
                     self.directory(inner_old, inner_new, path)
         elif first := self._linked.get((status.st_dev, status.st_ino)):
             os.link(first, name, src_dir_fd=self._top, dst_dir_fd=new, follow_symlinks=False)
@@ -111,11 +111,11 @@ class _Copy:
 
 
 def _copy_file(old: int, new: int, name: str) -> None:
-    with _opened(name, os.O_RDONLY, old) as source:
+    with _open_nofollow(name, os.O_RDONLY, old) as source:
         status = os.fstat(source)
         if not stat.S_ISREG(status.st_mode):
             raise FileNotFoundError(errno.ENOENT, "it was replaced")
-        with _opened(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, new) as target:
+        with _open_nofollow(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, new) as target:
             for start, end in _extents(source, status.st_size):
                 os.lseek(target, start, os.SEEK_SET)
                 at = start

@@ -44,7 +44,7 @@ class VolumeAttachmentController(Controller):
             await (self._detach(found) if is_deleting else self._attach(found))
         except CallFailed as error:
             reported = {"time": meta.rfc3339(self.context.now()), "message": str(error)}
-            await self._report(found, "detachError" if is_deleting else "attachError", reported)
+            await self._record_error(found, "detachError" if is_deleting else "attachError", reported)
             return BUSY_RETRY_S
         return None
 
@@ -86,7 +86,7 @@ class VolumeAttachmentController(Controller):
             VOLUME_ATTACHMENTS, plan.with_finalizer(found, self._finalizer, present=False)
         )
 
-    async def _report(self, found: Object, field: str, reported: Object) -> None:
+    async def _record_error(self, found: Object, field: str, reported: Object) -> None:
         if meta.nested(found, "status", field, "message") != reported["message"]:
             attached = bool(meta.nested(found, "status", "attached"))
             await self._write(found, {"attached": attached, field: reported})

@@ -47,9 +47,9 @@ class LocalCloneController(Controller):
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.volumes = self.informer(PERSISTENT_VOLUMES)
         self.nodes = self.informer(NODES)
-        self.claims.add_handler(self._seen, lambda _, new: self._seen(new))
+        self.claims.add_handler(self._enqueue_if_clone, lambda _, new: self._enqueue_if_clone(new))
 
-    def _seen(self, claim: Object) -> None:
+    def _enqueue_if_clone(self, claim: Object) -> None:
         if clones.source_name(claim):
             self.enqueue(claim)
 
@@ -71,7 +71,7 @@ class LocalCloneController(Controller):
 
     async def _clone(self, claim: Object, storage_class: Object) -> None:
         """Copy a cloning claim's source data, then create its local-path PersistentVolume. Raises CloudError."""
-        node = self._node_for(claim, storage_class)
+        node = self._choose_node(claim, storage_class)
         source = self.claims.get(meta.namespace_of(claim), clones.source_name(claim))
         original = self.volumes.get("", meta.nested(source or {}, "spec", "volumeName", default=""))
         why = claims.refusal(claim, storage_class, node)
@@ -82,7 +82,7 @@ class LocalCloneController(Controller):
         volume = local_path.make_volume(claim, storage_class, node)
         data, target = self._data_of(original), self._data_of(volume)
         if data.is_dir() and not target.is_dir():  # a volume that was never mounted has no directory
-            await self._copy(source, data, target)
+            await self._clone_directory(source, data, target)
         if target.is_dir():
             volume = lost_volumes.with_data(volume)
         elif self._had_data(original, data):
@@ -111,7 +111,7 @@ class LocalCloneController(Controller):
         )
         return self.nodes.get("", directory) or next(renamed, None)
 
-    def _node_for(self, claim: Object, storage_class: Object) -> Object:
+    def _choose_node(self, claim: Object, storage_class: Object) -> Object:
         if name := meta.annotations(claim).get(claims.SELECTED_NODE):
             node = self.nodes.get("", name)
         else:
@@ -138,7 +138,7 @@ class LocalCloneController(Controller):
             )
         return path
 
-    async def _copy(self, source: Object, data: Path, target: Path) -> None:
+    async def _clone_directory(self, source: Object, data: Path, target: Path) -> None:
         draft = await asyncio.to_thread(self._drafts.copy, data, target.name)
         name = meta.name_of(source)
         now = await self.client.find(PERSISTENT_VOLUME_CLAIMS, name, meta.namespace_of(source))

@@ -57,7 +57,7 @@ class VolumeController(Controller):
             return None
         if "/" not in key:
             volume = self.volumes.get("", key)
-            return await self._volume(volume) if volume is not None and self._is_ours(volume) else None
+            return await self._sync_volume(volume) if volume is not None and self._is_ours(volume) else None
         claim = named(self.claims, key)
         if claim is None:
             return None
@@ -72,12 +72,12 @@ class VolumeController(Controller):
         if claims.is_left_to_populator(claim):
             self.record(claim, NORMAL, "Provisioning", claims.POPULATOR_WILL_PROVISION)
             return None
-        if why := await self._refusal(claim, storage_class):
+        if why := await self._why_not_provision(claim, storage_class):
             self.record(claim, WARNING, "ProvisioningFailed", claims.failure(storage_class, why))
             return RETRY_S
         return await self._provision(claim, storage_class)
 
-    async def _refusal(self, claim: Object, storage_class: Object) -> str:
+    async def _why_not_provision(self, claim: Object, storage_class: Object) -> str:
         name = meta.annotations(claim).get(claims.SELECTED_NODE)
         node = await self.client.find(NODES, name) if name and claims.topology(storage_class) else None
         why = claims.refusal(claim, storage_class, node)
@@ -163,7 +163,7 @@ class VolumeController(Controller):
 
     # ---- a volume that nobody needs any more
 
-    async def _volume(self, volume: Object) -> RequeueAfter:
+    async def _sync_volume(self, volume: Object) -> RequeueAfter:
         name = meta.name_of(volume)
         if self.attachments.count_by_index(_BY_VOLUME, name):
             return None  # the deletion of the last attachment requeues the volume
@@ -175,12 +175,12 @@ class VolumeController(Controller):
                 return RETRY_S
             with missing_is_fine():
                 await self.client.delete(PERSISTENT_VOLUMES, name, uid=meta.uid_of(volume))
-                await self._let_go(await self.client.get(PERSISTENT_VOLUMES, name))
+                await self._remove_finalizers(await self.client.get(PERSISTENT_VOLUMES, name))
         elif meta.is_deleting(volume) and meta.nested(volume, "status", "phase") != "Bound":
-            await self._let_go(volume)
+            await self._remove_finalizers(volume)
         return None
 
-    async def _let_go(self, volume: Object) -> None:
+    async def _remove_finalizers(self, volume: Object) -> None:
         free = volume
         for finalizer in (plan.PROVISIONED, plan.attached(self._driver.name)):
             free = plan.with_finalizer(free, finalizer, present=False)

@@ -58,7 +58,7 @@ class CertificateApprover(Controller):
             return None
         needed = permissions(request)
         for subresource, message in needed:
-            if await self._may(request, subresource):
+            if await self._requester_is_allowed(request, subresource):
                 approved = requests.with_condition(
                     request, "Approved", "AutoApproved", message, self.context.now()
                 )
@@ -66,7 +66,7 @@ class CertificateApprover(Controller):
                 return None
         return _ASK_AGAIN_S if needed else None
 
-    async def _may(self, request: Object, subresource: str) -> bool:
+    async def _requester_is_allowed(self, request: Object, subresource: str) -> bool:
         spec = request["spec"]
         review = {
             "apiVersion": "authorization.k8s.io/v1",

@@ -29,7 +29,7 @@ def due_in_s(request: Object, now: float) -> float:
     status = request.get("status") or {}
     certificate = status.get("certificate")
     dates = []
-    if certificate and (expires := _expires(certificate)) is not None:
+    if certificate and (expires := _expiry_time(certificate)) is not None:
         dates.append(expires)
     conditions = {each["type"]: each for each in status.get("conditions") or ()}
     ended = [conditions[each] for each in ("Denied", "Failed") if each in conditions]
@@ -45,7 +45,7 @@ def due_in_s(request: Object, now: float) -> float:
     return max(min(dates) - now, 0.0)
 
 
-def _expires(certificate: str) -> float | None:
+def _expiry_time(certificate: str) -> float | None:
     try:
         parsed = x509.load_pem_x509_certificate(base64.b64decode(certificate))
     except (ValueError, binascii.Error):

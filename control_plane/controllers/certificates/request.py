@@ -110,18 +110,18 @@ def _kubelet_serving_refusal(subject: Subject, usages: set[str]) -> str:
 
 
 def is_approved(request: Object) -> bool:
-    return _has(request, "Approved") and not _has(request, "Denied")
+    return _has_condition(request, "Approved") and not _has_condition(request, "Denied")
 
 
 def is_decided(request: Object) -> bool:
-    return _has(request, "Approved") or _has(request, "Denied")
+    return _has_condition(request, "Approved") or _has_condition(request, "Denied")
 
 
 def is_done(request: Object) -> bool:
-    return bool(meta.nested(request, "status", "certificate")) or _has(request, "Failed")
+    return bool(meta.nested(request, "status", "certificate")) or _has_condition(request, "Failed")
 
 
-def _has(request: Object, type_: str) -> bool:
+def _has_condition(request: Object, type_: str) -> bool:
     return meta.condition(request, type_) is not None
 
 

@@ -28,11 +28,13 @@ class TrustBundlePublisher(Controller):
             return
         self.bundles = self.informer(CLUSTER_TRUST_BUNDLES, optional=True)
         self.bundles.add_handler(
-            on_add=self._seen, on_update=lambda _, new: self._seen(new), on_delete=self._seen
+            on_add=self._enqueue_if_ours,
+            on_update=lambda _, new: self._enqueue_if_ours(new),
+            on_delete=self._enqueue_if_ours,
         )
         self.queue.add(_SIGNER)
 
-    def _seen(self, bundle: Object) -> None:
+    def _enqueue_if_ours(self, bundle: Object) -> None:
         if _is_ours(bundle):
             self.queue.add(_SIGNER)
 

@@ -177,7 +177,7 @@ class CronJobController(Controller):
             self.record(cron_job, NORMAL, "JobAlreadyActive", text)
             return None
         if policy == "Replace":
-            await self._replace(cron_job, found)
+            await self._delete_active_jobs(cron_job, found)
         wanted = planning.make_job(cron_job, due.at, _zone(cron_job, UTC))
         earlier = self.jobs.get(meta.namespace_of(wanted), meta.name_of(wanted))
         if earlier is not None and planning.has_run_early(cron_job, earlier, due.at):
@@ -188,7 +188,7 @@ class CronJobController(Controller):
         found.references.append(planning.reference(job))
         return due.at
 
-    async def _replace(self, cron_job: Object, found: Active) -> None:
+    async def _delete_active_jobs(self, cron_job: Object, found: Active) -> None:
         for reference in list(found.references):
             metadata = {**reference, "namespace": meta.namespace_of(cron_job)}
             await self._delete(cron_job, {"metadata": metadata})

@@ -45,6 +45,7 @@ def finished(job: Object) -> str:
 
 
 def active(cron_job: Object, jobs: Sequence[Object]) -> Active:
+    """Compare a CronJob's Jobs with the active ones that its status lists."""
     status = cron_job.get("status") or {}
     listed = {each.get("uid"): each for each in status.get("active") or ()}
     found = Active(list(listed.values()), status.get("lastSuccessfulTime"))
@@ -69,7 +70,7 @@ def due(cron_job: Object, schedule: Schedule, now: float) -> Due:
 
     This is kube-controller-manager's `mostRecentScheduleTime`, without a walk through every missed time.
     """
-    earliest = _earliest(cron_job, now)
+    earliest = _earliest_start(cron_job, now)
     first = schedule.next(earliest)
     if first is None or first > now:
         return Due(None)
@@ -104,7 +105,7 @@ def _last_run(cron_job: Object, now: float) -> float:
     return skipped_time.known.cluster_time(real_s) if real_s else now
 
 
-def _earliest(cron_job: Object, now: float) -> float:
+def _earliest_start(cron_job: Object, now: float) -> float:
     since = _last_run(cron_job, now)
     deadline_s = cron_job["spec"].get("startingDeadlineSeconds")
     return since if deadline_s is None else max(since, now - float(deadline_s))
@@ -180,12 +181,12 @@ def history_to_delete(cron_job: Object, jobs: Iterable[Object]) -> list[Object]:
         ("Failed", spec.get("failedJobsHistoryLimit")),
     ):
         if limit is not None:
-            kept = sorted((job for each, job in ended if each == outcome), key=_age)
+            kept = sorted((job for each, job in ended if each == outcome), key=_start_order)
             surplus += kept[: max(len(kept) - int(limit), 0)]
     return surplus
 
 
-def _age(job: Object) -> tuple[bool, str, str]:
+def _start_order(job: Object) -> tuple[bool, str, str]:
     started = meta.nested(job, "status", "startTime", default="")
     return not started, started, meta.name_of(job)
 

@@ -104,7 +104,9 @@ def parse(text: str, zone: tzinfo = UTC) -> Schedule:
     fields = MACROS.get(text, text).split()
     if len(fields) != len(_RANGES):
         raise ValueError(f"expected exactly 5 fields, found {len(fields)}: [{' '.join(fields)}]")
-    minutes, hours, days, months, weekdays = (_field(index, field) for index, field in enumerate(fields))
+    minutes, hours, days, months, weekdays = (
+        _parse_field(index, field) for index, field in enumerate(fields)
+    )
     either_day = not any(_is_star(part) for field in (fields[2], fields[4]) for part in field.split(","))
     return Calendar(minutes, hours, days, months, weekdays, either_day, zone)
 
@@ -129,20 +131,20 @@ def _is_star(part: str) -> bool:
     return span in ("*", "?") and step in ("", "1")
 
 
-def _field(index: int, text: str) -> frozenset[int]:
-    return frozenset(number for part in text.split(",") for number in _part(index, part))
+def _parse_field(index: int, text: str) -> frozenset[int]:
+    return frozenset(number for part in text.split(",") for number in _parse_range(index, part))
 
 
-def _part(index: int, part: str) -> range:
+def _parse_range(index: int, part: str) -> range:
     low, high = _RANGES[index]
     span, slash, step_text = part.partition("/")
     first, dash, last = span.partition("-")
     if span in ("*", "?"):
         start, end = low, high
     else:
-        start = _number(index, first)
-        end = _number(index, last) if dash else high if slash else start
-    step = _number(-1, step_text) if slash else 1
+        start = _parse_number(index, first)
+        end = _parse_number(index, last) if dash else high if slash else start
+    step = _parse_number(-1, step_text) if slash else 1
     if step == 0:
         raise ValueError(f"step of range should be a positive number: {part}")
     if start < low:
@@ -154,7 +156,7 @@ def _part(index: int, part: str) -> range:
     return range(start, end + 1, step)
 
 
-def _number(index: int, text: str) -> int:
+def _parse_number(index: int, text: str) -> int:
     named = _NAMES.get(index, {}).get(text.lower())
     if named is not None:
         return named

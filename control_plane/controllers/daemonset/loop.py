@@ -39,12 +39,12 @@ def pod_for(daemon_set: Object, node: str, digest: str) -> Object:
     if generation := meta.annotations(daemon_set).get(TEMPLATE_GENERATION):
         meta.set_label(pod, GENERATION_LABEL, generation)
     spec = pod["spec"]
-    spec["affinity"] = _bound_to(copy.deepcopy(spec.get("affinity") or {}), node)
+    spec["affinity"] = _pin_to_node(copy.deepcopy(spec.get("affinity") or {}), node)
     spec["tolerations"] = node_fit.daemon_tolerations(spec)
     return pod
 
 
-def _bound_to(affinity: Object, node: str) -> Object:
+def _pin_to_node(affinity: Object, node: str) -> Object:
     field_ = {"key": "metadata.name", "operator": "In", "values": [node]}
     node_affinity = affinity.setdefault("nodeAffinity", {})
     node_affinity["requiredDuringSchedulingIgnoredDuringExecution"] = {
@@ -53,7 +53,7 @@ def _bound_to(affinity: Object, node: str) -> Object:
     return affinity
 
 
-def _entries(pod: Object) -> list[str]:
+def _index_keys(pod: Object) -> list[str]:
     owner = meta.controller_of(pod)
     if owner is None or owner["kind"] != "DaemonSet":
         return []
@@ -77,18 +77,18 @@ class DaemonSetController(Controller):
         self._interim = InterimStatuses(self, self.daemon_sets)
         self.patience = FailedPodBackoff()
         self._tallies: dict[str, Tally] = {}  # by the key of each existing DaemonSet
-        self.pods.add_index(_OF_DAEMON_SET, _entries)
+        self.pods.add_index(_OF_DAEMON_SET, _index_keys)
         ownership.index_by_owner(self.pods)
         ownership.index_by_owner(self.revisions)
         self.reconcile_each(self.daemon_sets)
         self.daemon_sets.add_handler(on_delete=lambda gone: self.patience.forget(meta.uid_of(gone)))
-        self.pods.add_handler(self._pods_seen, self._pods_seen, self._pods_seen)
+        self.pods.add_handler(self._mark_pods_dirty, self._mark_pods_dirty, self._mark_pods_dirty)
         # As in Kubernetes, whose conformance test adds a duplicate revision and expects it to stay for the moment.
         self.reconcile_owner(self.revisions, "DaemonSet", when_added=False)
         selecting = SelectorIndex(self.daemon_sets, of_label_selector)
         ownership.wake_for_orphans(self.pods, selecting, self.enqueue)
         ownership.wake_for_orphans(self.revisions, selecting, self.enqueue)
-        self.nodes.add_handler(self._node_seen, self._node_changed, self._node_seen)
+        self.nodes.add_handler(self._mark_node_for_all_sets, self._node_changed, self._mark_node_for_all_sets)
 
     async def reconcile(self, key: str) -> RequeueAfter:
         daemon_set = named(self.daemon_sets, key)
@@ -100,7 +100,7 @@ class DaemonSetController(Controller):
             return None
         selector = of_label_selector(daemon_set)
         digest = await self._revision(key, daemon_set, selector)
-        tally = self._tally(key, daemon_set, digest)
+        tally = self._current_tally(key, daemon_set, digest)
         orphans = ownership.orphans(self.pods, meta.namespace_of(daemon_set), selector)
         for pod in orphans:
             tally.touch(target_node(pod))
@@ -114,7 +114,7 @@ class DaemonSetController(Controller):
             planned = plan(daemon_set, nodes, owned, digest, now, quiet)
             wait_s = self._end(daemon_set, planned, now + skipped_time.witnessed_s)
             _close(tally, names, nodes, owned, planned, now)
-            failure = await self._carry_out(key, daemon_set, planned, digest)
+            failure = await self._apply_plan(key, daemon_set, planned, digest)
         await self._write_status(daemon_set, status(daemon_set, nodes, owned, digest, now, quiet), fresh)
         if failure is not None:
             raise failure
@@ -154,7 +154,7 @@ class DaemonSetController(Controller):
                 self.record(daemon_set, NORMAL, "SucceededDaemonPod", text)
         return min(waits, default=None)
 
-    def _tally(self, key: str, daemon_set: Object, digest: str) -> Tally:
+    def _current_tally(self, key: str, daemon_set: Object, digest: str) -> Tally:
         if key not in self._tallies or not self._tallies[key].is_for(daemon_set, digest):
             with_pods = map(target_node, ownership.children(self.pods, daemon_set))
             self._tallies[key] = Tally(
@@ -197,7 +197,7 @@ class DaemonSetController(Controller):
             )
         return digest
 
-    async def _carry_out(
+    async def _apply_plan(
         self, key: str, daemon_set: Object, planned: Plan, digest: str
     ) -> BaseException | None:
         failure = await self.pod_control.delete_all(key, daemon_set, planned.delete)
@@ -207,20 +207,20 @@ class DaemonSetController(Controller):
         )
         return error or failure
 
-    def _pods_seen(self, *versions: Object) -> None:
+    def _mark_pods_dirty(self, *versions: Object) -> None:
         for pod in versions:
             if (owner := meta.controller_of(pod)) is not None and owner["kind"] == "DaemonSet":
-                self._touch(f"{meta.namespace_of(pod)}/{owner['name']}", target_node(pod))
+                self._mark_node_dirty(f"{meta.namespace_of(pod)}/{owner['name']}", target_node(pod))
 
     def _node_changed(self, old: Object, new: Object) -> None:
         if node_fit.placement_facts(old) != node_fit.placement_facts(new):
-            self._node_seen(new)
+            self._mark_node_for_all_sets(new)
 
-    def _node_seen(self, node: Object) -> None:
+    def _mark_node_for_all_sets(self, node: Object) -> None:
         for daemon_set in self.daemon_sets.list():
-            self._touch(meta.key_of(daemon_set), meta.name_of(node))
+            self._mark_node_dirty(meta.key_of(daemon_set), meta.name_of(node))
 
-    def _touch(self, key: str, node: str) -> None:
+    def _mark_node_dirty(self, key: str, node: str) -> None:
         if key in self._tallies:
             self._tallies[key].touch(node)
         self.queue.add(key)

@@ -37,6 +37,7 @@ class Tally:
         return is_same and daemon_set["spec"] == self._daemon_set["spec"]
 
     def touch(self, node: str) -> None:
+        """Mark a node for recounting."""
         self._changed[node] = None
 
     def open(self, turns: int) -> tuple[list[str], Quiet]:
@@ -62,11 +63,13 @@ class Tally:
         if node is None or not node_fit.should_run(self._daemon_set["spec"]["template"], node)[0]:
             is_quiet = not on_node
         else:
-            is_quiet = len(on_node) == 1 and pods.is_active(on_node[0]) and self._count(name, on_node[0], now)
+            is_quiet = (
+                len(on_node) == 1 and pods.is_active(on_node[0]) and self._classify_pod(name, on_node[0], now)
+            )
         if is_quiet:
             del self._open[name]
 
-    def _count(self, node: str, pod: Object, now: float) -> bool:
+    def _classify_pod(self, node: str, pod: Object, now: float) -> bool:
         is_new = is_current(pod, self._digest, self._daemon_set)
         is_available = pods.is_available(pod, min_ready_s(self._daemon_set), now)
         if is_new and is_available:

@@ -68,12 +68,14 @@ def is_rolling(daemon_set: Object) -> bool:
 
 
 def surges(daemon_set: Object) -> bool:
-    return _rolling(daemon_set).get("maxSurge") not in (None, 0, "0", "0%") and is_rolling(daemon_set)
+    return _rolling_update_spec(daemon_set).get("maxSurge") not in (None, 0, "0", "0%") and is_rolling(
+        daemon_set
+    )
 
 
 def at_once(daemon_set: Object, nodes: int) -> int:
     """Return how many nodes a DaemonSet may update at once, from its maxSurge or maxUnavailable."""
-    rolling = _rolling(daemon_set)
+    rolling = _rolling_update_spec(daemon_set)
     return resolve(
         rolling["maxSurge"] if surges(daemon_set) else rolling.get("maxUnavailable", 1), nodes, up=True
     )
@@ -103,12 +105,12 @@ def plan(
     limit = at_once(daemon_set, len(nodes) + sum(quiet))
     if surges(daemon_set) and limit:
         begun = {node: pair for node, pair in tainted.items() if pair is None or pair[1]}
-        create, delete = _surge(pairs | begun, available, limit)
+        create, delete = _plan_surge(pairs | begun, available, limit)
         return create, delete + _retire(pairs, tainted, available, quiet)
-    return [], _replace(pairs | tainted, available, limit - quiet.starting)
+    return [], _old_pods_to_delete(pairs | tainted, available, limit - quiet.starting)
 
 
-def _rolling(daemon_set: Object) -> Object:
+def _rolling_update_spec(daemon_set: Object) -> Object:
     found: Object = meta.nested(daemon_set, "spec", "updateStrategy", "rollingUpdate", default={})
     return found
 
@@ -122,7 +124,9 @@ def _pair(on_node: Sequence[Object], digest: str, daemon_set: Object) -> Pair | 
     return (old[0] if old else None), (new[0] if new else None)
 
 
-def _replace(pairs: Mapping[str, Pair | None], available: _Predicate, max_unavailable: int) -> list[Object]:
+def _old_pods_to_delete(
+    pairs: Mapping[str, Pair | None], available: _Predicate, max_unavailable: int
+) -> list[Object]:
     unavailable = 0
     broken: list[Object] = []
     candidates: list[Object] = []
@@ -135,7 +139,7 @@ def _replace(pairs: Mapping[str, Pair | None], available: _Predicate, max_unavai
     return broken + candidates[: max(max_unavailable - unavailable - len(broken), 0)]
 
 
-def _surge(
+def _plan_surge(
     pairs: Mapping[str, Pair | None], available: _Predicate, max_surge: int
 ) -> tuple[list[str], list[Object]]:
     surging = 0

@@ -73,12 +73,12 @@ class DeploymentController(Controller):
         if rollback.asked(deployment) is not None and not deployment["spec"].get("paused"):
             await self._roll_back(rollout)
             return None
-        self._note_pause(rollout)
+        self._note_paused_or_resumed(rollout)
         was_scaled = self._was_scaled(rollout)
-        await self._step(rollout, was_scaled)
+        await self._advance_rollout(rollout, was_scaled)
         _copy_revision(rollout)
         wait_s = await self._report(rollout, was_scaled)
-        await self._clean_up(rollout)
+        await self._delete_old_replica_sets(rollout)
         return wait_s
 
     async def _observe_rollout(self, deployment: Object) -> Rollout:
@@ -94,14 +94,14 @@ class DeploymentController(Controller):
         new = revision.find_new(deployment, sets)
         return Rollout(deployment, new, [each for each in revision.by_age(sets) if each is not new], [])
 
-    async def _step(self, rollout: Rollout, was_scaled: bool) -> None:
+    async def _advance_rollout(self, rollout: Rollout, was_scaled: bool) -> None:
         deployment = rollout.deployment
         if deployment["spec"].get("paused") or was_scaled:
             await self._sync_new(rollout, create=False)
             await self._scale_all(rollout, rolling.proportionally(deployment, rollout.sets, rollout.new))
             await self._note_sizes(rollout)
         elif rolling.is_rolling(deployment):
-            await self._roll(rollout)
+            await self._roll_one_step(rollout)
         else:
             await self._recreate(rollout)
 
@@ -123,7 +123,7 @@ class DeploymentController(Controller):
         await self.client.update(DEPLOYMENTS, changed)
         self.record(changed, *event)
 
-    async def _roll(self, rollout: Rollout) -> None:
+    async def _roll_one_step(self, rollout: Rollout) -> None:
         await self._sync_new(rollout, create=True)
         if rollout.new is None:
             return
@@ -221,13 +221,13 @@ class DeploymentController(Controller):
 
     async def _scale_all(self, rollout: Rollout, scales: Sequence[rolling.Scale]) -> None:
         for scale in scales:
-            updated = await self._scale(rollout.deployment, scale)
+            updated = await self._scale_replica_set(rollout.deployment, scale)
             if rollout.new is scale.replica_set:
                 rollout.new = updated
             else:
                 rollout.old = [updated if each is scale.replica_set else each for each in rollout.old]
 
-    async def _scale(self, deployment: Object, scale: rolling.Scale) -> Object:
+    async def _scale_replica_set(self, deployment: Object, scale: rolling.Scale) -> Object:
         before, after = rolling.wanted(scale.replica_set), scale.replicas
         updated = await self._write_size(deployment, scale.replica_set, after)
         if before != after:
@@ -260,7 +260,7 @@ class DeploymentController(Controller):
 
     # Reporting
 
-    def _note_pause(self, rollout: Rollout) -> None:
+    def _note_paused_or_resumed(self, rollout: Rollout) -> None:
         deployment = rollout.deployment
         current = meta.condition(deployment, "Progressing")
         if status.deadline_s(deployment) is None or (current or {}).get("reason") == status.TIMED_OUT:
@@ -293,7 +293,7 @@ class DeploymentController(Controller):
         with missing_is_fine():
             await self.writer.update(DEPLOYMENTS, {**deployment, "status": wanted}, "status")
 
-    async def _clean_up(self, rollout: Rollout) -> None:
+    async def _delete_old_replica_sets(self, rollout: Rollout) -> None:
         surplus = revision.to_clean_up(rollout.deployment, rollout.old)
         if not surplus or not self._is_at_rest(rollout):
             return

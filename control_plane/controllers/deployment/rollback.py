@@ -27,7 +27,7 @@ def plan(deployment: Object, sets: Sequence[Object]) -> tuple[Object, tuple[Even
     """Return a Deployment rolled back as its rollback annotation asks, without that annotation,
     and the event to record."""
     notes = {key: value for key, value in meta.annotations(deployment).items() if key != revision.ROLLBACK_TO}
-    same, name = _annotated(deployment, notes), meta.name_of(deployment)
+    same, name = _with_annotations(deployment, notes), meta.name_of(deployment)
     number = asked(deployment) or sorted([0, 0, *map(revision.number, sets)])[-2]
     if not number:
         return same, (WARNING, _NOT_FOUND, "Unable to find last revision.")
@@ -48,8 +48,8 @@ def _restored(deployment: Object, replica_set: Object) -> Object:
         key: value for key, value in meta.annotations(replica_set).items() if key not in revision.NOT_COPIED
     }
     spec = {**deployment["spec"], "template": revision.without_hash(replica_set["spec"]["template"])}
-    return {**_annotated(deployment, own | copied), "spec": spec}
+    return {**_with_annotations(deployment, own | copied), "spec": spec}
 
 
-def _annotated(deployment: Object, annotations: dict[str, str]) -> Object:
+def _with_annotations(deployment: Object, annotations: dict[str, str]) -> Object:
     return {**deployment, "metadata": {**deployment["metadata"], "annotations": annotations}}

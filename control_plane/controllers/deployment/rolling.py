@@ -66,6 +66,7 @@ def resolve(value: int | str, total: int, *, up: bool) -> int:
 
 
 def wanted(obj: Object) -> int:
+    """Return the desired number of replicas."""
     return int(meta.nested(obj, "spec", "replicas", default=1))
 
 
@@ -114,14 +115,14 @@ def shrink_old(deployment: Object, old: Sequence[Object], new: Object) -> list[S
     if room <= 0:
         return []
     left = {meta.uid_of(each): wanted(each) for each in old}
-    _take_unhealthy(old, left, room)
+    _remove_unhealthy(old, left, room)
     # A set that was just scaled down still shows the pods that it is about to delete.
     spare = sum(min(available(each), wanted(each)) for each in (*old, new)) - minimum
-    _take(revision.by_age(old), left, max(spare, 0))
+    _remove_replicas(revision.by_age(old), left, max(spare, 0))
     return [Scale(each, left[meta.uid_of(each)]) for each in old if left[meta.uid_of(each)] != wanted(each)]
 
 
-def _take_unhealthy(old: Sequence[Object], left: dict[str, int], room: int) -> None:
+def _remove_unhealthy(old: Sequence[Object], left: dict[str, int], room: int) -> None:
     for each in revision.by_age(old):
         unhealthy = max(wanted(each) - available(each), 0)
         taken = min(room, unhealthy)
@@ -129,7 +130,7 @@ def _take_unhealthy(old: Sequence[Object], left: dict[str, int], room: int) -> N
         room -= taken
 
 
-def _take(sets: Sequence[Object], left: dict[str, int], count: int) -> None:
+def _remove_replicas(sets: Sequence[Object], left: dict[str, int], count: int) -> None:
     for each in sets:
         taken = min(count, left[meta.uid_of(each)])
         left[meta.uid_of(each)] -= taken
@@ -151,7 +152,7 @@ def proportionally(deployment: Object, sets: Sequence[Object], new: Object | Non
         return [Scale(each, 0) for each in active if each is not new]
     if not is_rolling(deployment):
         return []
-    return _shares(deployment, active)
+    return _proportional_scales(deployment, active)
 
 
 def _newest(sets: Sequence[Object]) -> Object | None:
@@ -165,7 +166,7 @@ def is_saturated(deployment: Object, replica_set: Object) -> bool:
     return wanted(replica_set) == target and asked == str(target) and available(replica_set) == target
 
 
-def _shares(deployment: Object, active: Sequence[Object]) -> list[Scale]:
+def _proportional_scales(deployment: Object, active: Sequence[Object]) -> list[Scale]:
     limit = bounds(deployment)
     total = sum(wanted(each) for each in active)
     to_add = (limit.maximum if limit.replicas > 0 else 0) - total
@@ -174,7 +175,7 @@ def _shares(deployment: Object, active: Sequence[Object]) -> list[Scale]:
     ordered = sorted(newest_first if growing else revision.by_age(active), key=wanted, reverse=True)
     counts, added = [], 0
     for each in ordered:
-        share = _share(deployment, each, limit, to_add - added) if added != to_add else 0
+        share = _proportional_change(deployment, each, limit, to_add - added) if added != to_add else 0
         added += share
         counts.append(wanted(each) + share)
     if counts:
@@ -182,7 +183,7 @@ def _shares(deployment: Object, active: Sequence[Object]) -> list[Scale]:
     return [Scale(each, count) for each, count in zip(ordered, counts, strict=True) if count != wanted(each)]
 
 
-def _share(deployment: Object, replica_set: Object, limit: Bounds, left: int) -> int:
+def _proportional_change(deployment: Object, replica_set: Object, limit: Bounds, left: int) -> int:
     if wanted(deployment) == 0:
         return -wanted(replica_set)
     before = meta.annotations(replica_set).get(revision.MAX_REPLICAS)

@@ -37,7 +37,7 @@ def compute(deployment: Object, sets: Sequence[Object], new: Object | None, now:
         status["collisionCount"] = old["collisionCount"]
     conditions = list(old.get("conditions") or [])
     limit = rolling.bounds(deployment)
-    set_condition(conditions, _available(available >= limit.replicas - limit.unavailable), now)
+    set_condition(conditions, _available_condition(available >= limit.replicas - limit.unavailable), now)
     _set_failure(conditions, [new, *sets] if new else sets)
     status["conditions"] = conditions
     return status
@@ -52,7 +52,7 @@ def _terminating(sets: Sequence[Object]) -> int | None:
     return sum(int(each["terminatingReplicas"]) for each in known)
 
 
-def _available(enough: bool) -> Object:
+def _available_condition(enough: bool) -> Object:
     if enough:
         return _condition(
             "Available", True, "MinimumReplicasAvailable", "Deployment has minimum availability."
@@ -104,7 +104,7 @@ def progress(
         kept = current is not None and current["status"] == "True"
         since = current["lastTransitionTime"] if current and kept else None
         conditions[:] = [each for each in conditions if each["type"] != "Progressing"]
-        conditions.append(_stamped(moved, now, since))
+        conditions.append(_with_timestamps(moved, now, since))
     elif may_time_out and timed_out(deployment, status, now):
         text = f"{rollout} has timed out progressing."
         set_condition(conditions, _condition("Progressing", False, TIMED_OUT, text), now)
@@ -171,13 +171,13 @@ def set_condition(conditions: list[Object], wanted: Object, now: float, *, touch
         return
     since = current["lastTransitionTime"] if current and current["status"] == wanted["status"] else None
     conditions[:] = [each for each in conditions if each["type"] != wanted["type"]]
-    conditions.append(_stamped(wanted, now, since))
+    conditions.append(_with_timestamps(wanted, now, since))
 
 
 def _condition(type_: str, is_true: bool, reason: str, message: str) -> Object:
     return {"type": type_, "status": str(is_true), "reason": reason, "message": message}
 
 
-def _stamped(condition: Object, now: float, since: str | None) -> Object:
+def _with_timestamps(condition: Object, now: float, since: str | None) -> Object:
     stamp = meta.rfc3339(now)
     return {**condition, "lastUpdateTime": stamp, "lastTransitionTime": since or stamp}

@@ -55,19 +55,19 @@ class DeviceTaintEvictionController(Controller):
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if "/" not in key:
-            return await self._report(key)
+            return await self._sync_rule_status(key)
         pod = named(self.pods, key)
-        if pod is None or not _runs(pod) or meta.uid_of(pod) in self._leaving:
+        if pod is None or not _is_active_on_node(pod) or meta.uid_of(pod) in self._leaving:
             return None
         now = self.context.now()
-        due = self._eviction(pod, self.rules.list(), now)
+        due = self._plan_eviction(pod, self.rules.list(), now)
         if due is None:
             if meta.uid_of(pod) in self._due:
                 self._due.discard(meta.uid_of(pod))
                 self.record(pod, NORMAL, "DeviceTaintManagerEviction", "Cancelling deletion")
             return None
         self._due.add(meta.uid_of(pod))
-        for rule in self._named(due.rules):
+        for rule in self._rules_by_uid(due.rules):
             self.queue.add_after(meta.name_of(rule), STATUS_PERIOD_S)
         if due.at > now:
             return due.at - now
@@ -77,15 +77,15 @@ class DeviceTaintEvictionController(Controller):
         reason = ("DeletionByDeviceTaintManager", "Device Taint manager: deleting due to NoExecute taint")
         await evict(self.client, pod, *reason, now)
         self._leaving.add(meta.uid_of(pod))
-        self._evicted.update(meta.uid_of(rule) for rule in self._named(due.rules))
+        self._evicted.update(meta.uid_of(rule) for rule in self._rules_by_uid(due.rules))
         return None
 
     # ---- a pod
 
-    def _eviction(self, pod: Object, rules: Sequence[Object], now: float) -> Eviction | None:
-        return plan.eviction(self._claims_of(pod), lambda device: self._taints(device, rules), now)
+    def _plan_eviction(self, pod: Object, rules: Sequence[Object], now: float) -> Eviction | None:
+        return plan.eviction(self._reserved_claims(pod), lambda device: self._taints(device, rules), now)
 
-    def _claims_of(self, pod: Object) -> list[Object]:
+    def _reserved_claims(self, pod: Object) -> list[Object]:
         found = (named(self.claims, key) for key in resource_claims.used(pod))
         uid = meta.uid_of(pod)
         return [
@@ -116,7 +116,7 @@ class DeviceTaintEvictionController(Controller):
 
     # ---- a rule
 
-    async def _report(self, name: str) -> RequeueAfter:
+    async def _sync_rule_status(self, name: str) -> RequeueAfter:
         rule = self.rules.get("", name)
         if rule is None:
             return None
@@ -124,7 +124,7 @@ class DeviceTaintEvictionController(Controller):
         wait = plan.wait_s(rule, now)
         if wait is None or wait > 0:
             return wait
-        counts = self._count(rule, now)
+        counts = self._count_affected(rule, now)
         condition = plan.condition(rule, counts, now)
         if condition is not None:
             patch = {"metadata": {"uid": meta.uid_of(rule)}, "status": {"conditions": [condition]}}
@@ -136,7 +136,7 @@ class DeviceTaintEvictionController(Controller):
         evicts = rule["spec"]["taint"]["effect"] == NO_EXECUTE
         return STATUS_PERIOD_S if counts.pods and evicts else None
 
-    def _count(self, rule: Object, now: float) -> Counts:
+    def _count_affected(self, rule: Object, now: float) -> Counts:
         evicted, effect = self._evicted[meta.uid_of(rule)], rule["spec"]["taint"]["effect"]
         if effect not in (NO_EXECUTE, plan.NO_EFFECT):
             return Counts(evicted=evicted)
@@ -144,44 +144,48 @@ class DeviceTaintEvictionController(Controller):
         waiting = [
             pod
             for pod in self.pods.list()
-            if _runs(pod) and (due := self._eviction(pod, rules, now)) is not None and due.rules
+            if _is_active_on_node(pod)
+            and (due := self._plan_eviction(pod, rules, now)) is not None
+            and due.rules
         ]
         return Counts(
             len(waiting),
             len({meta.namespace_of(pod) for pod in waiting}),
             evicted,
-            _selected(rule, (device for each in self._published() for device, _ in plan.devices(each))),
-            _selected(
+            _count_selected(
+                rule, (device for each in self._current_slices() for device, _ in plan.devices(each))
+            ),
+            _count_selected(
                 rule, (plan.device_of(one) for each in self.claims.list() for one in plan.results(each))
             ),
         )
 
-    def _published(self) -> list[Object]:
+    def _current_slices(self) -> list[Object]:
         pools = {f"{each['spec']['driver']}/{each['spec']['pool']['name']}" for each in self.slices.list()}
         return [each for pool in pools for each in self._current(pool)]
 
-    def _named(self, uids: Iterable[str]) -> list[Object]:
+    def _rules_by_uid(self, uids: Iterable[str]) -> list[Object]:
         return [rule for rule in self.rules.list() if meta.uid_of(rule) in uids]
 
     # ---- events
 
     def _rule_changed(self, rule: Object) -> None:
         self.enqueue(rule)
-        self._wake_selected(rule)
+        self._requeue_selected_claims(rule)
 
-    def _wake_selected(self, rule: Object) -> None:
+    def _requeue_selected_claims(self, rule: Object) -> None:
         for claim in self.claims.list():
             if any(selects(rule, plan.device_of(each)) for each in plan.results(claim)):
                 self._claim_changed(claim)
 
     def _rule_updated(self, old: Object, new: Object) -> None:
         if old["spec"] != new["spec"]:
-            self._wake_selected(old)
+            self._requeue_selected_claims(old)
             self._rule_changed(new)
 
     def _rule_gone(self, rule: Object) -> None:
         del self._evicted[meta.uid_of(rule)]
-        self._wake_selected(rule)
+        self._requeue_selected_claims(rule)
 
     def _pod_seen(self, pod: Object) -> None:
         if any(resource_claims.used(pod)):
@@ -206,11 +210,11 @@ class DeviceTaintEvictionController(Controller):
                     self._claim_changed(claim)
 
 
-def _runs(pod: Object) -> bool:
+def _is_active_on_node(pod: Object) -> bool:
     if meta.is_deleting(pod) or pods.is_finished(pod):
         return False
     return bool(meta.nested(pod, "spec", "nodeName"))
 
 
-def _selected(rule: Object, found: Iterable[DeviceId]) -> int:
+def _count_selected(rule: Object, found: Iterable[DeviceId]) -> int:
     return sum(selects(rule, device) for device in found)

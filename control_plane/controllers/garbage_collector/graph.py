@@ -112,7 +112,7 @@ class Graph:
         node.deleting = meta.is_deleting(obj)
         node.finalizers = frozenset(finalizers) if (finalizers := meta.finalizers(obj)) else _NONE
         if node.owners != old_owners or self._waiting_owners(node):  # most changes are of a status
-            self._link(node, old_owners, changed)
+            self._link_to_owners(node, old_owners, changed)
         if was_virtual:
             for dependent in self.dependents(identity.uid):
                 _compare(dependent, node, changed)
@@ -133,7 +133,7 @@ class Graph:
         if node is None:
             return Changed()
         changed = Changed(look=set(node.dependents) | self._waiting_owners(node))
-        self._unlink(node, {each["uid"] for each in node.owners})
+        self._unlink_from_owners(node, {each["uid"] for each in node.owners})
         if node.dependents:
             node.virtual, node.owners, node.deleting, node.finalizers = True, [], False, frozenset()
         else:
@@ -149,7 +149,7 @@ class Graph:
             each in self.nodes and self.nodes[each].blocks(owner.identity) for each in owner.dependents
         )
 
-    def _link(self, node: Node, old_owners: Iterable[Object], changed: Changed) -> None:
+    def _link_to_owners(self, node: Node, old_owners: Iterable[Object], changed: Changed) -> None:
         before = {each["uid"]: each for each in old_owners}
         after = {each["uid"]: each for each in node.owners}
         for uid, reference in after.items():
@@ -170,9 +170,9 @@ class Graph:
         changed.look |= {
             uid for uid in set(before) - set(after) if uid in self.nodes and self.nodes[uid].foreground
         }
-        self._unlink(node, set(before) - set(after))
+        self._unlink_from_owners(node, set(before) - set(after))
 
-    def _unlink(self, node: Node, owner_uids: Iterable[str]) -> None:
+    def _unlink_from_owners(self, node: Node, owner_uids: Iterable[str]) -> None:
         for uid in owner_uids:
             owner = self.nodes.get(uid)
             if owner is not None:

@@ -110,7 +110,7 @@ class GarbageCollector(Controller):
             SYNC_PERIOD_S if now_s < self._kinds_may_come_until_s else QUIET_SYNC_PERIOD_S, now_s
         )
 
-    def _expect_kinds(self) -> None:
+    def _expect_new_kinds(self) -> None:
         self._kinds_may_come_until_s = self.client.clock.monotonic() + QUIET_SYNC_PERIOD_S
         self.queue.add_after(SYNC, self._until_sync_s())
 
@@ -129,7 +129,7 @@ class GarbageCollector(Controller):
             if not collectable or (served.gvr.group, served.gvr.resource) in IGNORED:
                 continue
             self._register(served)
-            starting.append(self._monitor(served))
+            starting.append(self._start_monitor(served))
             self._monitored[served.gvr, served.kind] = starting[-1]
             self._unlisted[starting[-1]] = self.client.clock.monotonic() + _FIRST_LIST_TIMEOUT_S
             if len(starting) >= MAX_STARTING:
@@ -150,7 +150,7 @@ class GarbageCollector(Controller):
             self._unlisted.pop(monitor, None)
             if uids := set(map(meta.uid_of, monitor.list())):
                 self._unconfirmed.setdefault((gvr.group, kind), set()).update(uids)
-            self._expect_kinds()
+            self._expect_new_kinds()
 
     def _remove_unconfirmed(self) -> None:
         """Remove from the dependency graph the objects that a stopped informer had shown and
@@ -179,7 +179,7 @@ class GarbageCollector(Controller):
         }
         return self._has_all_monitors and not self._unlisted
 
-    def _monitor(self, served: Served) -> Informer:
+    def _start_monitor(self, served: Served) -> Informer:
         def identity(obj: Object) -> Identity:
             names = (meta.namespace_of(obj), meta.name_of(obj), meta.uid_of(obj))
             return Identity(served.gvr.api_version, served.kind, *names)
@@ -187,7 +187,7 @@ class GarbageCollector(Controller):
         def observe(obj: Object) -> None:
             self._enqueue(self.graph.observe(identity(obj), obj))
             if served.kind in BRING_KINDS:
-                self._expect_kinds()
+                self._expect_new_kinds()
 
         # Share the watch if another controller reads the kind.
         informer = self.context.informers.of_all(served.gvr)
@@ -206,9 +206,9 @@ class GarbageCollector(Controller):
         for uid in changed.orphan:
             self.queue.add(ORPHAN_WORK + uid)
         for dependent, owner in changed.strangers:
-            self._warn(self.graph.nodes[dependent], owner)
+            self._warn_invalid_namespace(self.graph.nodes[dependent], owner)
 
-    def _warn(self, dependent: Node, owner_uid: str) -> None:
+    def _warn_invalid_namespace(self, dependent: Node, owner_uid: str) -> None:
         about = dependent.identity
         metadata = {"name": about.name, "namespace": about.namespace, "uid": about.uid}
         obj = {"apiVersion": about.api_version, "kind": about.kind, "metadata": metadata}
@@ -252,7 +252,7 @@ class GarbageCollector(Controller):
         for each in references:
             if await self._owner_state(each, identity.namespace, observed_at) is not OwnerState.ABSENT:
                 return False
-        gvr, namespace = await self._resource(identity)
+        gvr, namespace = await self._resolve_resource(identity)
         log.info(
             "deleting", kind=identity.kind, name=f"{namespace}/{identity.name}".lstrip("/"), policy=policy
         )
@@ -282,7 +282,7 @@ class GarbageCollector(Controller):
                 owners[reference["uid"]] = state
         dependents = self.graph.dependents(uid)
         blocked = any(each.foreground for each in dependents)
-        await self._carry_out(node, obj, decide(obj, owners, blocked, bool(dependents)))
+        await self._apply_verdict(node, obj, decide(obj, owners, blocked, bool(dependents)))
         solid = [uid for uid, state in owners.items() if state is OwnerState.SOLID]
         return UNSEEN_OWNER_PERIOD_S if any(self._is_known_wrongly(uid, node) for uid in solid) else None
 
@@ -293,7 +293,7 @@ class GarbageCollector(Controller):
         owner = self.graph.nodes.get(owner_uid)
         return owner is not None and owner.virtual and node.misnames(owner.identity)
 
-    async def _carry_out(self, node: Node, obj: Object, verdict: Verdict) -> None:
+    async def _apply_verdict(self, node: Node, obj: Object, verdict: Verdict) -> None:
         references = meta.owner_references(obj)
         if verdict.cut:
             await self._set_owners(node.identity, obj, without_owners(obj, verdict.cut))
@@ -317,7 +317,7 @@ class GarbageCollector(Controller):
         identity = Identity(
             reference["apiVersion"], reference["kind"], namespace, reference["name"], reference["uid"]
         )
-        if not namespace and (await self._resource(identity))[0].namespaced:
+        if not namespace and (await self._resolve_resource(identity))[0].namespaced:
             return OwnerState.IMPOSSIBLE
         owner = await (self._absences.find(identity, observed_at) if observed_at else self._live(identity))
         if owner is None:
@@ -348,7 +348,7 @@ class GarbageCollector(Controller):
         dependents = {each.identity for each in self.graph.dependents(uid)}
         kinds = {(each.api_version, each.kind) for each in dependents}
         unseen = await asyncio.gather(*(self._live_dependents(node.identity, *kind) for kind in kinds))
-        await asyncio.gather(*(self._let_go(each, uid) for each in dependents.union(*unseen)))
+        await asyncio.gather(*(self._orphan(each, uid) for each in dependents.union(*unseen)))
         await self._drop_finalizer(node.identity, ORPHAN)
 
     async def _live_dependents(self, owner: Identity, api_version: str, kind: str) -> set[Identity]:
@@ -364,7 +364,7 @@ class GarbageCollector(Controller):
             if any(each["uid"] == owner.uid for each in meta.owner_references(obj))
         }
 
-    async def _let_go(self, dependent: Identity, owner_uid: str) -> None:
+    async def _orphan(self, dependent: Identity, owner_uid: str) -> None:
         obj = await self._live(dependent)
         if obj is not None:
             await self._set_owners(dependent, obj, without_owners(obj, frozenset({owner_uid})))
@@ -381,7 +381,7 @@ class GarbageCollector(Controller):
 
     async def _live(self, identity: Identity) -> Object | None:
         """Fetch the object from the API. Return None if there is none with this uid."""
-        gvr, namespace = await self._resource(identity)
+        gvr, namespace = await self._resolve_resource(identity)
         if gvr.namespaced and not namespace:
             return None
         try:
@@ -392,7 +392,7 @@ class GarbageCollector(Controller):
             raise
         return obj if meta.uid_of(obj) == identity.uid else None
 
-    async def _resource(self, identity: Identity) -> tuple[GVR, str]:
+    async def _resolve_resource(self, identity: Identity) -> tuple[GVR, str]:
         try:
             return self._gvr(identity)
         except KeyError:

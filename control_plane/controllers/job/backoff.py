@@ -36,20 +36,20 @@ class Streak:
         self._failures = 0
         self._last: float | None = None
         self._seen: set[str] = set()
-        self._add(
+        self._count_newly_ended(
             job, [pod for pod in owned if FINALIZER in meta.finalizers(pod) or not meta.is_deleting(pod)]
         )
 
     def note(self, job: Object, owned: Sequence[Object]) -> None:
         """Update a job's count of consecutive failures with the newly ended pods that still
         have the tracking finalizer."""
-        self._add(job, [pod for pod in owned if FINALIZER in meta.finalizers(pod)])
+        self._count_newly_ended(job, [pod for pod in owned if FINALIZER in meta.finalizers(pod)])
 
     def wait_s(self, now: float) -> float:
         """Return the seconds of backoff left before the Job may create its next pod."""
         return wait_s(self._failures, self._last, now)
 
-    def _add(self, job: Object, candidates: Sequence[Object]) -> None:
+    def _count_newly_ended(self, job: Object, candidates: Sequence[Object]) -> None:
         ended = {meta.uid_of(pod): pod for pod in candidates if has_succeeded(pod) or has_failed(job, pod)}
         news = sorted(
             (ended_at(pod), has_succeeded(pod)) for uid, pod in ended.items() if uid not in self._seen
@@ -57,11 +57,6 @@ class Streak:
         self._seen = set(ended)
         for at, is_success in news:
             self._failures, self._last = (0, None) if is_success else (self._failures + 1, at)
-
-
-def of_job(job: Object, owned: Sequence[Object], now: float) -> float:
-    """Return the seconds of backoff before a job may create its next pod, computed from its existing pods alone."""
-    return Streak(job, owned).wait_s(now)
 
 
 def ended_at(pod: Object) -> float:

@@ -29,19 +29,19 @@ def _match(job: Object, pod: Object) -> tuple[str, str]:
     for number, rule in enumerate(meta.nested(job, "spec", "podFailurePolicy", "rules", default=())):
         name, key = rule["action"], meta.key_of(pod)
         if rule.get("onExitCodes") is not None:
-            found = _exit_code(rule["onExitCodes"], pod)
+            found = _matching_exit_code(rule["onExitCodes"], pod)
             if found is not None:
                 container, code = found
                 what = f"Container {container} for pod {key} failed with exit code {code}"
                 return name, f"{what} matching {name} rule at index {number}"
         else:
-            condition = _condition(rule.get("onPodConditions") or (), pod)
+            condition = _matching_condition_type(rule.get("onPodConditions") or (), pod)
             if condition:
                 return name, f"Pod {key} has condition {condition} matching {name} rule at index {number}"
     return COUNT, ""
 
 
-def _exit_code(rule: Object, pod: Object) -> tuple[str, int] | None:
+def _matching_exit_code(rule: Object, pod: Object) -> tuple[str, int] | None:
     status = pod.get("status") or {}
     for each in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         if rule.get("containerName") not in (None, "", each["name"]):
@@ -52,7 +52,7 @@ def _exit_code(rule: Object, pod: Object) -> tuple[str, int] | None:
     return None
 
 
-def _condition(patterns: Sequence[Object], pod: Object) -> str:
+def _matching_condition_type(patterns: Sequence[Object], pod: Object) -> str:
     for pattern in patterns:
         found = meta.condition(pod, pattern["type"])
         if found is not None and found.get("status") == pattern.get("status", "True"):

@@ -20,6 +20,7 @@ def parse(text: str, completions: int) -> set[int]:
 
 
 def form(indexes: Iterable[int]) -> str:
+    """Format indexes as a Job's status lists them, with runs as ranges."""
     runs: list[list[int]] = []
     for index in sorted(set(indexes)):
         if runs and runs[-1][1] == index - 1:

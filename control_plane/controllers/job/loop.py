@@ -54,7 +54,9 @@ class JobController(Controller):
         ownership.wake_for_orphans(self.pods, SelectorIndex(self.jobs, of_label_selector), self.enqueue)
         self.reconcile_each(self.jobs)
         self.reconcile_owner(self.pods, "Job")
-        self.pods.add_handler(on_add=self._pod_seen, on_update=lambda _, new: self._pod_seen(new))
+        self.pods.add_handler(
+            on_add=self._enqueue_if_orphan, on_update=lambda _, new: self._enqueue_if_orphan(new)
+        )
         self.jobs.add_handler(on_delete=self._job_gone, on_update=self._job_changed)
 
     async def reconcile(self, key: str) -> RequeueAfter:
@@ -72,7 +74,7 @@ class JobController(Controller):
             return None
         if planning.is_over(job):
             self._streaks.pop(key, None)
-            await self._release(ownership.children(self.pods, job))
+            await self._remove_finalizers(ownership.children(self.pods, job))
             return None
         candidates = ownership.candidates(self.pods, job, of_label_selector(job))
         fresh = self.expectations.satisfied(key, candidates)
@@ -85,18 +87,18 @@ class JobController(Controller):
             key, job, status.status(job, owned, counted, planned.over, self.context.now())
         )
         try:
-            await self._release(counted.release)
+            await self._remove_finalizers(counted.release)
         except StatusError:  # A pod that cannot be patched must not hold up the others.
-            await self._carry_out(key, job, owned, planned)
+            await self._apply_plan(key, job, owned, planned)
             raise
-        await self._carry_out(key, job, owned, planned)
+        await self._apply_plan(key, job, owned, planned)
         if len(planned.create) >= _MANY_PODS:
             self.pace.excuse(key)
         return planned.wait_s
 
     def _plan(self, key: str, job: Object, owned: Sequence[Object], counted: Counted, fresh: bool) -> Plan:
         now = self.context.now()
-        streak = self._streak(key, job, owned)
+        streak = self._failure_streak(key, job, owned)
         ending = status.announced(job)
         if ending is not None:
             return Plan(delete=[pod for pod in owned if pods.is_active(pod)], over=ending)
@@ -108,7 +110,7 @@ class JobController(Controller):
             return Plan(wait_s=unsure_s)  # its pods may have ended in time
         return planned
 
-    def _streak(self, key: str, job: Object, owned: Sequence[Object]) -> Streak:
+    def _failure_streak(self, key: str, job: Object, owned: Sequence[Object]) -> Streak:
         if key in self._streaks and self._streaks[key].uid == meta.uid_of(job):
             self._streaks[key].note(job, owned)
         else:
@@ -136,9 +138,9 @@ class JobController(Controller):
         self.statuses.wrote(key, await self.client.update(JOBS, {**job, "status": wanted}, "status"))
         for each in wanted.get("conditions", ()):
             if each not in current.get("conditions", ()):
-                self._announce({**job, "status": wanted}, each)
+                self._record_condition_event({**job, "status": wanted}, each)
 
-    def _announce(self, job: Object, condition: Object) -> None:
+    def _record_condition_event(self, job: Object, condition: Object) -> None:
         if condition["type"] == "Complete":
             wanted = counting.completions(job)
             if wanted is not None and job["status"].get("succeeded", 0) > wanted:
@@ -151,9 +153,9 @@ class JobController(Controller):
             reason = "Suspended" if condition["status"] == "True" else "Resumed"
             self.record(job, NORMAL, reason, condition["message"])
 
-    async def _carry_out(self, key: str, job: Object, owned: Sequence[Object], planned: Plan) -> None:
+    async def _apply_plan(self, key: str, job: Object, owned: Sequence[Object], planned: Plan) -> None:
         if planned.over is None:
-            await self._release(planned.delete)  # A pod that we delete must not count as a failure.
+            await self._remove_finalizers(planned.delete)  # A pod that we delete must not count as a failure.
         failure = await self.pod_control.delete_all(key, job, planned.delete)
         creating = [pod_for(job, index, owned) for index in planned.create[: batch.BURST]]
         error = await self.pod_control.create_all(key, job, creating.__getitem__, len(creating))
@@ -162,7 +164,7 @@ class JobController(Controller):
                 self.queue.add_after(key, planned.wait_s)  # the backoff of refusals may outlast the deadline
             raise first
 
-    async def _release(self, finished: Any) -> None:
+    async def _remove_finalizers(self, finished: Any) -> None:
         await asyncio.gather(
             *(self._drop_finalizer(pod) for pod in finished if FINALIZER in meta.finalizers(pod))
         )
@@ -175,7 +177,7 @@ class JobController(Controller):
 
     # Pods that no job will count must lose the finalizer, since nothing else would remove it.
 
-    def _pod_seen(self, pod: Object) -> None:
+    def _enqueue_if_orphan(self, pod: Object) -> None:
         if self._is_orphan(pod):
             self.queue.add(ORPHAN + meta.key_of(pod))
 
@@ -185,7 +187,7 @@ class JobController(Controller):
 
     def _job_gone(self, job: Object) -> None:
         for pod in ownership.children(self.pods, job):
-            self._pod_seen(pod)
+            self._enqueue_if_orphan(pod)
 
     def _is_orphan(self, pod: Object) -> bool:
         """Tell whether a pod still has the Job tracking finalizer, but no controller or a Job that is gone."""

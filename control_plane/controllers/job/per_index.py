@@ -37,7 +37,7 @@ def valid_index(job: Object, pod: Object) -> int | None:
     return index if index is not None and index < int(job["spec"].get("completions") or 0) else None
 
 
-def _number(pod: Object, key: str) -> int:
+def _count_annotation(pod: Object, key: str) -> int:
     text = meta.annotations(pod).get(key, "0")
     return int(text) if text.isdecimal() and float(text) <= _MAX_COUNT else 0
 
@@ -48,7 +48,7 @@ def is_exhausted(job: Object, pod: Object) -> bool:
     if allowed is None:
         return False
     action = failure_policy.action(job, pod)
-    return action == FAIL_INDEX or (action != IGNORE and _number(pod, FAILURES) >= allowed)
+    return action == FAIL_INDEX or (action != IGNORE and _count_annotation(pod, FAILURES) >= allowed)
 
 
 def last_of(index: int, owned: Iterable[Object]) -> Object | None:
@@ -66,7 +66,7 @@ def last_by_index(owned: Iterable[Object]) -> dict[int, Object]:
 
 def failures(pod: Object) -> int:
     """Return how often the pod's index failed before this pod, including ignored failures."""
-    return _number(pod, FAILURES) + _number(pod, IGNORED)
+    return _count_annotation(pod, FAILURES) + _count_annotation(pod, IGNORED)
 
 
 def next_annotations(job: Object, index: int, owned: Sequence[Object]) -> dict[str, str]:
@@ -78,8 +78,8 @@ def next_annotations(job: Object, index: int, owned: Sequence[Object]) -> dict[s
         return {FAILURES: "0"}
     ignored = failure_policy.action(job, before) == IGNORE
     counts = {
-        FAILURES: _number(before, FAILURES) + (not ignored),
-        IGNORED: _number(before, IGNORED) + ignored,
+        FAILURES: _count_annotation(before, FAILURES) + (not ignored),
+        IGNORED: _count_annotation(before, IGNORED) + ignored,
     }
     return {key: str(count) for key, count in counts.items() if count or key == FAILURES}
 

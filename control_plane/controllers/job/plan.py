@@ -55,7 +55,7 @@ def plan(
         return Plan()
     if job["spec"].get("suspend"):
         return Plan(delete=active)
-    planned = _keep_going(job, owned, active, counted, now, streak or backoff.Streak(job, owned))
+    planned = _plan_running_job(job, owned, active, counted, now, streak or backoff.Streak(job, owned))
     planned.wait_s = min((each for each in (planned.wait_s, left_s) if each is not None), default=None)
     return planned
 
@@ -81,7 +81,7 @@ def _outcome(job: Object, active: Sequence[Object], counted: Counted, now: float
     succeeded, or else None."""
     if failure := _failure_of_indexes(job, counted):
         return condition("Failed", *failure, now)
-    success = _success(job, active, counted)
+    success = _success_reason(job, active, counted)
     return condition("Complete", *success, now) if success else None
 
 
@@ -114,7 +114,7 @@ def _restarts(pod: Object) -> int:
     return sum(int(each.get("restartCount") or 0) for each in statuses)
 
 
-def _success(job: Object, active: Sequence[Object], counted: Counted) -> tuple[str, str] | None:
+def _success_reason(job: Object, active: Sequence[Object], counted: Counted) -> tuple[str, str] | None:
     wanted, succeeded = completions(job), total(counted, "succeeded")
     if is_indexed(job) and (why := success_policy.met(job, counted.completed, wanted or 0)):
         return "SuccessPolicy", why
@@ -139,7 +139,7 @@ def deadline_in_s(job: Object, now: float) -> float | None:
 # ---- continuing a Job
 
 
-def _keep_going(
+def _plan_running_job(
     job: Object,
     owned: Sequence[Object],
     active: Sequence[Object],
@@ -153,7 +153,7 @@ def _keep_going(
         target = len(active) if succeeded else parallelism
     else:
         target = min(parallelism, wanted - succeeded)
-    surplus = _surplus(job, active, target)
+    surplus = _surplus_pods(job, active, target)
     if surplus:
         return Plan(delete=surplus)
     missing = target - len(active)
@@ -166,7 +166,7 @@ def _keep_going(
     return _make_indexes(job, owned, counted, missing, now) if is_indexed(job) else Plan([None] * missing)
 
 
-def _surplus(job: Object, active: Sequence[Object], target: int) -> list[Object]:
+def _surplus_pods(job: Object, active: Sequence[Object], target: int) -> list[Object]:
     useless = _useless(job, active) if is_indexed(job) else []
     if useless or len(active) <= target:
         return useless

@@ -78,39 +78,42 @@ def rules(autoscaler: Object, direction: str) -> Object:
 
 def tolerances(autoscaler: Object) -> Tolerances:
     found = [rules(autoscaler, each).get("tolerance") for each in ("scaleDown", "scaleUp")]
-    down, up = (DEFAULT_TOLERANCE if each is None else _fraction(each) for each in found)
+    down, up = (DEFAULT_TOLERANCE if each is None else _quantity_as_float(each) for each in found)
     return Tolerances(down, up)
 
 
-def _fraction(text: object) -> float:
+def _quantity_as_float(text: object) -> float:
     return quantity.parse(str(text)).as_float()
 
 
 def limit(autoscaler: Object, current: int, wanted: int, history: History, now: float) -> Limited:
-    stable, stabilized = _stabilize(autoscaler, current, wanted, history, now)
-    return replace(_bounded(autoscaler, current, stable, history, now), stabilized=stabilized)
+    """Apply the stabilization windows, rate limits and bounds to a desired number of replicas."""
+    stable, stabilized = _stabilized_replicas(autoscaler, current, wanted, history, now)
+    return replace(_apply_scale_limits(autoscaler, current, stable, history, now), stabilized=stabilized)
 
 
 def _has_behavior(autoscaler: Object) -> bool:
     return autoscaler["spec"].get("behavior") is not None
 
 
-def _bounded(autoscaler: Object, current: int, stable: int, history: History, now: float) -> Limited:
+def _apply_scale_limits(
+    autoscaler: Object, current: int, stable: int, history: History, now: float
+) -> Limited:
     lowest, highest = bounds(autoscaler)
     if stable > current:
         most = max(2 * current, 4)
         if _has_behavior(autoscaler):
-            most = max(_most(rules(autoscaler, "scaleUp"), current, history, now), current)
+            most = max(_scale_up_limit(rules(autoscaler, "scaleUp"), current, history, now), current)
         if stable > min(most, highest):
-            return _too_many(min(most, highest), by_rate=most < highest)
+            return _limited_from_above(min(most, highest), by_rate=most < highest)
     elif stable < current:
-        least = min(_least(rules(autoscaler, "scaleDown"), current, history, now), current)
+        least = min(_scale_down_limit(rules(autoscaler, "scaleDown"), current, history, now), current)
         if stable < max(least, lowest):
-            return _too_few(max(least, lowest), by_rate=least > lowest)
+            return _limited_from_below(max(least, lowest), by_rate=least > lowest)
     if stable > highest:
-        return _too_many(highest, by_rate=False)
+        return _limited_from_above(highest, by_rate=False)
     if stable < lowest:
-        return _too_few(lowest, by_rate=False)
+        return _limited_from_below(lowest, by_rate=False)
     return Limited(stable)
 
 
@@ -120,7 +123,7 @@ def bounds(autoscaler: Object) -> tuple[int, int]:
     return (1 if lowest is None else int(lowest)), int(spec["maxReplicas"])
 
 
-def _too_many(replicas: int, *, by_rate: bool) -> Limited:
+def _limited_from_above(replicas: int, *, by_rate: bool) -> Limited:
     if by_rate:
         text = "the desired replica count is increasing faster than the maximum scale rate"
         return Limited(replicas, "ScaleUpLimit", text)
@@ -129,7 +132,7 @@ def _too_many(replicas: int, *, by_rate: bool) -> Limited:
     )
 
 
-def _too_few(replicas: int, *, by_rate: bool) -> Limited:
+def _limited_from_below(replicas: int, *, by_rate: bool) -> Limited:
     if by_rate:
         text = "the desired replica count is decreasing faster than the maximum scale rate"
         return Limited(replicas, "ScaleDownLimit", text)
@@ -138,14 +141,14 @@ def _too_few(replicas: int, *, by_rate: bool) -> Limited:
     )
 
 
-def _stabilize(
+def _stabilized_replicas(
     autoscaler: Object, current: int, wanted: int, history: History, now: float
 ) -> tuple[int, str]:
     history.begin(current, now)
     up_s = int(rules(autoscaler, "scaleUp")["stabilizationWindowSeconds"])
     down_s = int(rules(autoscaler, "scaleDown")["stabilizationWindowSeconds"])
-    floor = min([wanted, *_since(history.recommendations, now - up_s)])
-    ceiling = max([wanted, *_since(history.recommendations, now - down_s)])
+    floor = min([wanted, *_values_since(history.recommendations, now - up_s)])
+    ceiling = max([wanted, *_values_since(history.recommendations, now - down_s)])
     history.recommendations.append((now, wanted))
     stable = min(max(current, floor), ceiling) if _has_behavior(autoscaler) else ceiling
     if stable == wanted:
@@ -153,11 +156,11 @@ def _stabilize(
     return stable, "ScaleDownStabilized" if wanted < stable else "ScaleUpStabilized"
 
 
-def _since(entries: Iterable[tuple[float, int]], start: float) -> list[int]:
+def _values_since(entries: Iterable[tuple[float, int]], start: float) -> list[int]:
     return [number for at, number in entries if at > start]
 
 
-def _most(rule: Object, current: int, history: History, now: float) -> int:
+def _scale_up_limit(rule: Object, current: int, history: History, now: float) -> int:
     proposals = []
     for policy in rule.get("policies") or ():
         before = _at_start(policy, current, history, now)
@@ -165,19 +168,21 @@ def _most(rule: Object, current: int, history: History, now: float) -> int:
         proposals.append(
             before + value if policy["type"] == "Pods" else math.ceil(before * (100 + value) / 100)
         )
-    return _choose(rule, proposals, current, max, min)
+    return _apply_select_policy(rule, proposals, current, max, min)
 
 
-def _least(rule: Object, current: int, history: History, now: float) -> int:
+def _scale_down_limit(rule: Object, current: int, history: History, now: float) -> int:
     proposals = []
     for policy in rule.get("policies") or ():
         before = _at_start(policy, current, history, now)
         value = int(policy["value"])
         proposals.append(before - value if policy["type"] == "Pods" else before * (100 - value) // 100)
-    return _choose(rule, proposals, current, min, max)
+    return _apply_select_policy(rule, proposals, current, min, max)
 
 
-def _choose(rule: Object, proposals: Sequence[int], current: int, most: Pick, least: Pick) -> int:
+def _apply_select_policy(
+    rule: Object, proposals: Sequence[int], current: int, most: Pick, least: Pick
+) -> int:
     if rule["selectPolicy"] == "Disabled" or not proposals:
         return current
     chosen = least if rule["selectPolicy"] == "Min" else most
@@ -187,4 +192,4 @@ def _choose(rule: Object, proposals: Sequence[int], current: int, most: Pick, le
 def _at_start(policy: Object, current: int, history: History, now: float) -> int:
     """Return how many replicas the target had one `periodSeconds` of this scaling policy ago."""
     start = now - int(policy["periodSeconds"])
-    return current - sum(_since(history.ups, start)) + sum(_since(history.downs, start))
+    return current - sum(_values_since(history.ups, start)) + sum(_values_since(history.downs, start))

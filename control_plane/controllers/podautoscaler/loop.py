@@ -76,7 +76,7 @@ class HorizontalPodAutoscalerController(Controller):
         old = list(meta.nested(autoscaler, "status", "conditions", default=()))
         period_s = self.context.options.autoscaler_sync_period_s
         try:
-            gvr, scale = await self._scale_of(autoscaler)
+            gvr, scale = await self._fetch_target_scale(autoscaler)
         except (StatusError, MetricError) as error:
             text = f"the HPA controller was unable to get the target's current scale: {error}"
             self.record(autoscaler, WARNING, "FailedGetScale", str(error))
@@ -85,9 +85,9 @@ class HorizontalPodAutoscalerController(Controller):
             return period_s
         text = "the HPA controller was able to get the target's current scale"
         old = conditions.put(old, "AbleToScale", True, "SucceededGetScale", text, now)
-        self._history(autoscaler).begin(_replicas(scale), self._history_clock_s())
-        decision = await self._decide(autoscaler, scale, old, now)
-        await self._carry_out(autoscaler, gvr, scale, decision, now)
+        self._history_of(autoscaler).begin(_replicas(scale), self._history_clock_s())
+        decision = await self._decide_replicas(autoscaler, scale, old, now)
+        await self._apply_decision(autoscaler, gvr, scale, decision, now)
         return period_s
 
     def next_wait_s(self) -> float | None:
@@ -101,7 +101,7 @@ class HorizontalPodAutoscalerController(Controller):
         """Return the time for stabilization windows, which includes skipped time but no pause of this process."""
         return self.context.attention.awake_s() + skipped_time.witnessed_s
 
-    def _history(self, autoscaler: Object) -> History:
+    def _history_of(self, autoscaler: Object) -> History:
         if not self._exists(autoscaler):
             return History()
         return self._histories.setdefault(meta.uid_of(autoscaler), History())
@@ -115,9 +115,9 @@ class HorizontalPodAutoscalerController(Controller):
 
     # ---- the scale target
 
-    async def _scale_of(self, autoscaler: Object) -> tuple[GVR, Object]:
+    async def _fetch_target_scale(self, autoscaler: Object) -> tuple[GVR, Object]:
         reference = autoscaler["spec"]["scaleTargetRef"]
-        served = await self._find(reference.get("apiVersion", "v1"), reference["kind"])
+        served = await self._resolve_kind(reference.get("apiVersion", "v1"), reference["kind"])
         if served is None:
             group, _ = meta.group_version(reference.get("apiVersion", ""))
             text = f'no matches for kind "{reference["kind"]}" in group "{group}"'
@@ -127,36 +127,38 @@ class HorizontalPodAutoscalerController(Controller):
             served.gvr, reference["name"], namespace, subresource="scale"
         )
 
-    async def _find(self, api_version: str, kind: str) -> Served | None:
+    async def _resolve_kind(self, api_version: str, kind: str) -> Served | None:
         return await self._catalog.by_kind(meta.group_version(api_version)[0], kind)
 
     async def _resource_name(self, api_version: str, kind: str) -> str:
-        served = await self._find(api_version, kind)
+        served = await self._resolve_kind(api_version, kind)
         if served is None:
             raise MetricError("FailedGetObjectMetric", f'no matches for kind "{kind}" in "{api_version}"')
         return str(served.gvr)
 
     # ---- the replica count
 
-    async def _decide(self, autoscaler: Object, scale: Object, conds: list[Object], now: float) -> Decision:
+    async def _decide_replicas(
+        self, autoscaler: Object, scale: Object, conds: list[Object], now: float
+    ) -> Decision:
         current = _replicas(scale)
         lowest, highest = behavior.bounds(autoscaler)
         is_our_zero = _scales_to_zero() and meta.condition_is_true(autoscaler, _AT_ZERO)
         if current == 0 and not (is_our_zero and (lowest or _is_measured_without_pods(autoscaler))):
-            conds = conds if _scales_to_zero() else _say_zero(conds, False, now)
+            conds = conds if _scales_to_zero() else _set_zero_condition(conds, False, now)
             text = "scaling is disabled since the replica count of the target is zero"
             return Decision(0, conditions.put(conds, "ScalingActive", False, "ScalingDisabled", text, now))
         if current > highest:
             return Decision(highest, conds, reason="Current number of replicas above Spec.MaxReplicas")
         if 0 < current < lowest:
             return Decision(lowest, conds, reason="Current number of replicas below Spec.MinReplicas")
-        decision = await self._measure(autoscaler, scale, current, conds, now)
+        decision = await self._decide_from_metrics(autoscaler, scale, current, conds, now)
         if decision.desired < lowest:  # the minimum was raised at zero, where there may be nothing to measure
             reason = "Current number of replicas below Spec.MinReplicas"
             return Decision(lowest, decision.conditions, decision.metrics, reason)
         return decision
 
-    async def _measure(
+    async def _decide_from_metrics(
         self, autoscaler: Object, scale: Object, current: int, conds: list[Object], now: float
     ) -> Decision:
         try:
@@ -186,9 +188,9 @@ class HorizontalPodAutoscalerController(Controller):
         conds = conditions.put(conds, "ScalingActive", True, "ValidMetricFound", text, now)
         # Time in which this process was paused does not count towards a window.
         awake_s = self._history_clock_s()
-        limited = behavior.limit(autoscaler, current, best.replicas, self._history(autoscaler), awake_s)
+        limited = behavior.limit(autoscaler, current, best.replicas, self._history_of(autoscaler), awake_s)
         reason = f"{best.name} above target" if limited.replicas > current else "All metrics below target"
-        return Decision(limited.replicas, _say_limits(conds, limited, now), shown, reason)
+        return Decision(limited.replicas, _set_limit_conditions(conds, limited, now), shown, reason)
 
     async def _evaluate(self, autoscaler: Object, metric: Object, target: Target) -> Found | MetricError:
         try:
@@ -229,7 +231,7 @@ class HorizontalPodAutoscalerController(Controller):
 
     # ---- writes
 
-    async def _carry_out(
+    async def _apply_decision(
         self, autoscaler: Object, gvr: GVR, scale: Object, decision: Decision, now: float
     ) -> None:
         current, news = _replicas(scale), f"New size: {decision.desired}; reason: {decision.reason}"
@@ -243,18 +245,18 @@ class HorizontalPodAutoscalerController(Controller):
                 )
                 self.record(autoscaler, WARNING, "FailedRescale", f"{news}; error: {error}")
                 failed = Decision(current, conds, decision.metrics, has_failed=True)
-                await self._write(autoscaler, _status(autoscaler, current, failed, now))
+                await self._write(autoscaler, _make_status(autoscaler, current, failed, now))
                 raise
             text = f"the HPA controller was able to update the target scale to {decision.desired}"
             decision.conditions = conditions.put(
                 decision.conditions, "AbleToScale", True, "SucceededRescale", text, now
             )
-            decision.conditions = _say_zero(decision.conditions, decision.desired == 0, now)
+            decision.conditions = _set_zero_condition(decision.conditions, decision.desired == 0, now)
             self.record(autoscaler, NORMAL, "SuccessfulRescale", news)
-            self._history(autoscaler).scaled(current, decision.desired, self._history_clock_s())
+            self._history_of(autoscaler).scaled(current, decision.desired, self._history_clock_s())
             if decision.desired not in behavior.bounds(autoscaler):
                 self._rescaled_s = self.queue.now_s()
-        await self._write(autoscaler, _status(autoscaler, current, decision, now))
+        await self._write(autoscaler, _make_status(autoscaler, current, decision, now))
 
     async def _rescale(self, gvr: GVR, scale: Object, replicas: int) -> None:
         """Write `replicas` to a target's scale subresource, retrying on conflicts with its
@@ -292,7 +294,7 @@ def _is_measured_without_pods(autoscaler: Object) -> bool:
     return any(each["type"] in ("Object", "External") for each in autoscaler["spec"].get("metrics") or ())
 
 
-def _say_zero(conds: list[Object], is_zero: bool, now: float) -> list[Object]:
+def _set_zero_condition(conds: list[Object], is_zero: bool, now: float) -> list[Object]:
     if not _scales_to_zero():
         return [each for each in conds if each["type"] != _AT_ZERO]
     if is_zero:
@@ -317,7 +319,7 @@ def _parse_selector(text: str) -> selectors.LabelSelector:
         raise MetricError("InvalidSelector", why) from error
 
 
-def _status(autoscaler: Object, current: int, decision: Decision, now: float) -> dict[str, Any]:
+def _make_status(autoscaler: Object, current: int, decision: Decision, now: float) -> dict[str, Any]:
     old = autoscaler.get("status") or {}
     made: dict[str, Any] = {
         "currentReplicas": current or None,
@@ -338,7 +340,7 @@ def _say_bad_selector(conds: list[Object], error: MetricError, now: float) -> li
     return conditions.put(conds, "ScalingActive", False, reason, text, now)
 
 
-def _say_limits(conds: list[Object], limited: Limited, now: float) -> list[Object]:
+def _set_limit_conditions(conds: list[Object], limited: Limited, now: float) -> list[Object]:
     able = ("ReadyForNewScale", "recommended size matches current size")
     if limited.stabilized:
         side, end = (

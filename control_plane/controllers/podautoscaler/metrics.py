@@ -79,30 +79,32 @@ def _failing(prefix: str = "", reason: str = "") -> Iterator[None]:
 async def _evaluate(metric: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
     match metric["type"]:
         case "Resource":
-            return await _resource(metric["resource"], "", target, sources)
+            return await _from_resource_metric(metric["resource"], "", target, sources)
         case "ContainerResource":
             source = metric["containerResource"]
-            return await _resource(source, source["container"], target, sources)
+            return await _from_resource_metric(source, source["container"], target, sources)
         case "Pods":
-            return await _pods(metric["pods"], target, sources)
+            return await _from_pods_metric(metric["pods"], target, sources)
         case "Object":
-            return await _object(metric["object"], target, sources, resolve)
+            return await _from_object_metric(metric["object"], target, sources, resolve)
         case "External":
-            return await _external(metric["external"], target, sources)
+            return await _from_external_metric(metric["external"], target, sources)
     raise MetricError("InvalidMetricSourceType", f'unknown metric source type "{metric["type"]}"')
 
 
-def _milli(text: str) -> int:
+def _positive_milli(text: str) -> int:
     return max(quantity.parse(text).milli_value(), 1)
 
 
-def _text(milli: int, resource: str = "") -> str:
+def _format_milli(milli: int, resource: str = "") -> str:
     if resource == "memory" and milli % 1000 == 0:
         return str(quantity.from_units(milli // 1000, quantity.Format.BINARY_SI))
     return str(quantity.from_milli(milli))
 
 
-async def _resource(source: Object, container: str, target: Target, sources: MetricSources) -> Found:
+async def _from_resource_metric(
+    source: Object, container: str, target: Target, sources: MetricSources
+) -> Found:
     name, wanted = source["name"], source["target"]
     is_plain = wanted.get("averageValue") is not None
     with _failing(f"failed to get {name} {'usage' if is_plain else 'utilization'}: "):
@@ -110,7 +112,7 @@ async def _resource(source: Object, container: str, target: Target, sources: Met
             samples = await sources.resource(target.namespace, target.selector, name, container)
         common = (target.pods, samples, name)
         if is_plain:
-            value = _milli(wanted["averageValue"])
+            value = _positive_milli(wanted["averageValue"])
             found = replicas.by_average(target.current, value, *common, target.tolerances, target.now)
             shown = f"{name} resource"
         else:
@@ -119,7 +121,7 @@ async def _resource(source: Object, container: str, target: Target, sources: Met
                 target.current, percent, *common, container, target.tolerances, target.now
             )
             shown = f"{name} {'container ' if container else ''}resource utilization (percentage of request)"
-    current: Object = {"averageValue": _text(found.average_milli, name)}
+    current: Object = {"averageValue": _format_milli(found.average_milli, name)}
     if found.utilization is not None:
         current["averageUtilization"] = found.utilization
     if container:
@@ -128,18 +130,20 @@ async def _resource(source: Object, container: str, target: Target, sources: Met
     return Found(found.replicas, shown, {"type": "Resource", "resource": {"name": name, "current": current}})
 
 
-async def _pods(source: Object, target: Target, sources: MetricSources) -> Found:
+async def _from_pods_metric(source: Object, target: Target, sources: MetricSources) -> Found:
     with _failing(f"unable to get metric {source['metric']['name']}: "):
         samples = await sources.pods(target.namespace, target.selector, source["metric"])
-    value = _milli(source["target"]["averageValue"])
+    value = _positive_milli(source["target"]["averageValue"])
     found = replicas.by_average(
         target.current, value, target.pods, samples, "", target.tolerances, target.now
     )
-    status = {"metric": source["metric"], "current": {"averageValue": _text(found.average_milli)}}
+    status = {"metric": source["metric"], "current": {"averageValue": _format_milli(found.average_milli)}}
     return Found(found.replicas, f"pods metric {source['metric']['name']}", {"type": "Pods", "pods": status})
 
 
-async def _object(source: Object, target: Target, sources: MetricSources, resolve: Resolve) -> Found:
+async def _from_object_metric(
+    source: Object, target: Target, sources: MetricSources, resolve: Resolve
+) -> Found:
     described = source["describedObject"]
     field = {"Value": "value", "AverageValue": "averageValue"}.get(source["target"]["type"], "")
     if source["target"].get(field) is None:  # Here the target's type decides, whichever values are given.
@@ -149,30 +153,32 @@ async def _object(source: Object, target: Target, sources: MetricSources, resolv
     with _failing(f"unable to get metric {about}/"):
         resource = await resolve(described.get("apiVersion", "v1"), described["kind"])
         measured = await sources.object(target.namespace, resource, described["name"], source["metric"])
-    found, current = _whole({field: source["target"][field]}, measured, target)
+    found, current = _propose_for_total({field: source["target"][field]}, measured, target)
     status = {"metric": source["metric"], "describedObject": described, "current": current}
     name = f"{described['kind']} metric {source['metric']['name']}"
     return Found(found.replicas, name, {"type": "Object", "object": status})
 
 
-async def _external(source: Object, target: Target, sources: MetricSources) -> Found:
+async def _from_external_metric(source: Object, target: Target, sources: MetricSources) -> Found:
     metric = source["metric"]
     selector = go_text.label_selector(metric.get("selector"))
     with _failing(f"unable to get external metric {target.namespace}/{metric['name']}/{selector}: "):
         measured = await sources.external(target.namespace, metric)
-    found, current = _whole(source["target"], measured, target)
+    found, current = _propose_for_total(source["target"], measured, target)
     name = f"external metric {metric['name']}({selector})"
     return Found(
         found.replicas, name, {"type": "External", "external": {"metric": metric, "current": current}}
     )
 
 
-def _whole(wanted: Object, measured: int, target: Target) -> tuple[Proposal, Object]:
+def _propose_for_total(wanted: Object, measured: int, target: Target) -> tuple[Proposal, Object]:
     if wanted.get("averageValue") is not None:
-        found = replicas.by_share(target.shown, measured, _milli(wanted["averageValue"]), target.tolerances)
-        return found, {"averageValue": _text(found.average_milli)}
-    value = _milli(wanted["value"])
+        found = replicas.by_share(
+            target.shown, measured, _positive_milli(wanted["averageValue"]), target.tolerances
+        )
+        return found, {"averageValue": _format_milli(found.average_milli)}
+    value = _positive_milli(wanted["value"])
     if target.current and not target.pods and not target.tolerances.within(measured / value):
         raise MetricError("FailedGetObjectMetric", f"unable to calculate ready pods: {replicas.NO_PODS}")
     found = replicas.by_value(target.current, target.ready, measured, value, target.tolerances)
-    return found, {"value": _text(measured)}
+    return found, {"value": _format_milli(measured)}

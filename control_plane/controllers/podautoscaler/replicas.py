@@ -65,7 +65,7 @@ def by_utilization(
     def busy(name: str) -> int:
         return requests.get(name, 0) * max(100, target) // 100
 
-    return _propose(current, pods, samples, resource, ratio, busy, tolerances, now)
+    return _propose_replicas(current, pods, samples, resource, ratio, busy, tolerances, now)
 
 
 def by_average(
@@ -83,10 +83,10 @@ def by_average(
         average = sum(each.milli for each in counted.values()) // len(counted)
         return average / target_milli, None, average
 
-    return _propose(current, pods, samples, resource, ratio, lambda _: target_milli, tolerances, now)
+    return _propose_replicas(current, pods, samples, resource, ratio, lambda _: target_milli, tolerances, now)
 
 
-def _propose(
+def _propose_replicas(
     current: int,
     pods: Sequence[Object],
     samples: Samples,

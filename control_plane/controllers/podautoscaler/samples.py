@@ -74,10 +74,10 @@ def _is_starting(pod: Object, sample: Sample, now: float) -> bool:
 
 def requests(pods: Sequence[Object], resource: str, container: str = "") -> dict[str, int]:
     """Return each pod's request for `resource` in milli-units. Raises MetricError if a pod has none."""
-    return {meta.name_of(pod): _request(pod, resource, container) for pod in pods}
+    return {meta.name_of(pod): _requested_milli(pod, resource, container) for pod in pods}
 
 
-def _request(pod: Object, resource: str, container: str) -> int:
+def _requested_milli(pod: Object, resource: str, container: str) -> int:
     name, spec = meta.name_of(pod), pod.get("spec") or {}
     if not container and pod_resources.of_pod_level(spec, "requests"):
         if (whole := pod_resources.of_pod(spec, "requests").get(resource)) is None:

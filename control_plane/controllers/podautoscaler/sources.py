@@ -30,7 +30,7 @@ class MetricSources:
         """Fetch each pod's usage of a resource from the metrics API, by pod name. Raises MetricError."""
         reason = "FailedGetContainerResourceMetric" if container else "FailedGetResourceMetric"
         path = f"{RESOURCE}/namespaces/{quote(namespace)}/pods"
-        items = await self._items(path, {"labelSelector": selector}, reason, "resource metrics API")
+        items = await self._fetch_items(path, {"labelSelector": selector}, reason, "resource metrics API")
         found = {}
         for pod in items:
             used = [
@@ -39,7 +39,7 @@ class MetricSources:
                 if container in ("", each["name"])
             ]
             if used and None not in used:  # the usage of some containers does not give the pod's
-                found[meta.name_of(pod)] = _sample(
+                found[meta.name_of(pod)] = _parse_sample(
                     pod, sum(quantity.parse(each).milli_value() for each in used)
                 )
         if not items:
@@ -48,9 +48,9 @@ class MetricSources:
 
     async def pods(self, namespace: str, selector: str, metric: Object) -> dict[str, Sample]:
         path = f"{CUSTOM}/namespaces/{quote(namespace)}/pods/*/{quote(metric['name'])}"
-        query = {"labelSelector": selector, "metricLabelSelector": _selector(metric)}
-        items = await self._items(path, query, "FailedGetPodsMetric", "custom metrics API")
-        found = {each["describedObject"]["name"]: _sample(each, _milli(each)) for each in items}
+        query = {"labelSelector": selector, "metricLabelSelector": _selector_text(metric)}
+        items = await self._fetch_items(path, query, "FailedGetPodsMetric", "custom metrics API")
+        found = {each["describedObject"]["name"]: _parse_sample(each, _milli_value(each)) for each in items}
         if not found:
             raise MetricError("FailedGetPodsMetric", "no metrics returned from custom metrics API")
         return found
@@ -63,21 +63,23 @@ class MetricSources:
         # A metric of a Namespace is always read for the autoscaler's own, whichever one it names.
         described = "metrics" if resource == "namespaces" else f"{resource}/{quote(name)}"
         path = f"{CUSTOM}/namespaces/{quote(namespace)}/{described}/{quote(metric['name'])}"
-        query = {"metricLabelSelector": _selector(metric)}
-        items = await self._items(path, query, "FailedGetObjectMetric", "custom metrics API")
+        query = {"metricLabelSelector": _selector_text(metric)}
+        items = await self._fetch_items(path, query, "FailedGetObjectMetric", "custom metrics API")
         if not items:
             raise MetricError("FailedGetObjectMetric", "no metrics returned from custom metrics API")
-        return _milli(items[0])
+        return _milli_value(items[0])
 
     async def external(self, namespace: str, metric: Object) -> int:
         path = f"{EXTERNAL}/namespaces/{quote(namespace)}/{quote(metric['name'])}"
-        query = {"labelSelector": _selector(metric)}
-        items = await self._items(path, query, "FailedGetExternalMetric", "external metrics API")
+        query = {"labelSelector": _selector_text(metric)}
+        items = await self._fetch_items(path, query, "FailedGetExternalMetric", "external metrics API")
         if not items:
             raise MetricError("FailedGetExternalMetric", "no metrics returned from external metrics API")
-        return sum(_milli(each) for each in items)
+        return sum(_milli_value(each) for each in items)
 
-    async def _items(self, path: str, query: dict[str, str], reason: str, what: str) -> list[dict[str, Any]]:
+    async def _fetch_items(
+        self, path: str, query: dict[str, str], reason: str, what: str
+    ) -> list[dict[str, Any]]:
         try:
             answer = await self._client.request("GET", path, query)
         except StatusError as error:
@@ -86,15 +88,15 @@ class MetricSources:
         return items
 
 
-def _selector(metric: Object) -> str:
+def _selector_text(metric: Object) -> str:
     return selectors.format_label_selector(metric["selector"]) if metric.get("selector") else ""
 
 
-def _milli(item: Object) -> int:
+def _milli_value(item: Object) -> int:
     return quantity.parse(item["value"]).milli_value()
 
 
-def _sample(item: Object, milli: int) -> Sample:
+def _parse_sample(item: Object, milli: int) -> Sample:
     at = meta.parse_time(item.get("timestamp")) or 0.0
     window = item.get("window") or item.get("windowSeconds")
     try:

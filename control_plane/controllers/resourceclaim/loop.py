@@ -29,7 +29,7 @@ class ResourceClaimController(Controller):
         self.claims = self.informer(RESOURCE_CLAIMS)
         self.templates = self.informer(RESOURCE_CLAIM_TEMPLATES)
         self.pods.add_index(BY_CLAIM, lambda pod: list(plan.used(pod)))
-        self.pods.add_index(_BY_TEMPLATE, _templates)
+        self.pods.add_index(_BY_TEMPLATE, _template_keys)
         self.claims.add_index(BY_POD, lambda claim: [each["uid"] for each in _users(claim)])
         self.pods.add_handler(
             on_add=self._pod_seen, on_update=lambda _, new: self._pod_seen(new), on_delete=self._pod_gone
@@ -43,14 +43,14 @@ class ResourceClaimController(Controller):
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if key.startswith(POD):
-            await self._pod(key.removeprefix(POD))
+            await self._sync_pod(key.removeprefix(POD))
         else:
-            await self._claim(key.removeprefix(CLAIM))
+            await self._sync_claim(key.removeprefix(CLAIM))
         return None
 
     # ---- pods
 
-    async def _pod(self, key: str) -> None:
+    async def _sync_pod(self, key: str) -> None:
         pod = self.pods.get(*meta.split_key(key))
         if pod is None or meta.is_deleting(pod) or plan.is_done(pod):
             return
@@ -66,7 +66,7 @@ class ResourceClaimController(Controller):
             await self._write_names(pod, made)
         if meta.nested(pod, "spec", "nodeName"):
             for name in made.values():
-                await self._reserve(pod, name)
+                await self._reserve_for_pod(pod, name)
 
     async def _ensure(self, pod: Object, entry: Object, known: str | None) -> str | None:
         """Find or create the ResourceClaim for an entry of a pod's `resourceClaims`, and return its name.
@@ -129,7 +129,7 @@ class ResourceClaimController(Controller):
         fields = {"status": {"resourceClaimStatuses": statuses}}
         await apply_fields(self.client, PODS, pod, fields, "ResourceClaimController", "status")
 
-    async def _reserve(self, pod: Object, name: str) -> None:
+    async def _reserve_for_pod(self, pod: Object, name: str) -> None:
         claim = self.claims.get(meta.namespace_of(pod), name) if name else None
         changed = plan.reserved(claim, pod) if claim is not None else None
         if changed is not None:
@@ -137,7 +137,7 @@ class ResourceClaimController(Controller):
 
     # ---- claims
 
-    async def _claim(self, key: str) -> None:
+    async def _sync_claim(self, key: str) -> None:
         claim = self.claims.get(*meta.split_key(key))
         if claim is None:
             return
@@ -196,7 +196,7 @@ class ResourceClaimController(Controller):
             self.queue.add(POD + meta.key_of(pod))
 
 
-def _templates(pod: Object) -> list[str]:
+def _template_keys(pod: Object) -> list[str]:
     names = (each.get("resourceClaimTemplateName") for each in plan.entries(pod))
     return [f"{meta.namespace_of(pod)}/{name}" for name in names if name]
 

@@ -119,7 +119,9 @@ def plan(claim: Object, pod_of: Lookup) -> Plan:
     """
     namespace = meta.namespace_of(claim)
     users = reserved_for(claim)
-    kept = [user for user in users if not is_pod(user) or _uses(pod_of(namespace, user["name"]), user["uid"])]
+    kept = [
+        user for user in users if not is_pod(user) or _is_live(pod_of(namespace, user["name"]), user["uid"])
+    ]
     status = dict(claim.get("status") or {})
     protected = FINALIZER in meta.finalizers(claim)
     unused = not kept and (bool(users) or meta.is_deleting(claim))
@@ -135,7 +137,7 @@ def plan(claim: Object, pod_of: Lookup) -> Plan:
     )
 
 
-def _uses(pod: Object | None, uid: str) -> bool:
+def _is_live(pod: Object | None, uid: str) -> bool:
     return pod is not None and meta.uid_of(pod) == uid and not is_done(pod)
 
 
@@ -148,4 +150,4 @@ def _orphaned(claim: Object, pod_of: Lookup) -> bool:
     if owner is None or owner["kind"] != "Pod" or meta.is_deleting(claim):
         return False
     pod = pod_of(meta.namespace_of(claim), owner["name"])
-    return pod is not None and not _uses(pod, owner["uid"])
+    return pod is not None and not _is_live(pod, owner["uid"])

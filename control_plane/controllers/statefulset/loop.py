@@ -63,7 +63,7 @@ class StatefulSetController(Controller):
         selector = of_label_selector(stateful_set)
         candidates = ownership.candidates(self.pods, stateful_set, selector)
         fresh = self.expectations.satisfied(key, candidates)
-        owned = await self._owned(stateful_set, selector, candidates)
+        owned = await self._claim_pods(stateful_set, selector, candidates)
         newest, current, history = await self._revisions(stateful_set, selector)
         now = self.context.now()
         if not fresh:
@@ -73,12 +73,12 @@ class StatefulSetController(Controller):
             planned = planning.plan(stateful_set, owned, meta.name_of(newest), meta.name_of(current), now)
             try:
                 await self._keep_claims(stateful_set, planning.with_claims_to_keep(stateful_set, owned, now))
-                await self._carry_out(key, stateful_set, planned, newest, current)
+                await self._apply_plan(key, stateful_set, planned, newest, current)
                 await self._keep_identities(key, stateful_set, owned, planned)
             except StatusError as error:
                 refusal = error
         await self._write_status(stateful_set, planning.status(stateful_set, owned, newest, current, now))
-        await self._clean_up(stateful_set, owned, history, newest, current)
+        await self._truncate_history(stateful_set, owned, history, newest, current)
         if refusal is not None:
             raise refusal
         min_ready_s = int(stateful_set["spec"].get("minReadySeconds", 0))
@@ -91,7 +91,7 @@ class StatefulSetController(Controller):
         if self._interim.is_due(stateful_set, wanted | conditions, is_final):
             await self.writer.update(STATEFUL_SETS, {**stateful_set, "status": wanted}, "status")
 
-    async def _owned(
+    async def _claim_pods(
         self, stateful_set: Object, selector: selectors.LabelSelector, candidates: list[Object]
     ) -> list[Object]:
         return await ownership.claim(
@@ -119,7 +119,7 @@ class StatefulSetController(Controller):
         current = next((each for each in history if meta.name_of(each) == name), newest)
         return newest, current, history
 
-    async def _carry_out(
+    async def _apply_plan(
         self, key: str, stateful_set: Object, planned: Plan, newest: Object, current: Object
     ) -> None:
         async def create(position: int) -> None:
@@ -202,7 +202,7 @@ class StatefulSetController(Controller):
     @contextmanager
     def _reporting_update(self, stateful_set: Object, pod: Object) -> Iterator[None]:
         """Record a SuccessfulUpdate or FailedUpdate event for the pod update made within the block."""
-        what = _update_of(stateful_set, pod)
+        what = _update_event_text(stateful_set, pod)
         try:
             yield
         except StatusError as error:
@@ -238,7 +238,7 @@ class StatefulSetController(Controller):
                             stateful_set,
                             NORMAL,
                             "SuccessfulUpdate",
-                            f"{_update_of(stateful_set, pod)} successful",
+                            f"{_update_event_text(stateful_set, pod)} successful",
                         )
 
     async def _ensure_claims(self, stateful_set: Object, number: int, is_new: bool = False) -> None:
@@ -266,7 +266,7 @@ class StatefulSetController(Controller):
             else:
                 self.record(stateful_set, NORMAL, "SuccessfulCreate", f"{what} {whose} success")
 
-    async def _clean_up(
+    async def _truncate_history(
         self,
         stateful_set: Object,
         owned: Sequence[Object],
@@ -290,7 +290,7 @@ class StatefulSetController(Controller):
             self.enqueue(stateful_set)
 
 
-def _update_of(stateful_set: Object, pod: Object) -> str:
+def _update_event_text(stateful_set: Object, pod: Object) -> str:
     return f"Update Pod {meta.name_of(pod)} in StatefulSet {meta.name_of(stateful_set)}"
 
 

@@ -29,9 +29,9 @@ def owned(claim: Object, stateful_set: Object, pod: Object) -> Object | None:
     condemned = identity.ordinal(stateful_set, pod) not in identity.ordinals(stateful_set)
     wanted = []
     if when_scaled and condemned:
-        wanted.append(_reference("v1", "Pod", pod))
+        wanted.append(_controller_reference("v1", "Pod", pod))
     elif with_set:
-        wanted.append(_reference("apps/v1", "StatefulSet", stateful_set))
+        wanted.append(_controller_reference("apps/v1", "StatefulSet", stateful_set))
     current = meta.owner_references(claim)
     others = [each for each in current if not _is_set(each, stateful_set) and not _is_pod(each, pod)]
     ours = [each for each in current if each not in others]
@@ -72,7 +72,7 @@ def _is_pod(reference: Object, pod: Object) -> bool:
     return bool(reference["kind"] == "Pod" and reference["name"] == meta.name_of(pod))
 
 
-def _reference(api_version: str, kind: str, owner: Object) -> Object:
+def _controller_reference(api_version: str, kind: str, owner: Object) -> Object:
     name, uid = meta.name_of(owner), meta.uid_of(owner)
     named = {"apiVersion": api_version, "kind": kind, "name": name, "uid": uid}
     return {**named, "controller": True, "blockOwnerDeletion": True}

@@ -43,10 +43,10 @@ class TimeSkipper:
     def __init__(self, context: Context, controllers: Sequence[Controller]) -> None:
         self._context, self._controllers, self._clock = context, controllers, context.client.clock
         self._changed = asyncio.Event()
-        self._follower = SkipFollower(context.informers, self._moved)
+        self._follower = SkipFollower(context.informers, self._on_clock_skipped)
         self._pods, self._nodes = context.informers.informer(PODS), context.informers.informer(NODES)
         self._leases = context.informers.informer(LEASES)
-        self._pods.add_handler(self._stirred, self._stirred, self._stirred)
+        self._pods.add_handler(self._note_activity, self._note_activity, self._note_activity)
         # A pod has changed, or a controller has written, since the cluster was at rest.
         self._is_stirred = True
         self._pod_deadlines: list[float] = []  # as they were then
@@ -81,10 +81,10 @@ class TimeSkipper:
     def _left_s(self) -> int:
         return skipped_time.known.left_s(self._context.now())
 
-    def _stirred(self, *_: Object) -> None:
+    def _note_activity(self, *_: Object) -> None:
         self._is_stirred = True
 
-    def _moved(self, seconds: int) -> None:
+    def _on_clock_skipped(self, seconds: int) -> None:
         self._changed.set()
         for controller in self._controllers if seconds else ():
             controller.skip(seconds)

@@ -23,7 +23,7 @@ def deadlines(pod: Object, skips: Skips) -> Iterator[float]:
     limit_s = pod["spec"].get("activeDeadlineSeconds")
     if limit_s is not None and (started_s := meta.parse_time(meta.nested(pod, "status", "startTime"))):
         yield skips.cluster_time(started_s) + limit_s
-    for status in _statuses(pod):
+    for status in _container_statuses(pod):
         backoff = _BACKOFF.match(meta.nested(status, "state", "waiting", "message", default=""))
         ended_s = meta.parse_time(meta.nested(status, "lastState", "terminated", "finishedAt"))
         if backoff and ended_s:
@@ -43,7 +43,7 @@ def busy_since_s(pod: Object, skips: Skips, now_s: float) -> float | None:
     is_steady = pods.is_ready(pod) and pod["spec"].get("restartPolicy", "Always") == "Always"
     if (is_steady and not _has_just_crashed(pod, skips.request.pod_wait_s)) or _is_stuck(pod):
         return None
-    states = [state for status in _statuses(pod) for state in (status.get("state") or {}).values()]
+    states = [state for status in _container_statuses(pod) for state in (status.get("state") or {}).values()]
     stamps = [
         metadata.get("creationTimestamp"),
         (meta.condition(pod, "PodScheduled") or {}).get("lastTransitionTime"),
@@ -54,7 +54,7 @@ def busy_since_s(pod: Object, skips: Skips, now_s: float) -> float | None:
 
 def _has_just_crashed(pod: Object, within_s: float) -> bool:
     """Tell whether a container's previous run ended within so many seconds of its start, as this one then may."""
-    runs = (meta.nested(each, "lastState", "terminated", default={}) for each in _statuses(pod))
+    runs = (meta.nested(each, "lastState", "terminated", default={}) for each in _container_statuses(pod))
     times = ((meta.parse_time(run.get("startedAt")), meta.parse_time(run.get("finishedAt"))) for run in runs)
     return any(start_s and end_s and end_s - start_s < within_s for start_s, end_s in times)
 
@@ -63,10 +63,10 @@ def _is_stuck(pod: Object) -> bool:
     """Tell whether a pod fits no node, or has a container that waits for more than its turn to start."""
     if (meta.condition(pod, "PodScheduled") or {}).get("status") == "False":
         return True
-    reasons = (meta.nested(each, "state", "waiting", "reason") for each in _statuses(pod))
+    reasons = (meta.nested(each, "state", "waiting", "reason") for each in _container_statuses(pod))
     return any(reason and reason not in _STARTING for reason in reasons)
 
 
-def _statuses(pod: Object) -> list[Object]:
+def _container_statuses(pod: Object) -> list[Object]:
     status = pod.get("status") or {}
     return [*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())]

@@ -48,27 +48,27 @@ class AttachDetachController(Controller):
         self.unwanted_since: dict[str, dict[str, float]] = {}  # by volume, by node; bounded by attachments
         self.detaching: set[str] = set()  # attachments that their node's status no longer lists
         self.told: dict[str, set[str]] = {}  # by volume: the pods that were told to wait
-        self._index()
-        self._listen()
+        self._add_indexes()
+        self._add_handlers()
 
-    def _index(self) -> None:
+    def _add_indexes(self) -> None:
         self.pods.add_index(BY_CLAIM, claim_keys)
         pods.index_by_node(self.pods)
         self.volumes.add_index(BY_DRIVER, lambda each: [each["spec"].get("csi", {}).get("driver", "")])
         self.attachments.add_index(BY_VOLUME, lambda each: [_volume_of(each)])
         self.attachments.add_index(BY_ATTACHED_NODE, lambda each: [each["spec"]["nodeName"]])
 
-    def _listen(self) -> None:
+    def _add_handlers(self) -> None:
         self.reconcile_each(self.volumes)
-        _on_any_change(self.claims, self._claim_seen)
-        _on_any_change(self.pods, self._pod_seen)
-        _on_any_change(self.drivers, self._driver_seen)
+        _on_any_change(self.claims, self._enqueue_volume_of_claim)
+        _on_any_change(self.pods, self._enqueue_volumes_of_pod)
+        _on_any_change(self.drivers, self._enqueue_volumes_of_driver)
         self.nodes.add_handler(self._node_seen, self._node_changed, self._node_seen)
         self.attachments.add_handler(self._attachment_seen, self._attachment_changed, self._attachment_seen)
 
     async def reconcile(self, key: str) -> RequeueAfter:
         if key.startswith(NODE):
-            await self._report(key.removeprefix(NODE))
+            await self._patch_volumes_attached(key.removeprefix(NODE))
             return None
         found = list(filter(attachments.is_ours, self.attachments.by_index(BY_VOLUME, key)))
         volume = self.volumes.get("", key)
@@ -81,22 +81,22 @@ class AttachDetachController(Controller):
         if "csi" not in volume["spec"]:
             return None
         driver = self.drivers.get("", volume["spec"]["csi"]["driver"])
-        users = self._users(volume) if attachments.is_attachable(volume, driver) else []
+        users = self._pods_using(volume) if attachments.is_attachable(volume, driver) else []
         # The wait for a node to unmount leaves out the pauses of this process.
         now = self.context.attention.awake_s() + skipped_time.witnessed_s
         names = {each["spec"].get("nodeName", "") for each in (*users, *found)}
         nodes = {name: there for name in names if (there := self.nodes.get("", name)) is not None}
-        since = self._unwanted(key, users, found, now)
+        since = self._track_unwanted_since(key, users, found, now)
         wanted = attachments.plan(volume, users, found, nodes, since, now)
         self._report_refusals(key, users, wanted.refused)
         self._keep([each for each in found if each not in wanted.detach])
         for node in wanted.attach:
-            await self._attach(volume, node)
+            await self._create_attachment(volume, node)
         for each in wanted.detach:
             await self._detach(each)
         return wanted.look_again_s
 
-    def _users(self, volume: Object) -> list[Object]:
+    def _pods_using(self, volume: Object) -> list[Object]:
         reference = volume["spec"].get("claimRef") or {}
         key = f"{reference.get('namespace', '')}/{reference.get('name', '')}"
         claim = self.claims.get(*meta.split_key(key))
@@ -105,7 +105,9 @@ class AttachDetachController(Controller):
         bound = reference.get("uid") in (None, "", meta.uid_of(claim))
         return [pod for pod in self.pods.by_index(BY_CLAIM, key) if _may_use(pod, claim)] if bound else []
 
-    def _unwanted(self, key: str, users: list[Object], found: list[Object], now: float) -> dict[str, float]:
+    def _track_unwanted_since(
+        self, key: str, users: list[Object], found: list[Object], now: float
+    ) -> dict[str, float]:
         wanted = {pod["spec"]["nodeName"] for pod in users if attachments.wants(pod)}
         before = self.unwanted_since.get(key, {})
         there = {each["spec"]["nodeName"] for each in found}
@@ -125,7 +127,7 @@ class AttachDetachController(Controller):
 
     # ---- writes
 
-    async def _attach(self, volume: Object, node: str) -> None:
+    async def _create_attachment(self, volume: Object, node: str) -> None:
         wanted = attachments.attachment(volume, node)
         self.detaching.discard(meta.name_of(wanted))
         try:
@@ -140,11 +142,11 @@ class AttachDetachController(Controller):
         The node's status is updated first, so that it starts no pod on that volume.
         """
         self.detaching.add(meta.name_of(found))
-        await self._report(found["spec"]["nodeName"])
+        await self._patch_volumes_attached(found["spec"]["nodeName"])
         with missing_is_fine():
             await self.client.delete(VOLUME_ATTACHMENTS, meta.name_of(found), uid=meta.uid_of(found))
 
-    async def _report(self, name: str) -> None:
+    async def _patch_volumes_attached(self, name: str) -> None:
         node = self.nodes.get("", name)
         if node is None:
             return
@@ -177,16 +179,16 @@ class AttachDetachController(Controller):
 
     # ---- events
 
-    def _claim_seen(self, claim: Object) -> None:
+    def _enqueue_volume_of_claim(self, claim: Object) -> None:
         if volume := meta.nested(claim, "spec", "volumeName"):
             self.queue.add(volume)
 
-    def _pod_seen(self, pod: Object) -> None:
+    def _enqueue_volumes_of_pod(self, pod: Object) -> None:
         for key in claim_keys(pod):
             if (claim := self.claims.get(*meta.split_key(key))) is not None:
-                self._claim_seen(claim)
+                self._enqueue_volume_of_claim(claim)
 
-    def _driver_seen(self, driver: Object) -> None:
+    def _enqueue_volumes_of_driver(self, driver: Object) -> None:
         for volume in self.volumes.by_index(BY_DRIVER, meta.name_of(driver)):
             self.enqueue(volume)
 
@@ -196,11 +198,11 @@ class AttachDetachController(Controller):
         for each in self.attachments.by_index(BY_ATTACHED_NODE, name):
             self.queue.add(_volume_of(each))
         for pod in self.pods.by_index(pods.BY_NODE, name):
-            self._pod_seen(pod)
+            self._enqueue_volumes_of_pod(pod)
 
     def _node_changed(self, old: Object, new: Object) -> None:
         """Enqueue an updated node and its volumes if the change matters for attachments, unlike a heartbeat."""
-        if _decides(old) != _decides(new):
+        if _attach_relevant_fields(old) != _attach_relevant_fields(new):
             self._node_seen(new)
 
     def _attachment_seen(self, found: Object) -> None:
@@ -214,15 +216,15 @@ class AttachDetachController(Controller):
         name = _volume_of(new)
         if attachments.is_attached(new) and not attachments.is_attached(old):
             text = f'AttachVolume.Attach succeeded for volume "{name}"'
-            self._tell_users(new, NORMAL, "SuccessfulAttachVolume", text)
+            self._record_on_pods(new, NORMAL, "SuccessfulAttachVolume", text)
         problem = meta.nested(new, "status", "attachError", "message")
         if problem and problem != meta.nested(old, "status", "attachError", "message"):
             text = f'AttachVolume.Attach failed for volume "{name}" : {problem}'
-            self._tell_users(new, WARNING, "FailedAttachVolume", text)
+            self._record_on_pods(new, WARNING, "FailedAttachVolume", text)
 
-    def _tell_users(self, found: Object, type_: EventType, reason: str, text: str) -> None:
+    def _record_on_pods(self, found: Object, type_: EventType, reason: str, text: str) -> None:
         volume = self.volumes.get("", _volume_of(found))
-        for pod in self._users(volume) if volume is not None else ():
+        for pod in self._pods_using(volume) if volume is not None else ():
             if meta.nested(pod, "spec", "nodeName") == found["spec"]["nodeName"]:
                 self.record(pod, type_, reason, text)
 
@@ -243,7 +245,7 @@ def _volume_of(found: Object) -> str:
     return name
 
 
-def _decides(node: Object) -> tuple[object, ...]:
+def _attach_relevant_fields(node: Object) -> tuple[object, ...]:
     status = node.get("status") or {}
     return (
         meta.annotations(node).get(attachments.MANAGED),

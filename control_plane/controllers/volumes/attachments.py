@@ -116,7 +116,7 @@ def plan(
         else:
             detach.append(found)
     candidates = [name for name in wanted if name not in there and name in nodes and is_managed(nodes[name])]
-    attach, refused = _allowed(volume, candidates, wanted, there)
+    attach, refused = _allowed_and_refused(volume, candidates, wanted, there)
     return Plan(tuple(attach), tuple(detach), refused, min(waits, default=None))
 
 
@@ -130,7 +130,7 @@ def _by_node(users: Sequence[Object]) -> dict[str, list[Object]]:
     return found
 
 
-def _allowed(
+def _allowed_and_refused(
     volume: Object,
     candidates: Sequence[str],
     wanted: Mapping[str, Sequence[Object]],

@@ -35,13 +35,15 @@ class VolumeAttributesClassProtectionController(Controller):
         self.users = (self.informer(PERSISTENT_VOLUME_CLAIMS), self.informer(PERSISTENT_VOLUMES))
         self.reconcile_each(self.classes)
         for users in self.users:
-            self._follow(users)
+            self._watch_users(users)
 
-    def _follow(self, users: Informer) -> None:
+    def _watch_users(self, users: Informer) -> None:
         users.add_index(BY_CLASS, class_names)
-        users.add_handler(on_update=lambda old, _: self._left(old), on_delete=self._left)
+        users.add_handler(
+            on_update=lambda old, _: self._enqueue_classes_of(old), on_delete=self._enqueue_classes_of
+        )
 
-    def _left(self, obj: Object) -> None:
+    def _enqueue_classes_of(self, obj: Object) -> None:
         for name in class_names(obj):
             self.queue.add(name)
 

@@ -245,13 +245,13 @@ class PersistentVolumeBinder(Controller):
             self.record(claim, WARNING, "ProvisioningFailed", f"no volume plugin matched name: {provisioner}")
             await self._write_claim_status(claim, "Pending")
             return None
-        claim = await self._name_provisioner(claim, provisioner)
+        claim = await self._annotate_provisioner(claim, provisioner)
         if provisioner != local_path.PROVISIONER:  # The built-in provisioner needs no event about waiting.
             self.record(claim, NORMAL, "ExternalProvisioning", WAITING_FOR_PROVISIONER.format(provisioner))
         await self._write_claim_status(claim, "Pending")
         return None
 
-    async def _name_provisioner(self, claim: Object, provisioner: str) -> Object:
+    async def _annotate_provisioner(self, claim: Object, provisioner: str) -> Object:
         wanted = claims.annotated(claim, claims.BETA_STORAGE_PROVISIONER, provisioner)
         wanted = claims.annotated(wanted, claims.STORAGE_PROVISIONER, provisioner)
         known = self.claims.get(meta.namespace_of(claim), meta.name_of(claim))

@@ -94,7 +94,7 @@ def mismatch(volume: Object, claim: Object) -> str:
         return "storageClassName does not match"
     if _attributes_class(volume) != _attributes_class(claim):
         return "volumeAttributesClassName does not match"
-    if _mode(volume) != _mode(claim):
+    if _volume_mode(volume) != _volume_mode(claim):
         return "incompatible volumeMode"
     if not _offers_access(volume, claim):
         return "incompatible accessMode"
@@ -117,14 +117,14 @@ def find(claim: Object, volumes: Iterable[Object], node: Object | None = None) -
             continue
         if node is not None and not reachable_from(volume, node):
             continue
-        if best is None or _order(volume) < _order(best):
+        if best is None or _best_fit_order(volume) < _best_fit_order(best):
             best = volume
     return best
 
 
 def has_other_mode(volume: Object, claim: Object) -> bool:
     """Tell whether a volume and a claim differ in volumeMode (Block or Filesystem)."""
-    return _mode(volume) != _mode(claim)
+    return _volume_mode(volume) != _volume_mode(claim)
 
 
 def _is_usable(volume: Object, claim: Object) -> bool:
@@ -132,7 +132,7 @@ def _is_usable(volume: Object, claim: Object) -> bool:
     return is_alike and _offers_access(volume, claim)
 
 
-def _order(volume: Object) -> tuple[int, Quantity, str]:
+def _best_fit_order(volume: Object) -> tuple[int, Quantity, str]:
     return len(volume["spec"].get("accessModes") or ()), capacity(volume), meta.name_of(volume)
 
 
@@ -147,7 +147,7 @@ def _satisfies(volume: Object, claim: Object) -> bool:
     return selector is None or selectors.from_label_selector(selector).matches(meta.labels(volume))
 
 
-def _mode(obj: Object) -> str:
+def _volume_mode(obj: Object) -> str:
     return obj["spec"].get("volumeMode") or "Filesystem"
 
 

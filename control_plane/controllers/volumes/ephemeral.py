@@ -52,7 +52,7 @@ class EphemeralVolumeController(Controller):
         self.pods = self.informer(PODS)
         self.claims = self.informer(PERSISTENT_VOLUME_CLAIMS)
         self.pods.add_index(BY_CLAIM, claim_keys)
-        self.pods.add_handler(on_add=self._pod_seen)
+        self.pods.add_handler(on_add=self._enqueue_if_ephemeral)
         self.claims.add_handler(on_delete=self._claim_gone)
 
     async def reconcile(self, key: str) -> RequeueAfter:
@@ -61,10 +61,10 @@ class EphemeralVolumeController(Controller):
             return None
         for volume in pod["spec"].get("volumes") or ():
             if "ephemeral" in volume:
-                await self._ensure(pod, volume)
+                await self._ensure_claim(pod, volume)
         return None
 
-    async def _ensure(self, pod: Object, volume: Object) -> None:
+    async def _ensure_claim(self, pod: Object, volume: Object) -> None:
         wanted = claim_for(pod, volume)
         found = self.claims.get(meta.namespace_of(pod), meta.name_of(wanted))
         if found is not None:
@@ -81,10 +81,10 @@ class EphemeralVolumeController(Controller):
             self.record(pod, WARNING, "FailedBinding", text)
             raise
 
-    def _pod_seen(self, pod: Object) -> None:
+    def _enqueue_if_ephemeral(self, pod: Object) -> None:
         if any("ephemeral" in volume for volume in pod["spec"].get("volumes") or ()):
             self.enqueue(pod)
 
     def _claim_gone(self, claim: Object) -> None:
         for pod in self.pods.by_index(BY_CLAIM, meta.key_of(claim)):
-            self._pod_seen(pod)
+            self._enqueue_if_ephemeral(pod)

@@ -39,7 +39,7 @@ def refusal(claim: Object) -> str:
 def candidates(storage_class: Object, nodes: Sequence[Object]) -> list[Object]:
     """List the nodes that may get a volume of this class. A shared one prefers nodes that share a machine."""
     allowed = claims.allowed_nodes(storage_class, nodes)
-    return [each for each in allowed if _shares(storage_class, each)] or allowed
+    return [each for each in allowed if _can_share_volumes(storage_class, each)] or allowed
 
 
 def choose_node(claim: Object, nodes: Sequence[Object]) -> Object | None:
@@ -87,7 +87,7 @@ def make_volume(claim: Object, storage_class: Object, node: Object) -> Object:
 def _place(storage_class: Object, node: Object) -> tuple[str, list[Object]]:
     """Return the parent directory of a volume that is made for this node, and the terms of its node affinity."""
     labels, annotations = meta.labels(node), meta.annotations(node)
-    if not _shares(storage_class, node):
+    if not _can_share_volumes(storage_class, node):
         here = {"key": HOSTNAME, "operator": "In", "values": [labels.get(HOSTNAME, meta.name_of(node))]}
         return annotations.get(ROOT_ANNOTATION, DEFAULT_ROOT), [{"matchExpressions": [here]}]
     here = {"key": shared_volumes.MACHINE, "operator": "In", "values": [labels[shared_volumes.MACHINE]]}
@@ -96,7 +96,7 @@ def _place(storage_class: Object, node: Object) -> tuple[str, list[Object]]:
     return annotations[shared_volumes.ROOT_ANNOTATION], terms
 
 
-def _shares(storage_class: Object, node: Object) -> bool:
+def _can_share_volumes(storage_class: Object, node: Object) -> bool:
     return (
         shared_volumes.are_asked_by(storage_class)
         and shared_volumes.MACHINE in meta.labels(node)
@@ -105,6 +105,7 @@ def _shares(storage_class: Object, node: Object) -> bool:
 
 
 def made(volume: Object) -> bool:
+    """Return whether this provisioner made the volume."""
     return meta.annotations(volume).get(claims.PROVISIONED_BY) == PROVISIONER
 
 

@@ -36,7 +36,7 @@ def uses(pod: Object, claim: Object) -> bool:
     """
     if not pod["spec"].get("nodeName") or meta.key_of(claim) not in claim_keys(pod):
         return False
-    if _names(pod, claim):
+    if _mounts_claim(pod, claim):
         return True
     # This is the claim of an ephemeral volume. A pod that is deleted in the foreground waits for it in turn.
     return meta.is_controlled_by(claim, pod) and not _is_shut_down(pod)
@@ -50,17 +50,17 @@ def _needs(pod: Object, claim: Object) -> bool:
     containers = (each for key in _STATUSES for each in status.get(key) or ())
     if meta.is_deleting(pod) and not any("running" in each.get("state", ()) for each in containers):
         return False
-    return _names(pod, claim) or meta.is_controlled_by(claim, pod)
+    return _mounts_claim(pod, claim) or meta.is_controlled_by(claim, pod)
 
 
-def _names(pod: Object, claim: Object) -> bool:
+def _mounts_claim(pod: Object, claim: Object) -> bool:
     return any(
         meta.nested(volume, "persistentVolumeClaim", "claimName") == meta.name_of(claim)
         for volume in pod["spec"]["volumes"]
     )
 
 
-def _says_unused() -> bool:
+def _tracks_unused_time() -> bool:
     return feature_gates.is_switched_on("PersistentVolumeClaimUnusedSinceTime")
 
 
@@ -83,7 +83,9 @@ class ClaimProtectionController(Controller):
         )
         self.claims.add_handler(on_delete=lambda claim: self._unused.discard(meta.uid_of(claim)))
         self.reconcile_each(self.claims)
-        self.pods.add_handler(on_add=self._pod_came, on_update=self._pod_changed, on_delete=self._wake_claims)
+        self.pods.add_handler(
+            on_add=self._on_pod_added, on_update=self._pod_changed, on_delete=self._wake_claims
+        )
 
     async def reconcile(self, key: str) -> RequeueAfter:
         claim = named(self.claims, key)
@@ -93,13 +95,13 @@ class ClaimProtectionController(Controller):
         if not meta.is_deleting(claim):
             if not protected:
                 await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, True)
-            elif _says_unused() and meta.nested(claim, "status", "phase") == "Bound":
-                await self._say_use(claim)
+            elif _tracks_unused_time() and meta.nested(claim, "status", "phase") == "Bound":
+                await self._set_unused_condition(claim)
         elif protected and not await self._in_use(claim):
             await write_finalizer(self.client, PERSISTENT_VOLUME_CLAIMS, claim, CLAIM_FINALIZER, False)
         return None
 
-    async def _say_use(self, claim: Object) -> None:
+    async def _set_unused_condition(self, claim: Object) -> None:
         pods = self.pods.by_index(BY_CLAIM, meta.key_of(claim))
         wanted = _USE[any(_needs(pod, claim) for pod in pods)]
         if (meta.condition(claim, _UNUSED) or {}).get("status") == wanted["status"]:
@@ -139,8 +141,8 @@ class ClaimProtectionController(Controller):
         self._unused |= unused.intersection(map(meta.uid_of, still_there))
         return unused
 
-    def _pod_came(self, pod: Object) -> None:
-        if _says_unused():
+    def _on_pod_added(self, pod: Object) -> None:
+        if _tracks_unused_time():
             self._wake_claims(pod)
 
     def _pod_changed(self, _: Object, pod: Object) -> None:
@@ -148,7 +150,7 @@ class ClaimProtectionController(Controller):
             "Succeeded",
             "Failed",
         )
-        if _is_shut_down(pod) or (may_have_ended and _says_unused()):
+        if _is_shut_down(pod) or (may_have_ended and _tracks_unused_time()):
             self._wake_claims(pod)
 
     def _wake_claims(self, pod: Object) -> None:

@@ -137,7 +137,7 @@ class LocalPathProvisioner(Controller):
         if self._is_held(volume) and lost_volumes.is_new(volume):
             await self.client.update(PERSISTENT_VOLUMES, lost_volumes.with_data(volume))
             return None
-        return await self._end(volume)
+        return await self._reclaim_volume(volume)
 
     def _is_held(self, volume: Object) -> bool:
         if self._node_of(volume) is None:
@@ -151,7 +151,7 @@ class LocalPathProvisioner(Controller):
 
     # ---- a volume that nobody needs any more
 
-    async def _end(self, volume: Object) -> RequeueAfter:
+    async def _reclaim_volume(self, volume: Object) -> RequeueAfter:
         if meta.is_deleting(volume):
             return await self._let_go(volume) if local_path.FINALIZER in meta.finalizers(volume) else None
         is_released = meta.nested(volume, "status", "phase") == "Released"

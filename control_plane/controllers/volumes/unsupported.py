@@ -45,9 +45,9 @@ class UnsupportedStorageController(Controller):
         self._reported: dict[str, set[tuple[str, str]]] = {}
         self._kinds = {gvr.resource: (self.informer(gvr), find) for gvr, find in _FINDERS.items()}
         for resource in self._kinds:
-            self._follow(resource)
+            self._watch_resource(resource)
 
-    def _follow(self, resource: str) -> None:
+    def _watch_resource(self, resource: str) -> None:
         informer, find = self._kinds[resource]
 
         def seen(*versions: Object) -> None:

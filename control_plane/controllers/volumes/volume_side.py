@@ -29,7 +29,7 @@ class VolumeSide:
 
     async def reconcile(self, volume: Object) -> Plan:
         """Bring a volume's phase and reservation up to date, reclaim it if it is released, and return the plan."""
-        claim = await self._claim_of(volume)
+        claim = await self._bound_claim(volume)
         if claim is not None and not claim["spec"].get("volumeName") and claims.has_other_mode(volume, claim):
             self._say_other_mode(volume, claim)
         planned = volumes.plan(volume, claim)
@@ -55,7 +55,7 @@ class VolumeSide:
         self._record(volume, WARNING, "VolumeMismatch", text.format("", f' "{meta.name_of(claim)}"'))
         self._record(claim, WARNING, "VolumeMismatch", text.format(f' "{meta.name_of(volume)}"', ""))
 
-    async def _claim_of(self, volume: Object) -> Object | None:
+    async def _bound_claim(self, volume: Object) -> Object | None:
         reference = volume["spec"].get("claimRef") or {}
         uid, name, namespace = (reference.get(key, "") for key in ("uid", "name", "namespace"))
         if not uid:
@@ -71,12 +71,12 @@ class VolumeSide:
         if policy == "Retain" or meta.is_deleting(volume):
             return
         if policy == "Recycle":
-            await self._fail(volume, "VolumeFailedRecycle", "No recycler plugin found for the volume!")
+            await self._mark_failed(volume, "VolumeFailedRecycle", "No recycler plugin found for the volume!")
         elif not provisioner and "csi" not in volume["spec"]:  # else its provisioner or its driver deletes it
             name = meta.name_of(volume)
             text = f'error getting deleter volume plugin for volume "{name}": no volume plugin matched'
-            await self._fail(volume, "VolumeFailedDelete", text)
+            await self._mark_failed(volume, "VolumeFailedDelete", text)
 
-    async def _fail(self, volume: Object, reason: str, text: str) -> None:
+    async def _mark_failed(self, volume: Object, reason: str, text: str) -> None:
         await self.write_phase(volume, "Failed", text)
         self._record(volume, WARNING, reason, text)

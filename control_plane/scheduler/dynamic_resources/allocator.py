@@ -101,11 +101,12 @@ class _Search:
         self.consuming: dict[DeviceId, Counter[str]] = {}
         self.counting: dict[Pool, dict[str, Counter[str]]] = {}  # what is left of each counter
         self.steps = 0
-        self.wanted = [self._requests(claim) for claim in claims]
+        self.wanted = [self._prepare_requests(claim) for claim in claims]
         self.constraints = [constraints_of(claim) for claim in claims]
 
     def run(self) -> bool:
-        return self._claim(0) is _Outcome.DONE
+        """Search for devices that satisfy all claims, and return whether there are any."""
+        return self._allocate_claim(0) is _Outcome.DONE
 
     def result(self, index: int) -> Object:
         picked = [self.picked[index, at] for at in range(len(self.wanted[index]))]
@@ -114,9 +115,10 @@ class _Search:
 
     # ---- what is asked for
 
-    def _requests(self, claim: Object) -> list[list[_Wanted]]:
+    def _prepare_requests(self, claim: Object) -> list[list[_Wanted]]:
         found = [
-            [self._want(claim, alternative) for alternative in request] for request in requests_of(claim)
+            [self._prepare_alternative(claim, alternative) for alternative in request]
+            for request in requests_of(claim)
         ]
         least = sum(min(each.count for each in request) for request in found)
         if least > MAX_RESULTS:
@@ -124,7 +126,7 @@ class _Search:
             raise RequestError(f"claim {meta.key_of(claim)}: {text}")
         return found
 
-    def _want(self, claim: Object, alternative: Alternative) -> _Wanted:
+    def _prepare_alternative(self, claim: Object, alternative: Alternative) -> _Wanted:
         of = f"claim {meta.key_of(claim)}, request {alternative.sub or alternative.request}"
         device_class = self.class_of(alternative.class_name)
         if device_class is None:
@@ -140,22 +142,23 @@ class _Search:
         wanted.all_devices = [
             (pool, device)
             for pool, device in self.devices
-            if self._selectable(claim, wanted, device) and self._consumption(alternative, device) is not None
+            if self._matches_cached(claim, wanted, device)
+            and self._consumption(alternative, device) is not None
         ]
         wanted.count = len(wanted.all_devices)
         return wanted
 
     # ---- the search
 
-    def _claim(self, claim: int) -> _Outcome:
+    def _allocate_claim(self, claim: int) -> _Outcome:
         if claim == len(self.claims):
             return _Outcome.DONE
-        outcome = self._request(claim, 0)
+        outcome = self._allocate_request(claim, 0)
         return _Outcome.NOTHING if outcome is _Outcome.TOO_MANY else outcome
 
-    def _request(self, claim: int, request: int) -> _Outcome:
+    def _allocate_request(self, claim: int, request: int) -> _Outcome:
         if request == len(self.wanted[claim]):
-            return self._claim(claim + 1)
+            return self._allocate_claim(claim + 1)
         outcomes: list[_Outcome] = []
         for wanted in self.wanted[claim][request]:
             outcome = self._device(claim, request, wanted, 0, 0)
@@ -173,7 +176,7 @@ class _Search:
         if everything and not wanted.count:
             return _Outcome.NOTHING
         if number >= wanted.count:
-            return self._request(claim, request + 1)
+            return self._allocate_request(claim, request + 1)
         if len(self.chosen[claim]) + wanted.count - number > MAX_RESULTS:
             return _Outcome.TOO_MANY
         candidates = wanted.all_devices if everything else self.devices
@@ -184,7 +187,7 @@ class _Search:
             outcome = self._device(claim, request, wanted, number + 1, at + 1)
             if outcome is _Outcome.DONE:
                 return outcome
-            self._give_back(claim, wanted, *candidates[at])
+            self._deallocate_last(claim, wanted, *candidates[at])
             if outcome is _Outcome.TOO_MANY:
                 return outcome
         return _Outcome.NOTHING
@@ -200,18 +203,18 @@ class _Search:
         alternative = wanted.alternative
         if self._in_use(claim, alternative, device):
             return False
-        if not self._selectable(self.claims[claim], wanted, device):
+        if not self._matches_cached(self.claims[claim], wanted, device):
             return False
         consumed = self._consumption(alternative, device)
         if consumed is None or untolerated(device.taints, alternative.tolerations, (NO_SCHEDULE, NO_EXECUTE)):
             return False
         counted = device.consumes and not (device.shared and self._is_shared(device.id))
-        if counted and not self._counters_left(pool, device):
+        if counted and not self._has_counters_left(pool, device):
             return False
-        if not self._constrained(claim, alternative, device, must):
+        if not self._add_to_constraints(claim, alternative, device, must):
             return False
         if counted:
-            self._count(pool, device, -1)
+            self._adjust_counters(pool, device, -1)
         share = ""
         if device.shared:
             share = self.new_share()
@@ -223,7 +226,7 @@ class _Search:
         self.chosen[claim].append(Chosen(alternative, device, share, consumed if device.shared else {}))
         return True
 
-    def _give_back(self, claim: int, wanted: _Wanted, pool: Pool, device: Device) -> None:
+    def _deallocate_last(self, claim: int, wanted: _Wanted, pool: Pool, device: Device) -> None:
         chosen = self.chosen[claim].pop()
         for constraint in self.constraints[claim]:
             constraint.remove(wanted.alternative)
@@ -234,7 +237,7 @@ class _Search:
             self.holders[device.id, claim] -= 1
             self.taken[device.id] -= 1
         if device.consumes and not (device.shared and self._is_shared(device.id)):
-            self._count(pool, device, 1)
+            self._adjust_counters(pool, device, 1)
 
     # ---- may a device be taken?
 
@@ -246,23 +249,23 @@ class _Search:
     def _is_shared(self, device: DeviceId) -> bool:
         return device in self.usage.consumed or self.shares[device] > 0
 
-    def _selectable(self, claim: Object, wanted: _Wanted, device: Device) -> bool:
+    def _matches_cached(self, claim: Object, wanted: _Wanted, device: Device) -> bool:
         key = (wanted.alternative, device.id)
         if key not in self.selectable:
-            self.selectable[key] = self._matches(claim, wanted, device)
+            self.selectable[key] = self._matches_selectors(claim, wanted, device)
         return self.selectable[key]
 
-    def _matches(self, claim: Object, wanted: _Wanted, device: Device) -> bool:
+    def _matches_selectors(self, claim: Object, wanted: _Wanted, device: Device) -> bool:
         if device.own_choice and not device.choice.matches(self.node):
             return False
         device_class = wanted.device_class
         of_class = f"class {meta.name_of(device_class)}"
         for index, each in enumerate((device_class.get("spec") or {}).get("selectors") or ()):
-            if not _selected(each["cel"]["expression"], device, f"{of_class}: selector #{index}"):
+            if not _selector_matches(each["cel"]["expression"], device, f"{of_class}: selector #{index}"):
                 return False
         of_claim = f"claim {meta.key_of(claim)}"
         return all(
-            _selected(expression, device, f"{of_claim}: selector #{index}")
+            _selector_matches(expression, device, f"{of_claim}: selector #{index}")
             for index, expression in enumerate(wanted.alternative.selectors)
         )
 
@@ -280,7 +283,7 @@ class _Search:
                 return None
         return consumed
 
-    def _constrained(self, claim: int, alternative: Alternative, device: Device, must: bool) -> bool:
+    def _add_to_constraints(self, claim: int, alternative: Alternative, device: Device, must: bool) -> bool:
         added: list[Constraint] = []
         for constraint in self.constraints[claim]:
             if constraint.add(alternative, device):
@@ -297,28 +300,28 @@ class _Search:
             return False
         return True
 
-    def _counters_left(self, pool: Pool, device: Device) -> bool:
+    def _has_counters_left(self, pool: Pool, device: Device) -> bool:
         left = self.counting.get(pool)
         if left is None:
             left = {name: Counter(counters) for name, counters in pool.counter_sets.items()}
             self.counting[pool] = left
             for each in pool.devices:
                 if self.usage.uses(each.id):
-                    self._count(pool, each, -1)
+                    self._adjust_counters(pool, each, -1)
         return all(
             left[name][counter] >= amount
             for name, counters in device.consumes
             for counter, amount in counters.items()
         )
 
-    def _count(self, pool: Pool, device: Device, sign: int) -> None:
+    def _adjust_counters(self, pool: Pool, device: Device, sign: int) -> None:
         left = self.counting[pool]
         for name, counters in device.consumes:
             for counter, amount in counters.items():
                 left[name][counter] += sign * amount
 
 
-def _selected(expression: str, device: Device, of: str) -> bool:
+def _selector_matches(expression: str, device: Device, of: str) -> bool:
     try:
         return selectors.matches(expression, device)
     except RequestError as error:

@@ -103,10 +103,12 @@ def reserved(claim: Object, allocation: Object | None, pod: Object) -> Object | 
 
 def _same(one: Object, other: Object) -> bool:
     """Tell whether two allocations come from the same attempt, as when the response to a write was lost."""
-    return one.get("allocationTimestamp") == other.get("allocationTimestamp") and _given(one) == _given(other)
+    return one.get("allocationTimestamp") == other.get("allocationTimestamp") and _result_keys(
+        one
+    ) == _result_keys(other)
 
 
-def _given(allocation: Object) -> list[tuple[str, ...]]:
+def _result_keys(allocation: Object) -> list[tuple[str, ...]]:
     results = (allocation.get("devices") or {}).get("results") or ()
     return [(r["request"], r["driver"], r["pool"], r["device"], r.get("shareID") or "") for r in results]
 

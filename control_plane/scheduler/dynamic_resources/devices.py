@@ -113,55 +113,55 @@ def parse_slice(obj: Object) -> Slice:
     spec = obj["spec"]
     pool = spec["pool"]
     pool_id = (spec["driver"], pool["name"])
-    choice = None if spec.get("perDeviceNodeSelection") else _choice(spec)
+    choice = None if spec.get("perDeviceNodeSelection") else _parse_node_choice(spec)
     return Slice(
         meta.name_of(obj),
         pool_id,
         pool.get("generation") or 0,
         pool.get("resourceSliceCount") or 0,
         choice,
-        tuple(_device(pool_id, each, choice) for each in spec.get("devices") or ()),
-        tuple((each["name"], _counters(each)) for each in spec.get("sharedCounters") or ()),
+        tuple(_parse_device(pool_id, each, choice) for each in spec.get("devices") or ()),
+        tuple((each["name"], _parse_counters(each)) for each in spec.get("sharedCounters") or ()),
     )
 
 
-def _choice(holder: Object) -> NodeChoice:
+def _parse_node_choice(holder: Object) -> NodeChoice:
     selector = holder.get("nodeSelector")
     terms = None if selector is None else node_terms(selector)
     return NodeChoice(holder.get("nodeName") or "", bool(holder.get("allNodes")), terms, selector)
 
 
-def _device(pool: PoolId, obj: Object, choice: NodeChoice | None) -> Device:
+def _parse_device(pool: PoolId, obj: Object, choice: NodeChoice | None) -> Device:
     return Device(
         (*pool, obj["name"]),
         obj,
-        _choice(obj) if choice is None else choice,
+        _parse_node_choice(obj) if choice is None else choice,
         choice is None,
         taints(obj.get("taints")),
-        tuple((each["counterSet"], _counters(each)) for each in obj.get("consumesCounters") or ()),
-        {name: _capacity(each) for name, each in (obj.get("capacity") or {}).items()},
+        tuple((each["counterSet"], _parse_counters(each)) for each in obj.get("consumesCounters") or ()),
+        {name: _parse_capacity(each) for name, each in (obj.get("capacity") or {}).items()},
         bool(obj.get("allowMultipleAllocations")),
     )
 
 
-def _counters(holder: Object) -> Counters:
+def _parse_counters(holder: Object) -> Counters:
     return {name: parse(each["value"]).nanos for name, each in (holder.get("counters") or {}).items()}
 
 
-def _capacity(obj: Object) -> Capacity:
+def _parse_capacity(obj: Object) -> Capacity:
     policy = obj.get("requestPolicy") or {}
     limits = policy.get("validRange")
     return Capacity(
         parse(obj["value"]).nanos,
-        _nanos(policy, "default"),
+        _optional_nanos(policy, "default"),
         tuple(parse(each).nanos for each in policy.get("validValues") or ()),
-        _nanos(limits, "min"),
-        _nanos(limits, "max"),
-        _nanos(limits, "step"),
+        _optional_nanos(limits, "min"),
+        _optional_nanos(limits, "max"),
+        _optional_nanos(limits, "step"),
         limits is not None,
     )
 
 
-def _nanos(holder: Object | None, name: str) -> int | None:
+def _optional_nanos(holder: Object | None, name: str) -> int | None:
     text = (holder or {}).get(name)
     return None if text is None else parse(text).nanos

@@ -83,53 +83,53 @@ def asked(pod: Object, resources: Collection[str], by: Backing) -> Asked:
     """Build the ResourceClaim device requests that supply these extended resources to a pod."""
     found = Asked()
     for resource in sorted(resources):
-        _ask(found, pod, resource, by[resource])
+        _add_device_requests(found, pod, resource, by[resource])
     found.requests.sort(key=lambda request: str(request["name"]))
     return found
 
 
-def _ask(found: Asked, pod: Object, resource: str, class_name: str) -> None:
+def _add_device_requests(found: Asked, pod: Object, resource: str, class_name: str) -> None:
     init = pod["spec"].get("initContainers") or []
     containers = [*init, *(pod["spec"].get("containers") or ())]
     short = [n for n, each in enumerate(init) if each.get("restartPolicy") != "Always"]
     lasting: dict[int, Object] = {}
     for number, container in enumerate(containers):
-        count = _count(container, resource)
+        count = _requested_count(container, resource)
         if number in short or not count:
             continue
-        lasting[number] = _request(number, container, resource, class_name, count)
-        found.mappings.append(_mapping(container, resource, lasting[number]))
+        lasting[number] = _device_request(number, container, resource, class_name, count)
+        found.mappings.append(_request_mapping(container, resource, lasting[number]))
     largest: Object | None = None
     borrowing: list[Object] = []
     for number in short:
-        missing = _count(containers[number], resource)
+        missing = _requested_count(containers[number], resource)
         for later, request in lasting.items():
             if missing > 0 and later > number:
-                found.mappings.append(_mapping(containers[number], resource, request))
+                found.mappings.append(_request_mapping(containers[number], resource, request))
                 missing -= request["exactly"]["count"]
         if missing > 0:
-            wanted = _request(number, containers[number], resource, class_name, missing)
+            wanted = _device_request(number, containers[number], resource, class_name, missing)
             borrowing.append(containers[number])
             if largest is None or missing > largest["exactly"]["count"]:
                 largest = wanted
     if largest is not None:
-        found.mappings += [_mapping(container, resource, largest) for container in borrowing]
+        found.mappings += [_request_mapping(container, resource, largest) for container in borrowing]
         found.requests.append(largest)
     found.requests += lasting.values()
 
 
-def _count(container: Object, resource: str) -> int:
+def _requested_count(container: Object, resource: str) -> int:
     asked_for = (container.get("resources") or {}).get("requests") or {}
     return parse_or_zero(asked_for.get(resource)).value()
 
 
-def _request(number: int, container: Object, resource: str, class_name: str, count: int) -> Object:
+def _device_request(number: int, container: Object, resource: str, class_name: str, count: int) -> Object:
     place = sorted((container.get("resources") or {}).get("requests") or ()).index(resource)
     exactly = {"deviceClassName": class_name, "allocationMode": "ExactCount", "count": count}
     return {"name": f"container-{number}-request-{place}", "exactly": exactly}
 
 
-def _mapping(container: Object, resource: str, request: Object) -> Object:
+def _request_mapping(container: Object, resource: str, request: Object) -> Object:
     return {
         "containerName": container["name"],
         "resourceName": resource,

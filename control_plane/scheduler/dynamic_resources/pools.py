@@ -58,7 +58,7 @@ class Inventory:
         for pool in self.elsewhere:
             slices = [each for each in pool.slices if each.matches(node)]
             if slices:
-                found.append(_view(pool, slices))
+                found.append(_build_view(pool, slices))
         return sorted(found, key=lambda view: (view.last, view.pool.id))
 
 
@@ -69,16 +69,16 @@ def inventory(slices: Iterable[Slice]) -> Inventory:
     by_node: dict[str, list[PoolView]] = defaultdict(list)
     elsewhere: list[Pool] = []
     for pool_id in sorted(grouped):
-        pool = _pool(pool_id, grouped[pool_id])
+        pool = _build_pool(pool_id, grouped[pool_id])
         names = {each.choice.name if each.choice is not None else "" for each in pool.slices}
         if len(names) == 1 and (name := names.pop()):
-            by_node[name].append(_view(pool, pool.slices))
+            by_node[name].append(_build_view(pool, pool.slices))
         else:
             elsewhere.append(pool)
     return Inventory(by_node, elsewhere)
 
 
-def _pool(pool_id: PoolId, slices: Sequence[Slice]) -> Pool:
+def _build_pool(pool_id: PoolId, slices: Sequence[Slice]) -> Pool:
     newest = max(each.generation for each in slices)
     current = sorted((each for each in slices if each.generation == newest), key=lambda each: each.name)
     sets: dict[str, Counters] = {}
@@ -90,11 +90,11 @@ def _pool(pool_id: PoolId, slices: Sequence[Slice]) -> Pool:
     complete = len(current) == current[0].pool_slices
     pool = Pool(pool_id, tuple(current), complete, sets, problem)
     if complete and not problem:
-        pool.problem = _wrong_counters(pool)
+        pool.problem = _counter_set_problem(pool)
     return pool
 
 
-def _wrong_counters(pool: Pool) -> str:
+def _counter_set_problem(pool: Pool) -> str:
     for device in pool.devices:
         for name, counters in device.consumes:
             if name not in pool.counter_sets:
@@ -105,7 +105,7 @@ def _wrong_counters(pool: Pool) -> str:
     return ""
 
 
-def _view(pool: Pool, slices: Sequence[Slice]) -> PoolView:
+def _build_view(pool: Pool, slices: Sequence[Slice]) -> PoolView:
     devices = tuple(device for each in slices for device in each.devices)
     problem = pool.problem
     seen: set[str] = set()

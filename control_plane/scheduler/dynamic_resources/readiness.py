@@ -15,14 +15,14 @@ def failure(claim: Object) -> str:
     for result, true in _conditions(claim):
         for name in result.get("bindingFailureConditions") or ():
             if name in true:
-                return f"device {_shown(result)} of claim {meta.key_of(claim)} cannot be used: {name}"
+                return f"device {_device_name(result)} of claim {meta.key_of(claim)} cannot be used: {name}"
     return ""
 
 
 def missing(claim: Object) -> list[str]:
     """Return the binding conditions of the claim's devices that are not true yet."""
     return [
-        f"{name} of device {_shown(result)}"
+        f"{name} of device {_device_name(result)}"
         for result, true in _conditions(claim)
         for name in result.get("bindingConditions") or ()
         if name not in true
@@ -33,16 +33,16 @@ def _conditions(claim: Object) -> list[tuple[Object, set[str]]]:
     """Return each allocated device with the types of its conditions that are true."""
     status = claim.get("status") or {}
     known = {
-        _id(each): {c["type"] for c in each.get("conditions") or () if c["status"] == "True"}
+        _share_key(each): {c["type"] for c in each.get("conditions") or () if c["status"] == "True"}
         for each in status.get("devices") or ()
     }
     results = meta.nested(status, "allocation", "devices", "results", default=())
-    return [(each, known.get(_id(each), set())) for each in results]
+    return [(each, known.get(_share_key(each), set())) for each in results]
 
 
-def _id(of: Object) -> tuple[str, ...]:
+def _share_key(of: Object) -> tuple[str, ...]:
     return of["driver"], of["pool"], of["device"], of.get("shareID") or ""
 
 
-def _shown(result: Object) -> str:
+def _device_name(result: Object) -> str:
     return f"{result['driver']}/{result['pool']}/{result['device']}"

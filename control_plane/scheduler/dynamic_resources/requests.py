@@ -47,25 +47,29 @@ def requests_of(claim: Object) -> list[Request]:
     found: list[Request] = []
     for request in claim["spec"].get("devices", {}).get("requests") or ():
         if exactly := request.get("exactly"):
-            found.append((_alternative(claim, request["name"], "", exactly),))
+            found.append((_parse_alternative(claim, request["name"], "", exactly),))
         elif subs := request.get("firstAvailable"):
-            found.append(tuple(_alternative(claim, request["name"], each["name"], each) for each in subs))
+            found.append(
+                tuple(_parse_alternative(claim, request["name"], each["name"], each) for each in subs)
+            )
         else:
-            raise RequestError(f"{_of(claim, request['name'])}: missing device class name")
+            raise RequestError(f"{_describe_request(claim, request['name'])}: missing device class name")
     return found
 
 
-def _alternative(claim: Object, name: str, sub: str, obj: Object) -> Alternative:
+def _parse_alternative(claim: Object, name: str, sub: str, obj: Object) -> Alternative:
     selectors: list[str] = []
     for index, each in enumerate(obj.get("selectors") or ()):
         if "cel" not in each:
-            raise RequestError(f"{_of(claim, sub or name)}, selector #{index}: CEL expression empty")
+            raise RequestError(
+                f"{_describe_request(claim, sub or name)}, selector #{index}: CEL expression empty"
+            )
         selectors.append(each["cel"]["expression"])
     if not obj.get("deviceClassName"):
-        raise RequestError(f"{_of(claim, sub or name)}: missing device class name")
+        raise RequestError(f"{_describe_request(claim, sub or name)}: missing device class name")
     mode = obj.get("allocationMode") or EXACT_COUNT
     if mode not in (EXACT_COUNT, ALL):
-        raise RequestError(f"{_of(claim, sub or name)}: unsupported count mode {mode}")
+        raise RequestError(f"{_describe_request(claim, sub or name)}: unsupported count mode {mode}")
     asked = (obj.get("capacity") or {}).get("requests") or {}
     return Alternative(
         name,
@@ -81,7 +85,7 @@ def _alternative(claim: Object, name: str, sub: str, obj: Object) -> Alternative
     )
 
 
-def _of(claim: Object, request: str) -> str:
+def _describe_request(claim: Object, request: str) -> str:
     return f"claim {meta.key_of(claim)}, request {request}"
 
 
@@ -97,7 +101,7 @@ class Constraint(ABC):
         self._sets: list[Values] = []
 
     def add(self, alternative: Alternative, device: Device) -> bool:
-        if not self._concerns(alternative):
+        if not self._applies_to(alternative):
             return True
         kept = self._with(values_of(device, self._attribute))
         if not kept:
@@ -107,10 +111,10 @@ class Constraint(ABC):
 
     def remove(self, alternative: Alternative) -> None:
         """Forget the device that was last added to this constraint, when the allocator backtracks."""
-        if self._concerns(alternative):
+        if self._applies_to(alternative):
             self._sets.pop()
 
-    def _concerns(self, alternative: Alternative) -> bool:
+    def _applies_to(self, alternative: Alternative) -> bool:
         names = self._requests
         return not names or alternative.request in names or alternative.name in names
 

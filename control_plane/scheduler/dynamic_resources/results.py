@@ -30,7 +30,7 @@ def allocation(
 
     `used` has the alternative chosen for each request, with its device class.
     """
-    devices: Object = {"results": [_result(each) for each in chosen]}
+    devices: Object = {"results": [_allocation_result(each) for each in chosen]}
     if config := _config(claim, used):
         devices["config"] = config
     result: Object = {"devices": devices}
@@ -39,7 +39,7 @@ def allocation(
     return result
 
 
-def _result(each: Chosen) -> Object:
+def _allocation_result(each: Chosen) -> Object:
     driver, pool, device = each.device.id
     result: Object = {"request": each.alternative.name, "driver": driver, "pool": pool, "device": device}
     if each.alternative.admin:

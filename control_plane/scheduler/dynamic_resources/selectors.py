@@ -34,7 +34,7 @@ def matches(expression: str, device: Device) -> bool:
         raise RequestError(f"CEL compile error: {program}")
     try:
         if device.value is None:
-            device.value = _value(device)
+            device.value = _cel_device(device)
         answer = program.evaluate({"device": device.value})
     except (cel.EvaluationError, cel.BudgetExceeded) as error:
         raise RequestError(f"CEL runtime error: {error}") from error
@@ -43,14 +43,14 @@ def matches(expression: str, device: Device) -> bool:
     return answer
 
 
-def _value(device: Device) -> dict[str, Any]:
+def _cel_device(device: Device) -> dict[str, Any]:
     driver = device.id[0]
     attributes, capacity = _Domains(), _Domains()
     for name, attribute in (device.obj.get("attributes") or {}).items():
-        domain, key = _qualified(name, driver)
-        attributes.setdefault(domain, {})[key] = _attribute(name, attribute)
+        domain, key = _domain_and_name(name, driver)
+        attributes.setdefault(domain, {})[key] = _attribute_value(name, attribute)
     for name, each in (device.obj.get("capacity") or {}).items():
-        domain, key = _qualified(name, driver)
+        domain, key = _domain_and_name(name, driver)
         capacity.setdefault(domain, {})[key] = quantity.parse(each["value"])
     return {
         "driver": driver,
@@ -60,12 +60,12 @@ def _value(device: Device) -> dict[str, Any]:
     }
 
 
-def _qualified(name: str, driver: str) -> tuple[str, str]:
+def _domain_and_name(name: str, driver: str) -> tuple[str, str]:
     domain, slash, key = name.partition("/")
     return (domain, key) if slash else (driver, name)
 
 
-def _attribute(name: str, attribute: dict[str, Any]) -> Any:
+def _attribute_value(name: str, attribute: dict[str, Any]) -> Any:
     from control_plane import cel
     from control_plane.cel.library import semver
 

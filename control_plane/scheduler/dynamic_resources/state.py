@@ -92,9 +92,9 @@ class InformedDevices:
         to `happened` as cluster events."""
         for which, kind in KINDS.items():
             self._informers[which].add_handler(
-                partial(_added, happened, kind),
-                partial(_updated, happened, kind),
-                partial(_deleted, happened, kind),
+                partial(_emit_add, happened, kind),
+                partial(_emit_update, happened, kind),
+                partial(_emit_delete, happened, kind),
             )
         self._retainted = partial(happened, ClusterEvent(Kind.RESOURCE_SLICE, Action.UPDATE_OTHER), None)
 
@@ -110,6 +110,7 @@ class InformedDevices:
 
     @property
     def backing(self) -> Backing:
+        """Return the DeviceClasses that back extended resources, computed again after a change."""
         if self._backing is None:
             self._backing = backing(self._informers[DEVICE_CLASSES].list())
         return self._backing
@@ -135,44 +136,47 @@ class InformedDevices:
         return uid in self._pending
 
     def pend(self, claim: Object, allocation: Object) -> None:
+        """Count an allocation as in use before it is written to its claim."""
         self._pending[meta.uid_of(claim)] = allocation
-        self._count(meta.uid_of(claim), allocation)
+        self._replace_usage(meta.uid_of(claim), allocation)
 
     def settle(self, uid: str, written: Object | None = None) -> None:
+        """End a pending allocation: assume the claim as written, or else free its devices."""
         pending = self._pending.pop(uid, None)
         if written is not None:
-            self._assume(written)
+            self._assume_claim(written)
         elif pending is not None:
-            known = next((c for c in self._claims() if meta.uid_of(c) == uid), None)
-            self._count(uid, None if known is None else allocation_of(known))
+            known = next((c for c in self._claims_with_assumed() if meta.uid_of(c) == uid), None)
+            self._replace_usage(uid, None if known is None else allocation_of(known))
 
     def later(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run the release of a claim in the background."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_release_done)
 
-    def _ended(self, task: asyncio.Task[None]) -> None:
+    def _on_release_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (failure := task.exception()) is not None:
             log.warning("a claim was not released", error=repr(failure))
 
     # ---- what is taken
 
-    def _claims(self) -> list[Object]:
+    def _claims_with_assumed(self) -> list[Object]:
         return [
             self._assumed.get(meta.key_of(each), each) for each in self._informers[RESOURCE_CLAIMS].list()
         ]
 
-    def _assume(self, claim: Object) -> None:
+    def _assume_claim(self, claim: Object) -> None:
         informer = self._informers[RESOURCE_CLAIMS]
         known = informer.get(meta.namespace_of(claim), meta.name_of(claim))
         if informer.applied_version < _version(claim):
             self._assumed[meta.key_of(claim)] = claim
-            self._count(meta.uid_of(claim), allocation_of(claim))
+            self._replace_usage(meta.uid_of(claim), allocation_of(claim))
         elif known is not None and meta.uid_of(known) == meta.uid_of(claim):
             self._claim_seen(known)
         else:
-            self._count(meta.uid_of(claim), None)  # it is gone already
+            self._replace_usage(meta.uid_of(claim), None)  # it is gone already
 
     def _drop_outdated(self) -> None:
         """Drop the locally assumed copies of ResourceClaims once the informer has caught up with their version.
@@ -196,7 +200,7 @@ class InformedDevices:
         elif assumed is not None:
             del self._assumed[key]
         if uid not in self._pending:
-            self._count(uid, allocation_of(claim))
+            self._replace_usage(uid, allocation_of(claim))
 
     def _claim_changed(self, old: Object, new: Object) -> None:
         if meta.uid_of(old) != meta.uid_of(new):
@@ -207,9 +211,9 @@ class InformedDevices:
         assumed = self._assumed.get(meta.key_of(claim))
         if assumed is not None and meta.uid_of(assumed) == meta.uid_of(claim):
             del self._assumed[meta.key_of(claim)]
-        self._count(meta.uid_of(claim), self._pending.get(meta.uid_of(claim)))
+        self._replace_usage(meta.uid_of(claim), self._pending.get(meta.uid_of(claim)))
 
-    def _count(self, uid: str, allocation: Object | None) -> None:
+    def _replace_usage(self, uid: str, allocation: Object | None) -> None:
         if (before := self._counted.pop(uid, None)) is not None:
             self._usage.remove(before)
         if allocation is not None:
@@ -236,7 +240,7 @@ class InformedDevices:
             self._retainted(rule)
 
     def _rule_updated(self, old: Object, new: Object) -> None:
-        if _other_spec(old, new):
+        if _spec_differs(old, new):
             self._rule_changed(new)
 
 
@@ -244,17 +248,17 @@ def _version(obj: Object) -> int:
     return int(meta.resource_version_of(obj))
 
 
-def _other_spec(old: Object, new: Object) -> bool:
+def _spec_differs(old: Object, new: Object) -> bool:
     return bool(old["spec"] != new["spec"])
 
 
-def _added(happened: Happened, kind: Kind, new: Object) -> None:
+def _emit_add(happened: Happened, kind: Kind, new: Object) -> None:
     happened(ClusterEvent(kind, Action.ADD), None, new)
 
 
-def _updated(happened: Happened, kind: Kind, old: Object, new: Object) -> None:
+def _emit_update(happened: Happened, kind: Kind, old: Object, new: Object) -> None:
     happened(ClusterEvent(kind, Action.UPDATE_OTHER), old, new)
 
 
-def _deleted(happened: Happened, kind: Kind, old: Object) -> None:
+def _emit_delete(happened: Happened, kind: Kind, old: Object) -> None:
     happened(ClusterEvent(kind, Action.DELETE), old, None)

@@ -17,11 +17,11 @@ def tainted(slices: Iterable[Slice], rules: Sequence[Object]) -> Iterator[Slice]
     A slice that no rule selects is yielded as it is.
     """
     for each in slices:
-        devices = tuple(_tainted(device, rules) for device in each.devices)
+        devices = tuple(_with_rule_taints(device, rules) for device in each.devices)
         same = all(after is before for after, before in zip(devices, each.devices, strict=True))
         yield each if same else replace(each, devices=devices)
 
 
-def _tainted(device: Device, rules: Sequence[Object]) -> Device:
+def _with_rule_taints(device: Device, rules: Sequence[Object]) -> Device:
     more = [rule["spec"]["taint"] for rule in rules if selects(rule, device.id)]
     return replace(device, taints=(*device.taints, *taints(more))) if more else device

@@ -23,7 +23,7 @@ class Usage:
     _shares: Counter[DeviceId] = field(default_factory=Counter)
 
     def add(self, allocation: Object, sign: int = 1) -> None:
-        for device, shared, amounts in _results(allocation):
+        for device, shared, amounts in _consumed_devices(allocation):
             if not shared:
                 self.taken[device] += sign
                 if self.taken[device] <= 0:
@@ -43,7 +43,7 @@ class Usage:
         return device in self.taken or device in self.consumed
 
 
-def _results(allocation: Object) -> Iterator[tuple[DeviceId, bool, Mapping[str, int]]]:
+def _consumed_devices(allocation: Object) -> Iterator[tuple[DeviceId, bool, Mapping[str, int]]]:
     for each in (allocation.get("devices") or {}).get("results") or ():
         if each.get("adminAccess"):
             continue

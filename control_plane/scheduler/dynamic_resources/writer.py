@@ -40,13 +40,13 @@ class ClaimWriter:
         client, uid = self._handle.client, meta.uid_of(claim)
         for number in range(MAX_TRIES):
             if number:
-                claim = await self._latest(claim)
+                claim = await self._refetch(claim)
             wanted = reserved(claim, allocation, pod)
             if wanted is None:
                 return claim
             try:
                 if allocation is not None and FINALIZER not in meta.finalizers(wanted):
-                    claim = await client.update(RESOURCE_CLAIMS, _protected(claim, True))
+                    claim = await client.update(RESOURCE_CLAIMS, _with_finalizer(claim, True))
                     wanted = {**claim, "status": wanted["status"]}
                 unsure.add(uid)
                 return await client.update(RESOURCE_CLAIMS, wanted, "status")
@@ -96,7 +96,7 @@ class ClaimWriter:
                 break
             try:
                 if FINALIZER in meta.finalizers(found):
-                    found = await self._handle.client.update(RESOURCE_CLAIMS, _protected(found, False))
+                    found = await self._handle.client.update(RESOURCE_CLAIMS, _with_finalizer(found, False))
                 await self._handle.client.delete(
                     RESOURCE_CLAIMS, meta.name_of(found), meta.namespace_of(found), uid=meta.uid_of(found)
                 )
@@ -122,7 +122,7 @@ class ClaimWriter:
             return
         self._handle.devices.settle(meta.uid_of(claim), written)
 
-    async def _latest(self, claim: Object) -> Object:
+    async def _refetch(self, claim: Object) -> Object:
         latest = await self._handle.client.get(RESOURCE_CLAIMS, meta.name_of(claim), meta.namespace_of(claim))
         if meta.uid_of(latest) != meta.uid_of(claim):
             raise ClaimError(f"claim {meta.key_of(claim)} got deleted in the meantime")
@@ -135,7 +135,7 @@ class ClaimWriter:
         )
 
 
-def _protected(claim: Object, wanted: bool) -> Object:
+def _with_finalizer(claim: Object, wanted: bool) -> Object:
     others = [each for each in meta.finalizers(claim) if each != FINALIZER]
     finalizers = [*others, FINALIZER] if wanted else others
     return {**claim, "metadata": {**claim["metadata"], "finalizers": finalizers}}

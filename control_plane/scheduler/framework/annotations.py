@@ -27,6 +27,7 @@ DEFAULT_GROUP_TIMEOUT_S = 60.0
 
 
 def said(obj: Object, key: str) -> str:
+    """Return the value of an annotation, or else of the label with that key, or ""."""
     metadata = obj["metadata"]
     for where in ("annotations", "labels"):
         if text := (metadata.get(where) or {}).get(key):

@@ -88,14 +88,14 @@ class NodeInfo:
             self.pods_with_affinity[pod.uid] = pod
         if pod.required_anti_affinity:
             self.pods_with_required_anti_affinity[pod.uid] = pod
-        self._count(pod, 1)
+        self._adjust_usage(pod, 1)
         self.touch()
 
     def remove_pod(self, uid: str) -> None:
         pod = self.pods.pop(uid)
         self.pods_with_affinity.pop(uid, None)
         self.pods_with_required_anti_affinity.pop(uid, None)
-        self._count(pod, -1)
+        self._adjust_usage(pod, -1)
         self.touch()
 
     def replace_pod(self, pod: PodInfo) -> None:
@@ -128,9 +128,9 @@ class NodeInfo:
         """
         if not self.ports:
             return False
-        return any(_conflicts(port, held) for port in wanted for held in self.ports)
+        return any(_ports_conflict(port, held) for port in wanted for held in self.ports)
 
-    def _count(self, pod: PodInfo, sign: int) -> None:
+    def _adjust_usage(self, pod: PodInfo, sign: int) -> None:
         self.requested.add(pod.requests, sign)
         self.non_zero_cpu += sign * pod.non_zero_cpu
         self.non_zero_memory += sign * pod.non_zero_memory
@@ -142,7 +142,7 @@ class NodeInfo:
                 self.ports.pop(port, None)
 
 
-def _conflicts(one: Port, other: Port) -> bool:
+def _ports_conflict(one: Port, other: Port) -> bool:
     if one[1:] != other[1:]:
         return False
     return one[0] == other[0] or ANY_ADDRESS in (one[0], other[0])

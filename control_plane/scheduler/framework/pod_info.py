@@ -95,7 +95,7 @@ def pod_info(pod: Object) -> PodInfo:
     namespace, labels = meta.namespace_of(pod), meta.labels(pod)
     requests = pod_requests(pod)
     non_zero = requests
-    if not _all_ask(spec):
+    if not _all_request_cpu_and_memory(spec):
         non_zero = pod_requests(pod, non_zero=True)
     info = PodInfo(
         pod=pod,
@@ -117,11 +117,11 @@ def pod_info(pod: Object) -> PodInfo:
         volume_images=_volume_images(spec),
     )
     if affinity := spec.get("affinity"):
-        _pod_affinity(info, affinity, namespace, labels)
+        _parse_pod_affinity(info, affinity, namespace, labels)
     return info
 
 
-def _pod_affinity(info: PodInfo, affinity: Object, namespace: str, labels: Mapping[str, str]) -> None:
+def _parse_pod_affinity(info: PodInfo, affinity: Object, namespace: str, labels: Mapping[str, str]) -> None:
     required = "requiredDuringSchedulingIgnoredDuringExecution"
     preferred = "preferredDuringSchedulingIgnoredDuringExecution"
     near, far = affinity.get("podAffinity") or {}, affinity.get("podAntiAffinity") or {}
@@ -145,7 +145,7 @@ def _unplaced(pod: Object) -> Object:
     return {key: value for key, value in (pod.get("spec") or {}).items() if key != "nodeName"}
 
 
-def _all_ask(spec: Object) -> bool:
+def _all_request_cpu_and_memory(spec: Object) -> bool:
     for container in _containers(spec):
         asked = (container.get("resources") or {}).get("requests") or {}
         if CPU not in asked or MEMORY not in asked:

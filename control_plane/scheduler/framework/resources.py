@@ -65,15 +65,16 @@ class Resources:
 
     @property
     def nothing(self) -> bool:
+        """Return whether all amounts are zero."""
         return not (self.milli_cpu or self.memory or self.ephemeral_storage or any(self.scalars.values()))
 
 
 def parse_amounts(quantities: Mapping[str, Any] | None) -> Amounts:
     """Parse quantities into integers: CPU in thousandths, everything else in whole units."""
-    return {name: _amount(name, text) for name, text in (quantities or {}).items()}
+    return {name: _parse_amount(name, text) for name, text in (quantities or {}).items()}
 
 
-def _amount(name: str, text: Any) -> int:
+def _parse_amount(name: str, text: Any) -> int:
     parsed = quantity.parse_or_zero(text)
     return parsed.milli_value() if name == CPU else parsed.value()
 
@@ -85,19 +86,19 @@ def pod_requests(pod: Object, non_zero: bool = False) -> Amounts:
     requests, that applies only to what neither the pod nor any container requests.
     """
     spec = pod.get("spec") or {}
-    pod_level = _pod_level(pod)
-    total = _of_containers(pod, {})
+    pod_level = _pod_level_requests(pod)
+    total = _sum_container_requests(pod, {})
     if non_zero:
         defaults = {CPU: DEFAULT_MILLI_CPU, MEMORY: DEFAULT_MEMORY_BYTES}
         if pod_level:
             defaults = {k: v for k, v in defaults.items() if k not in total and k not in pod_level}
-        total = _of_containers(pod, defaults) if defaults else total
+        total = _sum_container_requests(pod, defaults) if defaults else total
     total.update(pod_level)
-    _add(total, parse_amounts(spec.get("overhead")))
+    _add_amounts(total, parse_amounts(spec.get("overhead")))
     return total
 
 
-def _of_containers(pod: Object, defaults: Amounts) -> Amounts:
+def _sum_container_requests(pod: Object, defaults: Amounts) -> Amounts:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     feasible = not _is_infeasible(status)
     states = {
@@ -108,7 +109,7 @@ def _of_containers(pod: Object, defaults: Amounts) -> Amounts:
     }
     total: Amounts = {}
     for container in spec.get("containers") or ():
-        _add(total, _effective(container, states.get(container["name"]), feasible, defaults))
+        _add_amounts(total, _effective(container, states.get(container["name"]), feasible, defaults))
     sidecars: Amounts = {}
     peak: Amounts = {}
     for container in spec.get("initContainers") or ():
@@ -116,13 +117,13 @@ def _of_containers(pod: Object, defaults: Amounts) -> Amounts:
         state = states.get(container["name"]) if sidecar else None
         needs = _effective(container, state, feasible, defaults)
         if sidecar:
-            _add(total, needs)
-            _add(sidecars, needs)
+            _add_amounts(total, needs)
+            _add_amounts(sidecars, needs)
             needs = sidecars
         else:
-            _add(needs, sidecars)
-        _raise_to(peak, needs)
-    _raise_to(total, peak)
+            _add_amounts(needs, sidecars)
+        _raise_to_at_least(peak, needs)
+    _raise_to_at_least(total, peak)
     return total
 
 
@@ -130,14 +131,14 @@ def _effective(asks: Object, has: Object | None, feasible: bool, defaults: Amoun
     """Return the effective requests of a container, or of the pod as a whole, from spec and status."""
     needs = parse_amounts((asks.get("resources") or {}).get("requests")) if has is None or feasible else {}
     if has is not None:
-        _raise_to(needs, parse_amounts((has.get("resources") or {}).get("requests")))
-        _raise_to(needs, parse_amounts(has.get("allocatedResources")))
+        _raise_to_at_least(needs, parse_amounts((has.get("resources") or {}).get("requests")))
+        _raise_to_at_least(needs, parse_amounts(has.get("allocatedResources")))
     for name, amount in defaults.items():
         needs.setdefault(name, amount)
     return needs
 
 
-def _pod_level(pod: Object) -> Amounts:
+def _pod_level_requests(pod: Object) -> Amounts:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     asked = (spec.get("resources") or {}).get("requests") or {}
     if not asked:
@@ -156,12 +157,12 @@ def _is_infeasible(status: Object) -> bool:
     return False
 
 
-def _add(total: Amounts, more: Mapping[str, int]) -> None:
+def _add_amounts(total: Amounts, more: Mapping[str, int]) -> None:
     for name, amount in more.items():
         total[name] = total.get(name, 0) + amount
 
 
-def _raise_to(total: Amounts, floor: Mapping[str, int]) -> None:
+def _raise_to_at_least(total: Amounts, floor: Mapping[str, int]) -> None:
     for name, amount in floor.items():
         if name not in total or amount > total[name]:
             total[name] = amount

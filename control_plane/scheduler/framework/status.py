@@ -42,6 +42,7 @@ class Status:
         return self.code in (Code.UNSCHEDULABLE, Code.UNSCHEDULABLE_AND_UNRESOLVABLE, Code.PENDING)
 
     def by(self, plugin: str) -> Status:
+        """Return the status attributed to a plugin, unless it names one already."""
         return self if self.plugin else Status(self.code, self.reasons, plugin)
 
 

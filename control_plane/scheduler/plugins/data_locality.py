@@ -32,13 +32,13 @@ class DataLocality(ScorePlugin):
 
     def score_all(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> list[int]:
         wanted = words(pod.pod, DATA)
-        held = [_held(node, wanted, pod.namespace) for node in nodes]
+        held = [_data_on_node(node, wanted, pod.namespace) for node in nodes]
         sizes = {name: max((each.get(name, 0.0) for each in held), default=0.0) or 1.0 for name in wanted}
         total = sum(sizes.values())
         return [int(MAX_NODE_SCORE * min(sum(each.values()) / total, 1.0)) for each in held]
 
 
-def _held(node: NodeInfo, wanted: frozenset[str], namespace: str) -> dict[str, float]:
+def _data_on_node(node: NodeInfo, wanted: frozenset[str], namespace: str) -> dict[str, float]:
     declared = amounts(node.node, DATA) if node.node is not None else {}
     found = {name: size for name, size in declared.items() if name in wanted}
     claims = {name.removeprefix(CLAIM_PREFIX): name for name in wanted if name.startswith(CLAIM_PREFIX)}

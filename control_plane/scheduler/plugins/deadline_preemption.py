@@ -39,7 +39,7 @@ class DeadlinePreemption(DefaultPreemption):
         urgent.priority = pod.priority + 1
         return urgent
 
-    def _may_go(self, victim: PodInfo) -> bool:
+    def _may_preempt(self, victim: PodInfo) -> bool:
         return deadline_s(victim.pod) is None
 
 

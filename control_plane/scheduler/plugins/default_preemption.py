@@ -55,9 +55,9 @@ class DefaultPreemption(PostFilterPlugin):
     ) -> tuple[list[Candidate], Status]:
         """Return the candidates for preemption, and a status that says why if there are none."""
         pod = self._claims(pod)
-        if why := self._ineligible(pod, statuses):
+        if why := self._why_ineligible(pod, statuses):
             return [], unschedulable(f"preemption: {why}")
-        found, failed = self._candidates(state, pod, statuses)
+        found, failed = self._find_candidates(state, pod, statuses)
         error = FitError(len(self.handle.nodes.all()), Diagnosis(statuses=failed))
         return found, Status(Code.SUCCESS) if found else unschedulable(f"preemption: {error}")
 
@@ -72,10 +72,10 @@ class DefaultPreemption(PostFilterPlugin):
         """Return the pod with the priority at which it preempts others, which a subclass may raise."""
         return pod
 
-    def _may_go(self, victim: PodInfo) -> bool:
+    def _may_preempt(self, victim: PodInfo) -> bool:
         return True
 
-    def _ineligible(self, pod: PodInfo, statuses: Mapping[str, Status]) -> str:
+    def _why_ineligible(self, pod: PodInfo, statuses: Mapping[str, Status]) -> str:
         if (pod.pod.get("spec") or {}).get("preemptionPolicy") == "Never":
             return NEVER
         if self.handle.awaits_preemption(pod):  # Its victims do not show yet that they are terminating.
@@ -89,10 +89,12 @@ class DefaultPreemption(PostFilterPlugin):
             return ""
         lower = (other for other in node.pods.values() if other.priority < pod.priority)
         return (
-            WAITING if any(self._may_go(other) and preemption.is_preempted(other) for other in lower) else ""
+            WAITING
+            if any(self._may_preempt(other) and preemption.is_preempted(other) for other in lower)
+            else ""
         )
 
-    def _candidates(
+    def _find_candidates(
         self, state: CycleState, pod: PodInfo, statuses: Mapping[str, Status]
     ) -> tuple[list[Candidate], dict[str, Status]]:
         nodes = self.handle.nodes.all()
@@ -115,7 +117,7 @@ class DefaultPreemption(PostFilterPlugin):
                 if p.priority >= pod.priority and p.uid != pod.uid
             ]
             outcome = preemption.candidate(
-                profile, state, pod, node, promised, self.handle.disruption_budgets, self._may_go
+                profile, state, pod, node, promised, self.handle.disruption_budgets, self._may_preempt
             )
             if isinstance(outcome, Status):
                 failed[node.name] = outcome

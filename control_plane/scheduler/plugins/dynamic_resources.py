@@ -114,14 +114,14 @@ class DynamicResources(
 
     def pre_enqueue(self, pod: PodInfo) -> Status | None:
         try:
-            self._claims(pod)
+            self._claims_of_pod(pod)
         except ClaimError as failure:
             return unresolvable(str(failure))
         return None
 
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | frozenset[str] | None:
         try:
-            claims = self._claims(pod)
+            claims = self._claims_of_pod(pod)
             backed = self._backed(pod)
             if not claims and not backed:
                 return SKIP
@@ -150,7 +150,7 @@ class DynamicResources(
         for terms in mine.where:
             if not any(term.matches(node.labels, node.name) for term in terms):
                 return unresolvable(ELSEWHERE)
-        claims, more = mine.new, self._needed_here(pod, node)
+        claims, more = mine.new, self._extended_claim_for(pod, node)
         if more is not None:
             mine.extended[node.name] = more
             claims = [*claims, more.claim]
@@ -159,7 +159,7 @@ class DynamicResources(
         devices = self.handle.devices
         try:
             found = allocate(
-                node, claims, devices.device_class, devices.inventory(), devices.usage, _new_share
+                node, claims, devices.device_class, devices.inventory(), devices.usage, _new_share_id
             )
         except NodeError as failure:
             return unresolvable(str(failure))
@@ -243,7 +243,7 @@ class DynamicResources(
                 mine.unsure.discard(uid)
                 self.handle.devices.settle(uid, written)
             if (more := mine.extended.get(node_name)) is not None:
-                await self._make(mine, more, allocations[meta.uid_of(more.claim)], pod)
+                await self._create_extended_claim(mine, more, allocations[meta.uid_of(more.claim)], pod)
             claims = [*mine.claims, *([more.claim] if more is not None else ())]
             if any(map(_has_conditions, (*allocations.values(), *map(allocation_of, mine.claims)))):
                 text = f"waiting for binding conditions for device on node {node_name}"
@@ -269,7 +269,7 @@ class DynamicResources(
 
     # ---- claims
 
-    def _claims(self, pod: PodInfo) -> list[Object]:
+    def _claims_of_pod(self, pod: PodInfo) -> list[Object]:
         if not pod.pod["spec"].get("resourceClaims"):
             return []
         return claims_of(pod.pod, self.handle.devices.claim)
@@ -295,14 +295,16 @@ class DynamicResources(
         devices.later(self._writer.drop(found, pod.pod))
         return True
 
-    def _needed_here(self, pod: PodInfo, node: NodeInfo) -> _Extended | None:
+    def _extended_claim_for(self, pod: PodInfo, node: NodeInfo) -> _Extended | None:
         missing = [name for name in self._backed(pod) if not node.allocatable.scalars.get(name)]
         if not missing:
             return None
         found = extended.asked(pod.pod, missing, self.handle.devices.backing)
         return _Extended(extended.claim_for(pod.pod, found.requests), found.mappings)
 
-    async def _make(self, mine: _State, more: _Extended, allocation: Object, pod: PodInfo) -> None:
+    async def _create_extended_claim(
+        self, mine: _State, more: _Extended, allocation: Object, pod: PodInfo
+    ) -> None:
         mine.making = True
         made = await self._writer.make(more.claim, pod.pod, more.mappings)
         written = await self._writer.reserve(made, allocation, pod.pod, mine.unsure)
@@ -338,18 +340,18 @@ class DynamicResources(
         return None
 
 
-def _results(allocation: Object | None) -> Sequence[Object]:
+def _allocation_results(allocation: Object | None) -> Sequence[Object]:
     return list(meta.nested(allocation or {}, "devices", "results", default=()))
 
 
 def _has_conditions(allocation: Object | None) -> bool:
-    return any(each.get("bindingConditions") for each in _results(allocation))
+    return any(each.get("bindingConditions") for each in _allocation_results(allocation))
 
 
 def _preference(claim: Object, allocation: Object) -> int:
     """Score a claim's allocation: the earlier each chosen alternative is in its
     `firstAvailable` list, the higher."""
-    chosen = {each.get("request") for each in _results(allocation)}
+    chosen = {each.get("request") for each in _allocation_results(allocation)}
     return sum(
         _MAX_ALTERNATIVES - index
         for request in meta.nested(claim, "spec", "devices", "requests", default=())
@@ -367,7 +369,7 @@ def _keeps_from_any(claim: Object, nodes: Sequence[NodeInfo]) -> bool:
     return any(not any(term.matches(node.labels, node.name) for term in terms) for node in nodes)
 
 
-def _new_share() -> str:
+def _new_share_id() -> str:
     return str(uuid.uuid4())
 
 

@@ -49,7 +49,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         group = group_of(pod.pod)
         if group is None:
             return None
-        uids = {meta.uid_of(each) for each in self._members(group)} | {pod.uid}
+        uids = {meta.uid_of(each) for each in self._live_members(group)} | {pod.uid}
         missing = group.min_member - len(uids)
         return (
             unschedulable(f"waiting for {missing} more pod(s) of group {group.name}") if missing > 0 else None
@@ -60,7 +60,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     ) -> tuple[PostFilterResult | None, Status]:
         """Reject the waiting members of a gang if it cannot be complete without this pod, which fits on no node."""
         group = group_of(pod.pod)
-        if group is not None and len(self._members(group)) - 1 < group.min_member:
+        if group is not None and len(self._live_members(group)) - 1 < group.min_member:
             self._give_up(group, f"pod {pod.name} of group {group.name} fits on no node")
         return None, Status(Code.UNSCHEDULABLE)
 
@@ -68,12 +68,12 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         if (group := group_of(pod.pod)) is not None:
             if len(self._placed) >= MAX_GROUPS:
                 self._forget_finished()
-            self._placed.setdefault(_key(group), set()).add(pod.uid)
+            self._placed.setdefault(_group_key(group), set()).add(pod.uid)
         return None
 
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
         group = group_of(pod.pod)
-        placed = self._placed.get(_key(group)) if group is not None else None
+        placed = self._placed.get(_group_key(group)) if group is not None else None
         if group is None or placed is None or pod.uid not in placed:
             return
         placed.discard(pod.uid)
@@ -83,9 +83,9 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
         group = group_of(pod.pod)
         if group is None:
             return None, 0.0
-        members = self._members(group)
+        members = self._live_members(group)
         bound = {meta.uid_of(each) for each in members if each["spec"].get("nodeName")}
-        placed = self._placed[_key(group)]
+        placed = self._placed[_group_key(group)]
         placed -= bound
         if len(placed | bound) < group.min_member:
             there = placed | bound
@@ -97,7 +97,7 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
 
     def interests(self) -> Sequence[Interest]:
         return (
-            Interest(ClusterEvent(Kind.UNSCHEDULED_POD, Action.ADD), _sibling),
+            Interest(ClusterEvent(Kind.UNSCHEDULED_POD, Action.ADD), _is_sibling_event),
             Interest(ClusterEvent(Kind.ASSIGNED_POD, Action.DELETE), _stranger),
             Interest(
                 ClusterEvent(
@@ -109,27 +109,27 @@ class GangScheduling(PreEnqueuePlugin, PostFilterPlugin, ReservePlugin, PermitPl
     def _forget_finished(self) -> None:
         self._placed = {key: uids for key, uids in self._placed.items() if self.handle.group(*key)}
 
-    def _members(self, group: Group) -> list[Object]:
+    def _live_members(self, group: Group) -> list[Object]:
         every = self.handle.group(group.namespace, group.name)
         return [each for each in every if not meta.is_deleting(each)]
 
     def _give_up(self, group: Group, why: str) -> None:
         """Reject a gang's pods that wait for a permit. Each then undoes its own reservation."""
-        for uid in self._placed.pop(_key(group), ()):
+        for uid in self._placed.pop(_group_key(group), ()):
             self.handle.reject(uid, self.name, why)
 
 
-def _key(group: Group) -> Key:
+def _group_key(group: Group) -> Key:
     return group.namespace, group.name
 
 
-def _same(pod: PodInfo, other: Object | None) -> bool:
+def _in_same_group(pod: PodInfo, other: Object | None) -> bool:
     one, two = group_of(pod.pod), group_of(other) if other is not None else None
-    return one is not None and two is not None and _key(one) == _key(two)
+    return one is not None and two is not None and _group_key(one) == _group_key(two)
 
 
-def _sibling(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
-    return _same(pod, new)
+def _is_sibling_event(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+    return _in_same_group(pod, new)
 
 
 def _stranger(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
@@ -137,4 +137,4 @@ def _stranger(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
 
     A member that frees its place makes no room for the group.
     """
-    return not _same(pod, old)
+    return not _in_same_group(pod, old)

@@ -75,11 +75,13 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
         data: _Filtering = state[self.name]
         labels = node.labels
-        if pod.required_affinity and not self._near_enough(data, pod, labels):
+        if pod.required_affinity and not self._satisfies_affinity(data, pod, labels):
             return REASON_AFFINITY
-        if data.far and _any(data.far, (term.topology_key for term in pod.required_anti_affinity), labels):
+        if data.far and _any_domain_has_pods(
+            data.far, (term.topology_key for term in pod.required_anti_affinity), labels
+        ):
             return REASON_ANTI_AFFINITY
-        if data.existing and _any(data.existing, {key for key, _ in data.existing}, labels):
+        if data.existing and _any_domain_has_pods(data.existing, {key for key, _ in data.existing}, labels):
             return REASON_EXISTING
         return None
 
@@ -135,7 +137,7 @@ class InterPodAffinity(PreFilterPlugin, FilterPlugin, ScorePlugin):
                     totals[value] = totals.get(value, 0) + count
         return totals
 
-    def _near_enough(self, data: _Filtering, pod: PodInfo, labels: Mapping[str, str]) -> bool:
+    def _satisfies_affinity(self, data: _Filtering, pod: PodInfo, labels: Mapping[str, str]) -> bool:
         found = True
         for term in pod.required_affinity:
             value = labels.get(term.topology_key)
@@ -274,7 +276,7 @@ def _tally(tally: Tally, key: str, labels: Mapping[str, str], by: int) -> None:
         tally.pop((key, value), None)
 
 
-def _any(tally: Tally, keys: Iterable[str], labels: Mapping[str, str]) -> bool:
+def _any_domain_has_pods(tally: Tally, keys: Iterable[str], labels: Mapping[str, str]) -> bool:
     return any(tally.get((key, labels[key]), 0) > 0 for key in keys if key in labels)
 
 

@@ -46,16 +46,16 @@ class Interference(PreFilterPlugin, FilterPlugin, ScorePlugin):
     normalizes = True
 
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | None:
-        return None if _says_anything(pod) else SKIP
+        return None if _has_interference_keys(pod) else SKIP
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
         for other in node.pods.values():
-            if _says_anything(other) and _forbidden(pod, other):
+            if _has_interference_keys(other) and _forbidden(pod, other):
                 return REASON
         return None
 
     def pre_score(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Status | None:
-        return None if _says_anything(pod) else SKIP
+        return None if _has_interference_keys(pod) else SKIP
 
     def score(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> int:
         """Score how much noisy neighbours and resource pressure would disturb the pod on a node. Lower is better.
@@ -63,7 +63,9 @@ class Interference(PreFilterPlugin, FilterPlugin, ScorePlugin):
         One interfering neighbour counts as much as full pressure.
         """
         neighbours = sum(
-            bool(_conflicts(pod, other)) for other in node.pods.values() if _says_anything(other)
+            bool(_contended_resources(pod, other))
+            for other in node.pods.values()
+            if _has_interference_keys(other)
         )
         pressure = amounts(node.node, PRESSURE) if node.node is not None else {}
         sensitive = words(pod.pod, SENSITIVE)
@@ -82,14 +84,14 @@ class Interference(PreFilterPlugin, FilterPlugin, ScorePlugin):
         )
 
 
-def _says_anything(pod: PodInfo) -> bool:
+def _has_interference_keys(pod: PodInfo) -> bool:
     metadata = pod.pod["metadata"]
     return any(
         key.startswith(PREFIX) for where in ("annotations", "labels") for key in metadata.get(where) or ()
     )
 
 
-def _conflicts(pod: PodInfo, other: PodInfo) -> frozenset[str]:
+def _contended_resources(pod: PodInfo, other: PodInfo) -> frozenset[str]:
     there = words(pod.pod, SENSITIVE) & words(other.pod, NOISY)
     return there | (words(pod.pod, NOISY) & words(other.pod, SENSITIVE))
 

@@ -67,9 +67,11 @@ class NodeAffinityPlugin(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return pod.node_affinity
 
     def interests(self) -> Sequence[Interest]:
-        return (Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_LABEL), self._hint),)
+        return (
+            Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_LABEL), self._is_worth_retry),
+        )
 
-    def _hint(self, pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+    def _is_worth_retry(self, pod: PodInfo, old: Object | None, new: Object | None) -> bool:
         return new is None or _matches(pod.node_affinity, new)
 
 

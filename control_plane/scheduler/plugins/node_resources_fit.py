@@ -33,7 +33,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         self._ignored_groups = frozenset(args.get("ignoredResourceGroups") or ())
         strategy = args.get("scoringStrategy") or {}
         self._weights = resource_scores.weights_of(strategy.get("resources"))
-        self._scorer = _scorer(strategy, self._weights)
+        self._scorer = _make_scorer(strategy, self._weights)
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
         """Reject a node that lacks resources for the pod. Every shortage is named, not only the first."""
@@ -67,10 +67,10 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         return self._scorer(*resource_scores.amounts(pod, node, self._weights))
 
     def sign(self, pod: PodInfo) -> Hashable:
-        return _signature(pod.requests)
+        return _requests_key(pod.requests)
 
     def sign_score(self, pod: PodInfo) -> Hashable:
-        return (pod.non_zero_cpu, pod.non_zero_memory, _signature(pod.requests))
+        return (pod.non_zero_cpu, pod.non_zero_memory, _requests_key(pod.requests))
 
     def stamp(self, pod: PodInfo) -> Hashable:
         """Return the pod's device-backed extended resources, so that cached scores are dropped on a change."""
@@ -99,7 +99,7 @@ class NodeResourcesFit(FilterPlugin, ScorePlugin):
         return name in self._ignored or ("/" in name and name.split("/", 1)[0] in self._ignored_groups)
 
 
-def _scorer(strategy: Mapping[str, Any], weights: Weights) -> Scorer:
+def _make_scorer(strategy: Mapping[str, Any], weights: Weights) -> Scorer:
     kind = strategy.get("type") or LEAST
     if kind == MOST:
         return resource_scores.most_allocated(weights)
@@ -113,7 +113,7 @@ def _scorer(strategy: Mapping[str, Any], weights: Weights) -> Scorer:
     return resource_scores.least_allocated(weights)
 
 
-def _signature(requests: Resources) -> Hashable:
+def _requests_key(requests: Resources) -> Hashable:
     scalars = tuple(sorted(requests.scalars.items())) if requests.scalars else ()
     return (requests.milli_cpu, requests.memory, requests.ephemeral_storage, scalars)
 

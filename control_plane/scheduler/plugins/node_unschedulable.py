@@ -20,18 +20,18 @@ class NodeUnschedulable(FilterPlugin):
     name = "NodeUnschedulable"
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
-        return REASON if node.unschedulable and not _tolerated(pod) else None
+        return REASON if node.unschedulable and not _tolerates_cordon(pod) else None
 
     def sign(self, pod: PodInfo) -> Hashable:
-        return _tolerated(pod)
+        return _tolerates_cordon(pod)
 
     def interests(self) -> Sequence[Interest]:
-        return (Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_TAINT), _hint),)
+        return (Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_TAINT), _is_worth_retry),)
 
 
-def _hint(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
-    return new is None or not (new.get("spec") or {}).get("unschedulable") or _tolerated(pod)
+def _is_worth_retry(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+    return new is None or not (new.get("spec") or {}).get("unschedulable") or _tolerates_cordon(pod)
 
 
-def _tolerated(pod: PodInfo) -> bool:
+def _tolerates_cordon(pod: PodInfo) -> bool:
     return any(each.tolerates(TAINT) for each in pod.tolerations)

@@ -35,7 +35,7 @@ class NodeVolumeLimits(PreFilterPlugin, FilterPlugin):
 
         Volumes already attached there cost nothing.
         """
-        limits = _limits(self.handle.storage.csi_node(node.name))
+        limits = _limits_by_driver(self.handle.storage.csi_node(node.name))
         wanted: dict[str, set[str]] = state[self.name]
         limited = {driver: volumes for driver, volumes in wanted.items() if driver in limits}
         if not limited:
@@ -63,20 +63,20 @@ class NodeVolumeLimits(PreFilterPlugin, FilterPlugin):
         """Return the handles of the pods' volumes, by driver. A claim that has no volume yet counts as one."""
         found: defaultdict[str, set[str]] = defaultdict(set)
         for pod in pods:
-            for place in self._places(pod):
+            for place in self._volumes_of_pod(pod):
                 found[place.driver].add(place.handle)
         return found
 
-    def _places(self, pod: PodInfo) -> Iterator[Place]:
+    def _volumes_of_pod(self, pod: PodInfo) -> Iterator[Place]:
         for volume in pod.pod["spec"].get("volumes") or ():
             if (place := migration.place_inline(volume)) is not None:
                 yield place
         for name, _ in binding.claim_names(pod.pod):
             claim = self.handle.storage.claim(pod.namespace, name)
-            if claim is not None and (place := self._place(claim)) is not None:
+            if claim is not None and (place := self._volume_of_claim(claim)) is not None:
                 yield place
 
-    def _place(self, claim: Object) -> Place | None:
+    def _volume_of_claim(self, claim: Object) -> Place | None:
         name = claim["spec"].get("volumeName")
         volume = self.handle.storage.volume(name) if name else None
         if volume is not None:
@@ -90,7 +90,7 @@ class NodeVolumeLimits(PreFilterPlugin, FilterPlugin):
         return Place(migration.PROVISIONERS.get(driver, driver), handle)
 
 
-def _limits(csi_node: Object | None) -> dict[str, int]:
+def _limits_by_driver(csi_node: Object | None) -> dict[str, int]:
     drivers = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
     counts = {each["name"]: (each.get("allocatable") or {}).get("count") for each in drivers}
     return {name: int(count) for name, count in counts.items() if count is not None}

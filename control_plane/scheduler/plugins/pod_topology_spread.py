@@ -69,6 +69,7 @@ class Constraint:
         )
 
     def leaves_out(self, pod: PodInfo) -> bool:
+        """Return whether the constraint may exclude nodes by their taints or by the pod's node affinity."""
         return self.honors_taints or (self.honors_affinity and not pod.node_affinity.anywhere)
 
 
@@ -116,7 +117,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
     # ---- filter
 
     def pre_filter(self, state: CycleState, pod: PodInfo) -> Status | None:
-        constraints = self._constraints(pod, HARD)
+        constraints = self._constraints_for(pod, HARD)
         if not constraints:
             return SKIP
         counts = [self._domains(pod, constraint, constraints) for constraint in constraints]
@@ -136,10 +137,10 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return None
 
     def add_pod(self, state: CycleState, pod: PodInfo, added: PodInfo, node: NodeInfo) -> None:
-        self._change(state, pod, added, node, 1)
+        self._adjust_counts(state, pod, added, node, 1)
 
     def remove_pod(self, state: CycleState, pod: PodInfo, removed: PodInfo, node: NodeInfo) -> None:
-        self._change(state, pod, removed, node, -1)
+        self._adjust_counts(state, pod, removed, node, -1)
 
     def copy_state(self, data: Any) -> Any:
         if not isinstance(data, _Filtering):
@@ -147,11 +148,13 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         counts = [dict(each) for each in data.counts]
         return _Filtering(data.constraints, counts, data.self_match, list(data.minima))
 
-    def _change(self, state: CycleState, pod: PodInfo, other: PodInfo, node: NodeInfo, by: int) -> None:
+    def _adjust_counts(
+        self, state: CycleState, pod: PodInfo, other: PodInfo, node: NodeInfo, by: int
+    ) -> None:
         data = state.get(self.name)
         if not isinstance(data, _Filtering) or other.namespace != pod.namespace:
             return
-        if not _has_all(node, data.constraints):
+        if not _has_all_keys(node, data.constraints):
             return
         for index, constraint in enumerate(data.constraints):
             if constraint.selector.matches(other.labels) and constraint.counts_in(pod, node):
@@ -174,7 +177,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         by_node = self._counted(pod, constraint).by_node
         counts: dict[str, int] = {}
         for node in self.handle.nodes.all():
-            if not _has_all(node, constraints):
+            if not _has_all_keys(node, constraints):
                 continue
             if everywhere or constraint.counts_in(pod, node):
                 value = node.labels[key]
@@ -190,14 +193,14 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
     # ---- score
 
     def pre_score(self, state: CycleState, pod: PodInfo, nodes: Sequence[NodeInfo]) -> Status | None:
-        constraints = self._constraints(pod, SOFT)
+        constraints = self._constraints_for(pod, SOFT)
         if not constraints:
             return SKIP
         own = bool((pod.pod.get("spec") or {}).get("topologySpreadConstraints"))
         need_all_labels = own or not self._system_defaults
         data = _Scoring(constraints)
         if need_all_labels:
-            data.ignored = {node.name for node in nodes if not _has_all(node, constraints)}
+            data.ignored = {node.name for node in nodes if not _has_all_keys(node, constraints)}
         for constraint in constraints:
             if constraint.topology_key == HOSTNAME:
                 data.counts.append(self._counted(pod, constraint).by_node)
@@ -278,7 +281,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         totals: dict[str, int] = {}
         for node_name, count in counted.by_node.items():
             node = self.handle.nodes.get(node_name)
-            if node is None or (need_all_labels and not _has_all(node, constraints)):
+            if node is None or (need_all_labels and not _has_all_keys(node, constraints)):
                 continue
             if constraint.counts_in(pod, node):
                 value = node.labels.get(constraint.topology_key, "")
@@ -295,17 +298,17 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         selector = LabelSelector(nothing=True) if constraint.selector.empty else constraint.selector
         return self.handle.nodes.matching(pod.namespace, selector)
 
-    def _constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
+    def _constraints_for(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
         own = (pod.pod.get("spec") or {}).get("topologySpreadConstraints")
         if own:
-            return tuple(_constraint(each, pod) for each in own if each["whenUnsatisfiable"] == action)
+            return tuple(_parse_constraint(each, pod) for each in own if each["whenUnsatisfiable"] == action)
         defaults = [each for each in self._defaults if each["whenUnsatisfiable"] == action]
         if not defaults:
             return ()
         selector = self.handle.workloads.default_selector(pod)
         if selector is None or selector.empty or selector.nothing:
             return ()
-        return tuple(_constraint(each, pod, selector) for each in defaults)
+        return tuple(_parse_constraint(each, pod, selector) for each in defaults)
 
     def interests(self) -> Sequence[Interest]:
         pods = Action.ADD | Action.DELETE | Action.UPDATE_POD_LABEL
@@ -317,7 +320,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
 
     def _pod_hint(self, pod: PodInfo, old: Object | None, new: Object | None) -> bool:
         """Tell whether an event's pod is in this pod's namespace and matches one of its hard constraints."""
-        constraints = self._constraints(pod, HARD)
+        constraints = self._constraints_for(pod, HARD)
         for other in (old, new):
             metadata = (other or {}).get("metadata") or {}
             if metadata.get("namespace") == pod.namespace:
@@ -327,7 +330,7 @@ class PodTopologySpread(PreFilterPlugin, FilterPlugin, ScorePlugin):
         return False
 
 
-def _constraint(each: Object, pod: PodInfo, selector: LabelSelector | None = None) -> Constraint:
+def _parse_constraint(each: Object, pod: PodInfo, selector: LabelSelector | None = None) -> Constraint:
     if selector is None:
         selector = selector_of(each.get("labelSelector"))
         keys = [key for key in each.get("matchLabelKeys") or () if key in pod.labels]
@@ -349,5 +352,5 @@ def _is_complete(constraint: Object) -> bool:
     return has_action and bool(constraint.get("topologyKey")) and (constraint.get("maxSkew") or 0) > 0
 
 
-def _has_all(node: NodeInfo, constraints: Sequence[Constraint]) -> bool:
+def _has_all_keys(node: NodeInfo, constraints: Sequence[Constraint]) -> bool:
     return all(constraint.topology_key in node.labels for constraint in constraints)

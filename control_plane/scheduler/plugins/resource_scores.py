@@ -44,13 +44,13 @@ def amounts(pod: PodInfo, node: NodeInfo, weights: Weights) -> tuple[list[int], 
             asked, held = pod.non_zero_memory, node.non_zero_memory
         else:
             asked, held = pod.requests.get(name), node.requested.get(name)
-        counts = _counts(name, asked)
+        counts = _is_scored(name, asked)
         requested.append(held + asked if counts else 0)
         allocatable.append(node.allocatable.get(name) if counts else 0)
     return requested, allocatable
 
 
-def _counts(name: str, asked: int) -> bool:
+def _is_scored(name: str, asked: int) -> bool:
     return asked != 0 or name in (CPU, MEMORY, EPHEMERAL_STORAGE)
 
 
@@ -102,7 +102,7 @@ def requested_to_capacity_ratio(weights: Weights, shape: Sequence[Mapping[str, i
             if resource_score > 0:
                 total += resource_score * weight
                 weight_sum += weight
-        return _half_away(total / weight_sum) if weight_sum else 0
+        return _round_half_up(total / weight_sum) if weight_sum else 0
 
     return score
 
@@ -113,7 +113,7 @@ def balanced(pod: PodInfo, node: NodeInfo, weights: Weights) -> int:
     The score is 75 if the pod changes nothing, 50 if it makes a balanced node as unbalanced as possible, and 100
     for the reverse. Actual requests count, not the defaults.
     """
-    names = [name for name, _ in weights if _counts(name, pod.requests.get(name))]
+    names = [name for name, _ in weights if _is_scored(name, pod.requests.get(name))]
     capacities = [node.allocatable.get(name) for name in names]
     held = [node.requested.get(name) for name in names]
     wanted = [used + pod.requests.get(name) for name, used in zip(names, held, strict=True)]
@@ -149,5 +149,5 @@ def _truncated(dividend: int, divisor: int) -> int:
     return quotient if dividend >= 0 else -quotient
 
 
-def _half_away(value: float) -> int:
+def _round_half_up(value: float) -> int:
     return math.floor(value + 0.5)

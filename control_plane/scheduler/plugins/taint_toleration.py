@@ -49,10 +49,10 @@ class TaintToleration(FilterPlugin, ScorePlugin):
         return pod.tolerations
 
     def interests(self) -> Sequence[Interest]:
-        return (Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_TAINT), _hint),)
+        return (Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_TAINT), _is_worth_retry),)
 
 
-def _hint(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+def _is_worth_retry(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
     if new is None:
         return True
     return untolerated(taints((new.get("spec") or {}).get("taints")), pod.tolerations, HARD) is None

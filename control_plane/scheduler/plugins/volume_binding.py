@@ -75,7 +75,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
     def reserve(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
         """Assume in the cache that the chosen volumes are bound to the pod's claims and that its other claims
         select the node, so that later cycles see it."""
-        plan = self._plan(state, node_name)
+        plan = self._plan_for_node(state, node_name)
         for claim, volume in plan.static:
             self.handle.storage.assume(binding.assumed(volume, claim))
         for claim in _without_node(plan):
@@ -86,18 +86,18 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         return None
 
     def unreserve(self, state: CycleState, pod: PodInfo, node_name: str) -> None:
-        plan = self._plan(state, node_name)
+        plan = self._plan_for_node(state, node_name)
         for _, volume in plan.static:
             self.handle.storage.forget(meta.name_of(volume))
         for claim in _without_node(plan):
             self.handle.storage.forget_claim(claim)
 
     def has_work(self, state: CycleState, pod: PodInfo, node_name: str) -> bool:
-        plan = self._plan(state, node_name)
+        plan = self._plan_for_node(state, node_name)
         return bool(plan.static or plan.provision)
 
     async def pre_bind(self, state: CycleState, pod: PodInfo, node_name: str) -> Status | None:
-        plan = self._plan(state, node_name)
+        plan = self._plan_for_node(state, node_name)
         if not plan.static and not plan.provision:
             return None
         began_s = self.handle.clock.monotonic()
@@ -108,12 +108,12 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
     async def _bind(self, plan: Plan, node_name: str) -> Status | None:
         try:
             for claim, volume in plan.static:
-                await self._claim_volume(claim, volume)
+                await self._set_claim_ref(claim, volume)
             for claim in plan.provision:
-                await self._select_node(claim, node_name)
+                await self._annotate_selected_node(claim, node_name)
         except (StatusError, ConnectionFailed) as failure:
             return error(str(failure))
-        return await self._until_bound(plan, node_name)
+        return await self._wait_until_bound(plan, node_name)
 
     def interests(self) -> Sequence[Interest]:
         changed = Action.ADD | Action.UPDATE_OTHER
@@ -125,16 +125,16 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
             Kind.CSI_STORAGE_CAPACITY,
         )
         return (
-            Interest(ClusterEvent(Kind.PERSISTENT_VOLUME_CLAIM, changed), _own_claim),
+            Interest(ClusterEvent(Kind.PERSISTENT_VOLUME_CLAIM, changed), _is_claim_of_pod),
             *(Interest(ClusterEvent(kind, changed)) for kind in kinds[1:]),
             Interest(ClusterEvent(Kind.NODE, Action.ADD | Action.UPDATE_NODE_LABEL)),
         )
 
-    def _plan(self, state: CycleState, node_name: str) -> Plan:
+    def _plan_for_node(self, state: CycleState, node_name: str) -> Plan:
         mine: _State | None = state.get(self.name)
         return (mine.plans.get(node_name) if mine else None) or Plan()
 
-    async def _claim_volume(self, claim: Object, volume: Object) -> None:
+    async def _set_claim_ref(self, claim: Object, volume: Object) -> None:
         wanted = binding.assumed(volume, claim)
         if volume["spec"].get("claimRef", {}).get("uid") == meta.uid_of(claim):
             return
@@ -148,7 +148,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         }
         await self.handle.client.patch(PERSISTENT_VOLUMES, meta.name_of(volume), patch)
 
-    async def _select_node(self, claim: Object, node_name: str) -> None:
+    async def _annotate_selected_node(self, claim: Object, node_name: str) -> None:
         if meta.annotations(claim).get(binding.SELECTED_NODE) == node_name:
             return
         patch = {
@@ -162,11 +162,11 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
             PERSISTENT_VOLUME_CLAIMS, meta.name_of(claim), patch, meta.namespace_of(claim)
         )
 
-    async def _until_bound(self, plan: Plan, node_name: str) -> Status | None:
+    async def _wait_until_bound(self, plan: Plan, node_name: str) -> Status | None:
         clock = self.handle.clock
         deadline_s = clock.monotonic() + self._timeout_s
         while not (problem := self._problem(plan, node_name)):
-            if all(map(self._is_ready, _claims(plan))):
+            if all(map(self._is_ready, _claims_in_plan(plan))):
                 return None
             if clock.monotonic() >= deadline_s:
                 return error("binding volumes: context deadline exceeded")
@@ -189,7 +189,9 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
                 return f'failed to check binding: persistentvolume "{name}" not found'
             if not meta.nested(volume, "spec", "claimRef", "uid"):
                 return f'ClaimRef got reset for pv "{name}"'
-        problems = (self._claim_problem(claim, node, claim in plan.provision) for claim in _claims(plan))
+        problems = (
+            self._claim_problem(claim, node, claim in plan.provision) for claim in _claims_in_plan(plan)
+        )
         return next(filter(None, problems), "")
 
     def _claim_problem(self, claim: Object, node: NodeInfo, is_provisioned: bool) -> str:
@@ -207,7 +209,7 @@ class VolumeBinding(PreFilterPlugin, FilterPlugin, ReservePlugin, PreBindPlugin)
         return ""
 
 
-def _claims(plan: Plan) -> list[Object]:
+def _claims_in_plan(plan: Plan) -> list[Object]:
     return [*(claim for claim, _ in plan.static), *plan.provision]
 
 
@@ -215,7 +217,7 @@ def _without_node(plan: Plan) -> list[Object]:
     return [claim for claim in plan.provision if not meta.annotations(claim).get(binding.SELECTED_NODE)]
 
 
-def _own_claim(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+def _is_claim_of_pod(pod: PodInfo, old: Object | None, new: Object | None) -> bool:
     if new is None or meta.namespace_of(new) != pod.namespace:
         return new is None
     return any(name == meta.name_of(new) for name, _ in binding.claim_names(pod.pod))

@@ -47,31 +47,31 @@ class VolumeRestrictions(PreFilterPlugin, FilterPlugin):
         exclusive = frozenset(
             name for name, _ in binding.claim_names(pod.pod) if self._is_exclusive(pod.namespace, name)
         )
-        if not exclusive and not any(_disks(pod.pod)):
+        if not exclusive and not any(_inline_disks(pod.pod)):
             return SKIP
         mine = state[self.name] = _State(exclusive)
         if exclusive:
             for node in self.handle.nodes.all():
                 for other in node.pods.values():
-                    self._count(mine, pod, other, node, 1)
+                    self._adjust_claim_users(mine, pod, other, node, 1)
         return None
 
     def add_pod(self, state: CycleState, pod: PodInfo, added: PodInfo, node: NodeInfo) -> None:
         if (mine := state.get(self.name)) is not None:
-            self._count(mine, pod, added, node, 1)
+            self._adjust_claim_users(mine, pod, added, node, 1)
 
     def remove_pod(self, state: CycleState, pod: PodInfo, removed: PodInfo, node: NodeInfo) -> None:
         if (mine := state.get(self.name)) is not None:
-            self._count(mine, pod, removed, node, -1)
+            self._adjust_claim_users(mine, pod, removed, node, -1)
 
     def copy_state(self, data: _State) -> _State:
         return _State(data.claims, dict(data.held))
 
     def filter(self, state: CycleState, pod: PodInfo, node: NodeInfo) -> Status | None:
-        wanted = list(_disks(pod.pod))
+        wanted = list(_inline_disks(pod.pod))
         if wanted:
             for other in node.pods.values():
-                if any(one.conflicts(two) for one in wanted for two in _disks(other.pod)):
+                if any(one.conflicts(two) for one in wanted for two in _inline_disks(other.pod)):
                     return DISK_CONFLICT
         mine: _State = state[self.name]
         return CLAIM_CONFLICT if any(mine.held.values()) else None
@@ -87,7 +87,9 @@ class VolumeRestrictions(PreFilterPlugin, FilterPlugin):
         claim = self.handle.storage.claim(namespace, name)
         return claim is not None and ONE_POD in (claim["spec"].get("accessModes") or ())
 
-    def _count(self, mine: _State, pod: PodInfo, other: PodInfo, node: NodeInfo, change: int) -> None:
+    def _adjust_claim_users(
+        self, mine: _State, pod: PodInfo, other: PodInfo, node: NodeInfo, change: int
+    ) -> None:
         if other.namespace != pod.namespace or other.uid == pod.uid:
             return
         used = sum(name in mine.claims for name, _ in binding.claim_names(other.pod))
@@ -110,7 +112,7 @@ class _Disk:
         return not (DISKS[self.source][1] and self.read_only and other.read_only)
 
 
-def _disks(pod: Object) -> Iterator[_Disk]:
+def _inline_disks(pod: Object) -> Iterator[_Disk]:
     for volume in pod["spec"].get("volumes") or ():
         for source, (keys, _) in DISKS.items():
             if disk := volume.get(source):

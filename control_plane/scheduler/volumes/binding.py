@@ -70,7 +70,7 @@ def classify(storage: Storage, pod: PodInfo) -> Claims | Status:
     found = Claims()
     for name, own in claim_names(pod.pod):
         claim = storage.claim(pod.namespace, name)
-        if (problem := _problem(claim, name, own, pod)) is not None:
+        if (problem := _why_claim_unusable(claim, name, own, pod)) is not None:
             return unresolvable(problem)
         assert claim is not None
         if is_bound(claim):
@@ -82,7 +82,7 @@ def classify(storage: Storage, pod: PodInfo) -> Claims | Status:
     return found
 
 
-def _problem(claim: Object | None, name: str, own: bool, pod: PodInfo) -> str | None:
+def _why_claim_unusable(claim: Object | None, name: str, own: bool, pod: PodInfo) -> str | None:
     if claim is None and own:
         return f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"'
     if claim is None:
@@ -155,7 +155,7 @@ def plan_delayed(storage: Storage, claims: Sequence[Object], node: NodeInfo) -> 
         else:
             plan.provision.append(claim)
     for claim in plan.provision:
-        if (problem := _cannot_provision(storage, claim, node)) is not None:
+        if (problem := _why_not_provisionable(storage, claim, node)) is not None:
             return problem
     return plan
 
@@ -172,11 +172,11 @@ def matching_volume(
     found: Object | None = None
     for volume in volumes:
         name = meta.name_of(volume)
-        if name in taken or not _suits(volume, claim):
+        if name in taken or not _volume_fits_claim(volume, claim):
             continue
         reference = volume["spec"].get("claimRef")
         if reference is not None:
-            if _is_for(reference, claim):
+            if _refers_to_claim(reference, claim):
                 return volume if reachable(volume, node.labels, node.name) else None
             continue
         if not _is_offered(volume, claim) or not reachable(volume, node.labels, node.name):
@@ -187,7 +187,7 @@ def matching_volume(
     return found
 
 
-def _suits(volume: Object, claim: Object) -> bool:
+def _volume_fits_claim(volume: Object, claim: Object) -> bool:
     spec, wanted = volume["spec"], claim["spec"]
     if meta.is_deleting(volume) or class_of(volume) != class_of(claim):
         return False
@@ -209,7 +209,7 @@ def _is_offered(volume: Object, claim: Object) -> bool:
     return not selector or selectors.from_label_selector(selector).matches(meta.labels(volume))
 
 
-def _is_for(reference: Object, claim: Object) -> bool:
+def _refers_to_claim(reference: Object, claim: Object) -> bool:
     metadata = claim["metadata"]
     same = (reference.get("name"), reference.get("namespace")) == (
         metadata["name"],
@@ -218,7 +218,7 @@ def _is_for(reference: Object, claim: Object) -> bool:
     return same and reference.get("uid") in (None, "", metadata.get("uid"))
 
 
-def _cannot_provision(storage: Storage, claim: Object, node: NodeInfo) -> str | None:
+def _why_not_provisionable(storage: Storage, claim: Object, node: NodeInfo) -> str | None:
     storage_class = storage.storage_class(class_of(claim))
     if storage_class is None or storage_class.get("provisioner") in (None, "", NO_PROVISIONER):
         return NOT_BINDABLE

@@ -31,7 +31,7 @@ def _gce_handle(source: Object, labels: Mapping[str, str]) -> str:
     return f"projects/{UNKNOWN}/zones/{zone}/disks/{source['pdName']}"
 
 
-def _named(field: str) -> Callable[[Object, Mapping[str, str]], str]:
+def _handle_from_field(field: str) -> Callable[[Object, Mapping[str, str]], str]:
     return lambda source, labels: str(source[field])
 
 
@@ -39,9 +39,9 @@ def _named(field: str) -> Callable[[Object, Mapping[str, str]], str]:
 SOURCES: dict[str, tuple[str, Callable[[Object, Mapping[str, str]], str]]] = {
     "awsElasticBlockStore": ("ebs.csi.aws.com", _ebs_handle),
     "gcePersistentDisk": ("pd.csi.storage.gke.io", _gce_handle),
-    "azureDisk": ("disk.csi.azure.com", _named("diskURI")),
-    "cinder": ("cinder.csi.openstack.org", _named("volumeID")),
-    "portworxVolume": ("pxd.portworx.com", _named("volumeID")),
+    "azureDisk": ("disk.csi.azure.com", _handle_from_field("diskURI")),
+    "cinder": ("cinder.csi.openstack.org", _handle_from_field("volumeID")),
+    "portworxVolume": ("pxd.portworx.com", _handle_from_field("volumeID")),
 }
 PROVISIONERS = {
     "kubernetes.io/aws-ebs": "ebs.csi.aws.com",

@@ -88,29 +88,29 @@ class InformedStorage:
         wake the bindings under way."""
         for which, kind in KINDS.items():
             self._informers[which].add_handler(
-                partial(self._added, happened, kind),
-                partial(self._updated, happened, kind),
-                partial(self._deleted, happened, kind),
+                partial(self._on_add, happened, kind),
+                partial(self._on_update, happened, kind),
+                partial(self._on_delete, happened, kind),
             )
 
-    def _added(self, happened: Happened, kind: Kind, new: Object) -> None:
+    def _on_add(self, happened: Happened, kind: Kind, new: Object) -> None:
         happened(ClusterEvent(kind, Action.ADD), None, new)
-        self._wake()
+        self._wake_waiters()
 
-    def _updated(self, happened: Happened, kind: Kind, old: Object, new: Object) -> None:
+    def _on_update(self, happened: Happened, kind: Kind, old: Object, new: Object) -> None:
         if meta.resource_version_of(old) != meta.resource_version_of(new):
             self.forget_claim(old)
         happened(ClusterEvent(kind, Action.UPDATE_OTHER), old, new)
-        self._wake()
+        self._wake_waiters()
 
-    def _deleted(self, happened: Happened, kind: Kind, old: Object) -> None:
+    def _on_delete(self, happened: Happened, kind: Kind, old: Object) -> None:
         self.forget_claim(old)
         happened(ClusterEvent(kind, Action.DELETE), old, None)
-        self._wake()
+        self._wake_waiters()
 
-    def _wake(self) -> None:
+    def _wake_waiters(self) -> None:
         for waiter in self._waiters:
-            _end(waiter)
+            _resolve_waiter(waiter)
 
     def claim(self, namespace: str, name: str) -> Object | None:
         found = self._informers[PERSISTENT_VOLUME_CLAIMS].get(namespace, name)
@@ -152,9 +152,10 @@ class InformedStorage:
         self._assumed_claims.pop(meta.uid_of(claim), None)
 
     async def changed(self, timeout_s: float) -> None:
+        """Wait until a storage object changes or the timeout passes."""
         waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters.add(waiter)
-        timer = self._clock.call_later(timeout_s, partial(_end, waiter))
+        timer = self._clock.call_later(timeout_s, partial(_resolve_waiter, waiter))
         try:
             await waiter
         finally:
@@ -181,6 +182,6 @@ def class_of(obj: Object) -> str:
     return name
 
 
-def _end(waiter: asyncio.Future[None]) -> None:
+def _resolve_waiter(waiter: asyncio.Future[None]) -> None:
     if not waiter.done():
         waiter.set_result(None)

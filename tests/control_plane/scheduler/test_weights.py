@@ -30,7 +30,9 @@ def test_the_weights_of_the_default_profile() -> None:
 async def test_an_extenders_score_of_ten_is_a_hundred_times_its_weight() -> None:
     answer = {"items": [{"Host": "a", "Score": 10}, {"Host": "b", "Score": 7}, {"Host": "c"}]}
     config = SimpleNamespace(weight=3, prioritize_verb="prioritize")
-    extender = SimpleNamespace(config=config, _ask=AsyncMock(return_value=answer), _arguments=lambda *_: {})
+    extender = SimpleNamespace(
+        config=config, _post_json=AsyncMock(return_value=answer), _extender_args=lambda *_: {}
+    )
     assert await Extender.prioritize(extender, None, []) == {"a": 300, "b": 210, "c": 0}
 
 

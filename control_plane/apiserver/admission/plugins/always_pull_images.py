@@ -22,23 +22,23 @@ class AlwaysPullImages(Plugin):
         pass
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if _concerns(request):
-            for _, container in _containers(request.object):
+        if _applies_to(request):
+            for _, container in _containers_with_paths(request.object):
                 container["imagePullPolicy"] = "Always"
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if not _concerns(request):
+        if not _applies_to(request):
             return
         found = [
             errors.not_supported(f"{where}.imagePullPolicy", container.get("imagePullPolicy", ""), ["Always"])
-            for where, container in _containers(request.object)
+            for where, container in _containers_with_paths(request.object)
             if container.get("imagePullPolicy") != "Always"
         ]
         if found:
             raise errors.invalid("", "Pod", request.name, found)
 
 
-def _concerns(request: AdmissionRequest) -> bool:
+def _applies_to(request: AdmissionRequest) -> bool:
     if (request.group, request.resource) != ("", "pods") or request.object is None:
         return False
     return request.operation in (Operation.CREATE, Operation.UPDATE) and (
@@ -46,7 +46,7 @@ def _concerns(request: AdmissionRequest) -> bool:
     )
 
 
-def _containers(pod: Object | None) -> Iterator[tuple[str, Object]]:
+def _containers_with_paths(pod: Object | None) -> Iterator[tuple[str, Object]]:
     spec = (pod or {}).get("spec") or {}
     for field in LISTS:
         for index, container in enumerate(spec.get(field) or ()):

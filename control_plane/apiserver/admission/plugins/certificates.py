@@ -35,7 +35,7 @@ class CertificateApproval(Plugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation is Operation.UPDATE and is_resource(request, GROUP, RESOURCE, "approval"):
-            signer = _signer(request.old_object)
+            signer = _signer_name(request.old_object)
             if not await _may(self._authorizer, request.user, "approve", signer):
                 raise forbidden(request, f'user not permitted to approve requests with signerName "{signer}"')
 
@@ -53,15 +53,17 @@ class CertificateSigning(Plugin):
         if request.operation is not Operation.UPDATE or not is_resource(request, GROUP, RESOURCE, "status"):
             return
         new, old = (((o or {}).get("status") or {}) for o in (request.object, request.old_object))
-        if new.get("certificate") == old.get("certificate") and _failed(new) == _failed(old):
+        if new.get("certificate") == old.get("certificate") and _failed_conditions(new) == _failed_conditions(
+            old
+        ):
             return
-        signer = _signer(request.old_object)
+        signer = _signer_name(request.old_object)
         if not await _may(self._authorizer, request.user, "sign", signer):
             raise forbidden(request, f'user not permitted to sign requests with signerName "{signer}"')
 
     async def _check_for_pod(self, request: AdmissionRequest) -> None:
         new, old = ((each or {}).get("status") or {} for each in (request.object, request.old_object))
-        signer = _signer(request.old_object)
+        signer = _signer_name(request.old_object)
         if new != old and not await _may(self._authorizer, request.user, "sign", signer):
             why = f'User "{request.user.name}" is not permitted to "sign" for signer "{signer}"'
             raise errors.invalid(
@@ -83,8 +85,8 @@ class ClusterTrustBundleAttest(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation not in _WRITES or not is_resource(request, GROUP, BUNDLES):
             return
-        signer = _signer(request.object)
-        if request.old_object is not None and _signer(request.old_object) != signer:
+        signer = _signer_name(request.object)
+        if request.old_object is not None and _signer_name(request.old_object) != signer:
             raise forbidden(request, "changing signerName is forbidden")
         if signer and not await _may(self._authorizer, request.user, "attest", signer):
             raise forbidden(request, f'user not permitted to attest for signerName "{signer}"')
@@ -100,7 +102,7 @@ class CertificateSubjectRestriction(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or not is_resource(request, GROUP, RESOURCE):
             return
-        if _signer(request.object) != CLIENT_SIGNER:
+        if _signer_name(request.object) != CLIENT_SIGNER:
             return
         organizations = requested_organizations((request.object or {}).get("spec") or {})
         if organizations is None:
@@ -130,9 +132,9 @@ async def _may(authorizer: Authorizer, user: UserInfo, verb: str, signer: str) -
     return False
 
 
-def _signer(request: Object | None) -> str:
+def _signer_name(request: Object | None) -> str:
     return str(((request or {}).get("spec") or {}).get("signerName") or "")
 
 
-def _failed(status: Object) -> list[Object]:
+def _failed_conditions(status: Object) -> list[Object]:
     return [c for c in status.get("conditions") or () if c.get("type") == "Failed"]

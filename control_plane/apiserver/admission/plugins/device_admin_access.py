@@ -51,13 +51,13 @@ def asked_at(request: AdmissionRequest) -> str:
         requests = meta.nested(request.object, *_SPECS[request.resource], "devices", "requests", default=())
         index = _first([each.get("exactly") or {} for each in requests])
         return "" if index is None else f"spec.devices.requests[{index}].adminAccess"
-    if request.subresource == "status" and _first(_results(request.old_object or {})) is None:
-        index = _first(_results(request.object))
+    if request.subresource == "status" and _first(_allocation_results(request.old_object or {})) is None:
+        index = _first(_allocation_results(request.object))
         return "" if index is None else f"status.allocation.devices.results[{index}].adminAccess"
     return ""
 
 
-def _results(claim: Object) -> Sequence[Any]:
+def _allocation_results(claim: Object) -> Sequence[Any]:
     found: Sequence[Any] = meta.nested(claim, "status", "allocation", "devices", "results", default=())
     return found
 

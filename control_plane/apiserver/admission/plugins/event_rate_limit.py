@@ -54,6 +54,7 @@ class _Buckets:
         self._levels: OrderedDict[str, tuple[float, float]] = OrderedDict()
 
     def take(self, key: str, now_s: float) -> bool:
+        """Take a token from the key's bucket, and return whether there was one."""
         level, at_s = self._levels.pop(key, (float(self._limit.burst), now_s))
         level = min(self._limit.burst, level + (now_s - at_s) * self._limit.qps)
         allowed = level >= 1

@@ -25,14 +25,14 @@ class ExtendedResourceToleration(Plugin):
         spec = request.object.setdefault("spec", {})
         tolerations = list(spec.get("tolerations") or ())
         known = {(t.get("key"), t.get("operator"), t.get("effect") or "") for t in tolerations}
-        for name in sorted(_extended(spec)):
+        for name in sorted(_extended_resources(spec)):
             if (name, "Exists", "") not in known:
                 tolerations.append({"key": name, "operator": "Exists"})
         if tolerations:
             spec["tolerations"] = tolerations
 
 
-def _extended(spec: Object) -> set[str]:
+def _extended_resources(spec: Object) -> set[str]:
     containers = [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]
     requested = ((c.get("resources") or {}).get("requests") or {} for c in containers)
     return {name for requests in requested for name in requests if is_extended(name)}

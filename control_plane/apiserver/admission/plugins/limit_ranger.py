@@ -22,13 +22,13 @@ class LimitRanger(Plugin):
         self._reader = dependencies.reader
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.operation is Operation.CREATE and _concerns(request) and request.resource == "pods":
+        if request.operation is Operation.CREATE and _applies_to(request) and request.resource == "pods":
             assert request.object is not None
             for limit_range in self._reader.list("", "limitranges", request.namespace):
                 set_defaults(request.object, limit_range)
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if not _concerns(request):
+        if not _applies_to(request):
             return
         for limit_range in self._reader.list("", "limitranges", request.namespace):
             found = list(violations(request.resource, request.object or {}, limit_range))
@@ -36,7 +36,7 @@ class LimitRanger(Plugin):
                 raise forbidden(request, found[0] if len(found) == 1 else f"[{', '.join(found)}]")
 
 
-def _concerns(request: AdmissionRequest) -> bool:
+def _applies_to(request: AdmissionRequest) -> bool:
     if request.group or request.object is None or meta.is_deleting(request.object):
         return False
     if request.resource == "pods":
@@ -54,7 +54,7 @@ def set_defaults(pod: Object, limit_range: Object) -> None:
     """
     limits: dict[str, str] = {}
     requests: dict[str, str] = {}
-    for item in _items(limit_range, "Container"):
+    for item in _limits_of_type(limit_range, "Container"):
         limits.update(item.get("default") or {})
         requests.update(item.get("defaultRequest") or {})
     notes: list[str] = []
@@ -62,14 +62,14 @@ def set_defaults(pod: Object, limit_range: Object) -> None:
     for field, kind in (("containers", "container"), ("initContainers", "init container")):
         for container in spec.get(field) or ():
             for what, defaults in (("request", requests), ("limit", limits)):
-                added = _fill(container, what + "s", defaults)
+                added = _fill_defaults(container, what + "s", defaults)
                 if added:
                     notes.append(f"{', '.join(added)} {what} for {kind} {container.get('name', '')}")
     if notes:
         meta.set_annotation(pod, ANNOTATION, "LimitRanger plugin set: " + "; ".join(notes))
 
 
-def _fill(container: Object, field: str, defaults: dict[str, str]) -> list[str]:
+def _fill_defaults(container: Object, field: str, defaults: dict[str, str]) -> list[str]:
     resources = container.get("resources") or {}
     present = resources.get(field) or {}
     missing = {name: value for name, value in defaults.items() if name not in present}
@@ -83,31 +83,33 @@ def violations(resource: str, obj: Object, limit_range: Object) -> Iterator[str]
     spec = obj.get("spec") or {}
     if resource == "persistentvolumeclaims":
         requests = pod_resources.parse((spec.get("resources") or {}).get("requests"))
-        for item in _items(limit_range, "PersistentVolumeClaim"):
+        for item in _limits_of_type(limit_range, "PersistentVolumeClaim"):
             for name, bound in pod_resources.parse(item.get("min")).items():
-                yield from _minimum("PersistentVolumeClaim", name, bound, requests, {})
+                yield from _min_violations("PersistentVolumeClaim", name, bound, requests, {})
             for name, bound in pod_resources.parse(item.get("max")).items():
-                yield from _maximum_request("PersistentVolumeClaim", name, bound, requests)
+                yield from _max_request_violations("PersistentVolumeClaim", name, bound, requests)
         return
     for container in [*(spec.get("containers") or ()), *(spec.get("initContainers") or ())]:
         requests, limits = (pod_resources.of_container(container, kind) for kind in ("requests", "limits"))
-        for item in _items(limit_range, "Container"):
-            yield from _bounds("Container", item, requests, limits)
+        for item in _limits_of_type(limit_range, "Container"):
+            yield from _bound_violations("Container", item, requests, limits)
     requests, limits = (pod_resources.of_pod(spec, kind) for kind in ("requests", "limits"))
-    for item in _items(limit_range, "Pod"):
-        yield from _bounds("Pod", item, requests, limits)
+    for item in _limits_of_type(limit_range, "Pod"):
+        yield from _bound_violations("Pod", item, requests, limits)
 
 
-def _bounds(kind: str, item: Object, requests: Resources, limits: Resources) -> Iterator[str]:
+def _bound_violations(kind: str, item: Object, requests: Resources, limits: Resources) -> Iterator[str]:
     for name, bound in pod_resources.parse(item.get("min")).items():
-        yield from _minimum(kind, name, bound, requests, limits)
+        yield from _min_violations(kind, name, bound, requests, limits)
     for name, bound in pod_resources.parse(item.get("max")).items():
-        yield from _maximum(kind, name, bound, requests, limits)
+        yield from _max_violations(kind, name, bound, requests, limits)
     for name, bound in pod_resources.parse(item.get("maxLimitRequestRatio")).items():
-        yield from _ratio(kind, name, bound, requests, limits)
+        yield from _ratio_violations(kind, name, bound, requests, limits)
 
 
-def _minimum(kind: str, name: str, bound: Quantity, requests: Resources, limits: Resources) -> Iterator[str]:
+def _min_violations(
+    kind: str, name: str, bound: Quantity, requests: Resources, limits: Resources
+) -> Iterator[str]:
     start = f"minimum {name} usage per {kind} is {bound}"
     if name not in requests:
         yield f"{start}.  No request is specified"
@@ -117,7 +119,9 @@ def _minimum(kind: str, name: str, bound: Quantity, requests: Resources, limits:
         yield f"{start}, but limit is {limits[name]}"
 
 
-def _maximum(kind: str, name: str, bound: Quantity, requests: Resources, limits: Resources) -> Iterator[str]:
+def _max_violations(
+    kind: str, name: str, bound: Quantity, requests: Resources, limits: Resources
+) -> Iterator[str]:
     start = f"maximum {name} usage per {kind} is {bound}"
     if name not in limits:
         yield f"{start}.  No limit is specified"
@@ -127,7 +131,7 @@ def _maximum(kind: str, name: str, bound: Quantity, requests: Resources, limits:
         yield f"{start}, but request is {requests[name]}"
 
 
-def _maximum_request(kind: str, name: str, bound: Quantity, requests: Resources) -> Iterator[str]:
+def _max_request_violations(kind: str, name: str, bound: Quantity, requests: Resources) -> Iterator[str]:
     start = f"maximum {name} usage per {kind} is {bound}"
     if name not in requests:
         yield f"{start}.  No request is specified"
@@ -135,7 +139,9 @@ def _maximum_request(kind: str, name: str, bound: Quantity, requests: Resources)
         yield f"{start}, but request is {requests[name]}"
 
 
-def _ratio(kind: str, name: str, bound: Quantity, requests: Resources, limits: Resources) -> Iterator[str]:
+def _ratio_violations(
+    kind: str, name: str, bound: Quantity, requests: Resources, limits: Resources
+) -> Iterator[str]:
     start = f"{name} max limit to request ratio per {kind} is {bound}"
     if name not in requests or requests[name].is_zero:
         yield f"{start}, but no request is specified or request is 0"
@@ -145,7 +151,7 @@ def _ratio(kind: str, name: str, bound: Quantity, requests: Resources, limits: R
         yield f"{start}, but provided ratio is {limits[name].as_float() / requests[name].as_float():f}"
 
 
-def _items(limit_range: Object, kind: str) -> Iterator[Object]:
+def _limits_of_type(limit_range: Object, kind: str) -> Iterator[Object]:
     for item in (limit_range.get("spec") or {}).get("limits") or ():
         if item.get("type") == kind:
             yield item

@@ -32,7 +32,7 @@ class NamespaceLifecycle(Plugin):
         if (namespace.get("status") or {}).get("phase") == "Terminating" or (
             namespace["metadata"].get("deletionTimestamp")
         ):
-            raise _terminating(request)
+            raise _terminating_error(request)
 
     async def _namespace(self, name: str) -> Object:
         """Get a namespace from the cache, or from the store if it is too new to be cached.
@@ -47,7 +47,7 @@ class NamespaceLifecycle(Plugin):
         return namespace
 
 
-def _terminating(request: AdmissionRequest) -> errors.StatusError:
+def _terminating_error(request: AdmissionRequest) -> errors.StatusError:
     namespace = request.namespace
     error = forbidden(
         request, f"unable to create new content in namespace {namespace} because it is being terminated"

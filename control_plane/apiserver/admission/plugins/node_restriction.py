@@ -47,14 +47,14 @@ class NodeRestriction(Plugin):
         self._reader = dependencies.reader
         self._remote = RemoteNodeRestriction(dependencies.reader, dependencies.local_nodes)
         self._checks: dict[tuple[str, str], Callable[[str, AdmissionRequest], None]] = {
-            ("", "pods"): self._pods,
-            ("", "nodes"): self._nodes,
-            ("", "persistentvolumeclaims"): _claim,
-            ("", "serviceaccounts"): self._service_account,
+            ("", "pods"): self._admit_pod_request,
+            ("", "nodes"): self._admit_node,
+            ("", "persistentvolumeclaims"): _admit_claim_status,
+            ("", "serviceaccounts"): self._admit_token_request,
             ("certificates.k8s.io", "podcertificaterequests"): self._certificate_request,
-            ("coordination.k8s.io", "leases"): _lease,
-            ("storage.k8s.io", "csinodes"): _csi_node,
-            ("resource.k8s.io", "resourceslices"): _resource_slice,
+            ("coordination.k8s.io", "leases"): _admit_lease,
+            ("storage.k8s.io", "csinodes"): _admit_csi_node,
+            ("resource.k8s.io", "resourceslices"): _admit_resource_slice,
         }
 
     async def mutate(self, request: AdmissionRequest) -> None:
@@ -69,16 +69,16 @@ class NodeRestriction(Plugin):
         if check is not None:
             check(node, request)
 
-    def _nodes(self, node: str, request: AdmissionRequest) -> None:
-        _node(node, request)
+    def _admit_node(self, node: str, request: AdmissionRequest) -> None:
+        _check_own_node(node, request)
         self._remote.check_node(node, request)
 
-    def _pods(self, node: str, request: AdmissionRequest) -> None:
+    def _admit_pod_request(self, node: str, request: AdmissionRequest) -> None:
         match request.subresource:
             case "":
-                self._pod(node, request)
+                self._admit_pod(node, request)
             case "status":
-                _pod_status(node, request)
+                _admit_pod_status(node, request)
                 self._remote.check_pod_status(node, request)
             case "eviction":
                 self._check_on_node(
@@ -90,9 +90,9 @@ class NodeRestriction(Plugin):
                     f"unexpected pod subresource \"{other}\", only 'status' and 'eviction' are allowed",
                 )
 
-    def _pod(self, node: str, request: AdmissionRequest) -> None:
+    def _admit_pod(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is Operation.CREATE:
-            self._mirror_pod(node, request, request.object or {})
+            self._admit_mirror_pod(node, request, request.object or {})
         elif request.operation is Operation.DELETE:
             why = f'node "{node}" can only delete pods with spec.nodeName set to itself'
             self._check_on_node(node, request, why)
@@ -110,7 +110,7 @@ class NodeRestriction(Plugin):
         if meta.nested(pod, "spec", "nodeName") != node:
             raise forbidden(request, why)
 
-    def _mirror_pod(self, node: str, request: AdmissionRequest, pod: Object) -> None:
+    def _admit_mirror_pod(self, node: str, request: AdmissionRequest, pod: Object) -> None:
         spec = pod.get("spec") or {}
         if pod_references.MIRROR_ANNOTATION not in meta.annotations(pod):
             raise forbidden(
@@ -120,7 +120,7 @@ class NodeRestriction(Plugin):
             )
         if spec.get("nodeName") != node:
             raise forbidden(request, f'node "{node}" can only create pods with spec.nodeName set to itself')
-        self._mirror_owner(node, request, meta.owner_references(pod))
+        self._check_mirror_owner(node, request, meta.owner_references(pod))
         referred = (
             ("a service account", [spec["serviceAccountName"]] if spec.get("serviceAccountName") else []),
             ("secrets", pod_references.secrets(spec)),
@@ -134,7 +134,7 @@ class NodeRestriction(Plugin):
             if any(True for _ in names):
                 raise forbidden(request, f'node "{node}" can not create pods that reference {what}')
 
-    def _mirror_owner(self, node: str, request: AdmissionRequest, owners: list[Object]) -> None:
+    def _check_mirror_owner(self, node: str, request: AdmissionRequest, owners: list[Object]) -> None:
         if len(owners) > 1:
             raise forbidden(
                 request, f'node "{node}" can only create pods with a single owner reference set to itself'
@@ -189,7 +189,7 @@ class NodeRestriction(Plugin):
             why = f'pod "{meta.key_of(pod)}" does not mount a podCertificate projected volume for signer "{signer}"'
             raise forbidden(request, why)
 
-    def _service_account(self, node: str, request: AdmissionRequest) -> None:
+    def _admit_token_request(self, node: str, request: AdmissionRequest) -> None:
         if request.operation is not Operation.CREATE or request.subresource != "token":
             return
         spec = (request.object or {}).get("spec") or {}
@@ -239,7 +239,7 @@ class NodeRestriction(Plugin):
             yield meta.nested(found, "spec", "csi", "driver", default="")
 
 
-def _pod_status(node: str, request: AdmissionRequest) -> None:
+def _admit_pod_status(node: str, request: AdmissionRequest) -> None:
     if request.operation is not Operation.UPDATE:
         raise forbidden(request, f'unexpected operation "{request.operation}"')
     old, new = request.old_object or {}, request.object or {}
@@ -257,7 +257,7 @@ def _pod_status(node: str, request: AdmissionRequest) -> None:
         raise forbidden(request, f'node "{node}" cannot update extended resource claim status')
 
 
-def _node(node: str, request: AdmissionRequest) -> None:
+def _check_own_node(node: str, request: AdmissionRequest) -> None:
     name = request.name or meta.name_of(request.object or {})
     if name != node:
         raise forbidden(request, f'node "{node}" is not allowed to modify node "{name}"')
@@ -273,10 +273,10 @@ def _node(node: str, request: AdmissionRequest) -> None:
                 request, f'node "{node}" is not allowed to set the following labels: {", ".join(refused)}'
             )
     elif request.operation is Operation.UPDATE:
-        _node_update(node, request, new, old)
+        _admit_node_update(node, request, new, old)
 
 
-def _node_update(node: str, request: AdmissionRequest, new: Object, old: Object) -> None:
+def _admit_node_update(node: str, request: AdmissionRequest, new: Object, old: Object) -> None:
     source = meta.nested(new, "spec", "configSource")
     if source and source != meta.nested(old, "spec", "configSource"):
         raise forbidden(
@@ -300,14 +300,14 @@ def forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> list[str
 
 def _kubelet_may_set(label: str) -> bool:
     domain = label.partition("/")[0] if "/" in label else ""
-    if _within(domain, (RESTRICTED_DOMAIN,)):
+    if _is_in_domains(domain, (RESTRICTED_DOMAIN,)):
         return False
-    if not _within(domain, KUBERNETES_DOMAINS):
+    if not _is_in_domains(domain, KUBERNETES_DOMAINS):
         return True
-    return label in KUBELET_LABELS or _within(domain, KUBELET_LABEL_DOMAINS)
+    return label in KUBELET_LABELS or _is_in_domains(domain, KUBELET_LABEL_DOMAINS)
 
 
-def _within(domain: str, parents: Iterable[str]) -> bool:
+def _is_in_domains(domain: str, parents: Iterable[str]) -> bool:
     return any(domain == parent or domain.endswith("." + parent) for parent in parents)
 
 
@@ -321,19 +321,19 @@ def _projected(spec: Object, kind: str) -> list[Any]:
     return [source[kind] for source in sources if kind in source]
 
 
-def _claim(node: str, request: AdmissionRequest) -> None:
+def _admit_claim_status(node: str, request: AdmissionRequest) -> None:
     if request.subresource != "status":
         raise forbidden(request, "may only update PVC status")
     if request.operation is not Operation.UPDATE:
         raise forbidden(request, f'unexpected operation "{request.operation}"')
-    if _fixed_part(request.object or {}) != _fixed_part(request.old_object or {}):
+    if _without_writable_status(request.object or {}) != _without_writable_status(request.old_object or {}):
         raise forbidden(
             request,
             f'node "{node}" is not allowed to update fields other than status.capacity and status.conditions',
         )
 
 
-def _fixed_part(claim: Object) -> Object:
+def _without_writable_status(claim: Object) -> Object:
     metadata = {
         k: v for k, v in meta.metadata(claim).items() if k not in ("resourceVersion", "managedFields")
     }
@@ -341,19 +341,19 @@ def _fixed_part(claim: Object) -> Object:
     return {**claim, "metadata": metadata, "status": status}
 
 
-def _lease(node: str, request: AdmissionRequest) -> None:
+def _admit_lease(node: str, request: AdmissionRequest) -> None:
     if request.namespace != LEASE_NAMESPACE:
         raise forbidden(request, f'can only access leases in the "{LEASE_NAMESPACE}" system namespace')
-    if _target(request) != node:
+    if _target_name(request) != node:
         raise forbidden(request, "can only access node lease with the same name as the requesting node")
 
 
-def _csi_node(node: str, request: AdmissionRequest) -> None:
-    if _target(request) != node:
+def _admit_csi_node(node: str, request: AdmissionRequest) -> None:
+    if _target_name(request) != node:
         raise forbidden(request, "can only access CSINode with the same name as the requesting node")
 
 
-def _resource_slice(node: str, request: AdmissionRequest) -> None:
+def _admit_resource_slice(node: str, request: AdmissionRequest) -> None:
     if request.operation is not Operation.CREATE:
         return  # the Node authorizer knows whose slice exists
     if meta.nested(request.object or {}, "spec", "nodeName") != node:
@@ -362,5 +362,5 @@ def _resource_slice(node: str, request: AdmissionRequest) -> None:
         )
 
 
-def _target(request: AdmissionRequest) -> str:
+def _target_name(request: AdmissionRequest) -> str:
     return request.name or meta.name_of(request.object or {})

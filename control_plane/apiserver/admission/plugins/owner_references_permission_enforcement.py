@@ -27,7 +27,7 @@ class OwnerReferencesPermissionEnforcement(Plugin):
         old = meta.owner_references(request.old_object or {})
         if new == old:
             return
-        if not await self._allowed(request, "delete", request.group, request.resource, request.name):
+        if not await self._is_authorized(request, "delete", request.group, request.resource, request.name):
             raise forbidden(request, "cannot set an ownerRef on a resource you can't delete: ")
         for owner in newly_blocking(new, old):
             await self._check_finalizers(request, owner)
@@ -35,7 +35,7 @@ class OwnerReferencesPermissionEnforcement(Plugin):
     async def _check_finalizers(self, request: AdmissionRequest, owner: Object) -> None:
         group, _ = meta.group_version(owner.get("apiVersion", ""))
         resource = self._resource_of_kind(group, owner.get("kind", ""))
-        allowed = resource is not None and await self._allowed(
+        allowed = resource is not None and await self._is_authorized(
             request, "update", group, resource, owner.get("name", ""), "finalizers"
         )
         if not allowed:
@@ -45,7 +45,7 @@ class OwnerReferencesPermissionEnforcement(Plugin):
                 "finalizers on: ",
             )
 
-    async def _allowed(
+    async def _is_authorized(
         self,
         request: AdmissionRequest,
         verb: str,

@@ -21,7 +21,7 @@ class PersistentVolumeClaimResize(Plugin):
         ):
             return
         new, old = request.object or {}, request.old_object or {}
-        if _requested(new) <= _requested(old):
+        if _requested_storage(new) <= _requested_storage(old):
             return
         if (old.get("status") or {}).get("phase") != "Bound":
             raise forbidden(request, "Only bound persistent volume claims can be expanded")
@@ -38,5 +38,5 @@ class PersistentVolumeClaimResize(Plugin):
         return bool(found and found.get("allowVolumeExpansion"))
 
 
-def _requested(claim: Object) -> quantity.Quantity:
+def _requested_storage(claim: Object) -> quantity.Quantity:
     return quantity.parse_or_zero(meta.nested(claim, "spec", "resources", "requests", "storage"))

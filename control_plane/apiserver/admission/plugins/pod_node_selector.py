@@ -17,16 +17,16 @@ class PodNodeSelector(Plugin):
         self._reader = dependencies.reader
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        wanted = await self._wanted(request)
+        wanted = await self._namespace_selector(request)
         if wanted:
             assert request.object is not None
             spec = request.object.setdefault("spec", {})
             spec["nodeSelector"] = {**(spec.get("nodeSelector") or {}), **wanted}
 
     async def validate(self, request: AdmissionRequest) -> None:
-        await self._wanted(request)
+        await self._namespace_selector(request)
 
-    async def _wanted(self, request: AdmissionRequest) -> dict[str, str]:
+    async def _namespace_selector(self, request: AdmissionRequest) -> dict[str, str]:
         if request.operation is not Operation.CREATE or not is_resource(request, "", "pods"):
             return {}
         key = ("", "namespaces", "", request.namespace)

@@ -30,14 +30,14 @@ class PodResizeValidator(Plugin):
             raise forbidden(request, f'node "{name}" not found')
         if (system := meta.labels(node).get(OS_LABEL, "linux")) != "linux":
             why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
-            raise _refusal(request, why, "UnsupportedPlatform")
-        if beyond := _beyond_allocatable(spec, node):
-            raise _refusal(
+            raise _forbidden_with_cause(request, why, "UnsupportedPlatform")
+        if beyond := _describe_excess(spec, node):
+            raise _forbidden_with_cause(
                 request, f"node didn't have enough allocatable resources: {beyond}", "NodeCapacity"
             )
 
 
-def _beyond_allocatable(spec: Object, node: Object) -> str:
+def _describe_excess(spec: Object, node: Object) -> str:
     requests = pod_resources.of_pod(spec, "requests")
     allocatable = pod_resources.parse((node.get("status") or {}).get("allocatable"))
     cpu, memory = ([each.get(name, ZERO) for each in (requests, allocatable)] for name in ("cpu", "memory"))
@@ -49,7 +49,7 @@ def _beyond_allocatable(spec: Object, node: Object) -> str:
     )
 
 
-def _refusal(request: AdmissionRequest, why: str, cause: str) -> StatusError:
+def _forbidden_with_cause(request: AdmissionRequest, why: str, cause: str) -> StatusError:
     error = forbidden(request, why)
     error.details = {**(error.details or {}), "causes": [{"reason": cause}]}
     return error

@@ -46,6 +46,7 @@ class Policy:
         return f"{self.level}:{self.version}"
 
     def findings(self, pod: tuple[Object, Object]) -> list[tuple[str, str]]:
+        """Return the pod's violations of this level and version of the Pod Security Standards."""
         minor = levels.LATEST_MINOR if self.version == "latest" else int(self.version[3:])
         minor = min(minor, max(feature_gates.emulated_minor(), releases.OLDEST_EMULATED))
         return levels.evaluate(self.level, minor, *pod)
@@ -63,14 +64,14 @@ class PodSecurity(Plugin):
             return
         kind = (request.group, request.resource)
         if kind == ("", "namespaces") and not request.subresource:
-            self._namespace(request)
+            self._validate_namespace(request)
         elif kind == ("", "pods") and request.subresource not in IGNORED_SUBRESOURCES:
             if request.operation is Operation.CREATE or _is_significant(request):
-                await self._check(request, enforce=True)
+                await self._evaluate_pod(request, enforce=True)
         elif kind in CONTROLLERS and not request.subresource:
-            await self._check(request, enforce=False)
+            await self._evaluate_pod(request, enforce=False)
 
-    async def _check(self, request: AdmissionRequest, enforce: bool) -> None:
+    async def _evaluate_pod(self, request: AdmissionRequest, enforce: bool) -> None:
         key = ("", "namespaces", "", request.namespace)
         # Another API server may have created the namespace a moment ago.
         namespace = self._reader.get(*key) or await self._reader.get_live(*key)
@@ -97,7 +98,7 @@ class PodSecurity(Plugin):
             else:
                 request.annotations[PREFIX + "audit-violations"] = text
 
-    def _namespace(self, request: AdmissionRequest) -> None:
+    def _validate_namespace(self, request: AdmissionRequest) -> None:
         namespace = request.object or {}
         new, problems = policies_of(meta.labels(namespace))
         old, old_problems = policies_of(meta.labels(request.old_object or {}))
@@ -106,9 +107,9 @@ class PodSecurity(Plugin):
         enforce = new["enforce"]
         if request.operation is not Operation.UPDATE or not _is_stricter(enforce, old["enforce"]):
             return
-        request.warnings.extend(self._violations(meta.name_of(namespace), enforce))
+        request.warnings.extend(self._existing_pod_warnings(meta.name_of(namespace), enforce))
 
-    def _violations(self, namespace: str, policy: Policy) -> list[str]:
+    def _existing_pod_warnings(self, namespace: str, policy: Policy) -> list[str]:
         pods = self._reader.list("", "pods", namespace)
         names: dict[str, list[str]] = {}
         for pod in pods[:MAX_PODS_CHECKED]:
@@ -126,7 +127,9 @@ class PodSecurity(Plugin):
             warnings.append(
                 f'existing pods in namespace "{namespace}" violate the new PodSecurity enforce level "{policy}"'
             )
-        return warnings + sorted(_decorated(sorted(pods), reasons) for reasons, pods in names.items())
+        return warnings + sorted(
+            _format_pod_warning(sorted(pods), reasons) for reasons, pods in names.items()
+        )
 
 
 def policies_of(labels: Mapping[str, str]) -> tuple[dict[str, Policy], list[errors.FieldError]]:
@@ -171,14 +174,16 @@ def _is_stricter(new: Policy, old: Policy) -> bool:
 def _is_significant(request: AdmissionRequest) -> bool:
     """Tell whether a pod's update changes its containers in a way that Pod Security must check again."""
     new, old = ((o or {}).get("spec") or {} for o in (request.object, request.old_object))
-    return [_essence(c) for c in wording.containers(new)] != [_essence(c) for c in wording.containers(old)]
+    return [_significant_fields(c) for c in wording.containers(new)] != [
+        _significant_fields(c) for c in wording.containers(old)
+    ]
 
 
-def _essence(container: Object) -> tuple[object, ...]:
+def _significant_fields(container: Object) -> tuple[object, ...]:
     return container.get("name"), container.get("image"), container.get("securityContext")
 
 
-def _decorated(names: list[str], reasons: str) -> str:
+def _format_pod_warning(names: list[str], reasons: str) -> str:
     if len(names) == 1:
         return f"{names[0]}: {reasons}"
     others = "1 other pod" if len(names) == 2 else f"{len(names) - 1} other pods"

@@ -60,8 +60,8 @@ class Priority(Plugin):
             policy = found.get("preemptionPolicy") or DEFAULT_PREEMPTION
             if not name:
                 spec["priorityClassName"] = meta.name_of(found)
-        _settle(request, spec, "priority", value, "integer value of priority")
-        _settle(request, spec, "preemptionPolicy", policy, "string value of PreemptionPolicy")
+        _set_or_refuse_other(request, spec, "priority", value, "integer value of priority")
+        _set_or_refuse_other(request, spec, "preemptionPolicy", policy, "string value of PreemptionPolicy")
 
     def _default(self) -> Object | None:
         """Return the default PriorityClass with the lowest value, since there can briefly be two."""
@@ -69,7 +69,9 @@ class Priority(Plugin):
         return min(defaults, key=lambda c: int(c.get("value") or 0), default=None)
 
 
-def _settle(request: AdmissionRequest, spec: Object, field: str, value: object, words: str) -> None:
+def _set_or_refuse_other(
+    request: AdmissionRequest, spec: Object, field: str, value: object, words: str
+) -> None:
     given = spec.get(field)
     if given is not None and given != value:
         raise forbidden(

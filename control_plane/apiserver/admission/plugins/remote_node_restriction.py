@@ -42,7 +42,7 @@ class RemoteNodeRestriction:
         for what in (
             *_decided_for_it(new, old),
             *self._of_others(name, new, old),
-            *_false_addresses(new, old),
+            *_unverified_addresses(new, old),
         ):
             raise forbidden(request, f'node "{name}" is not allowed to set {what}')
 
@@ -109,7 +109,7 @@ def _decided_for_it(new: Object, old: Object) -> Iterator[str]:
         yield f"the providerID {provider}"
 
 
-def _false_addresses(new: Object, old: Object) -> Iterator[str]:
+def _unverified_addresses(new: Object, old: Object) -> Iterator[str]:
     before = meta.nested(old, "status", "addresses", default=())
     for each in meta.nested(new, "status", "addresses", default=()):
         kind, address = each.get("type"), each.get("address", "")

@@ -37,7 +37,7 @@ class ResourceQuota(Plugin):
         self._written: OrderedDict[tuple[str, str], Object] = OrderedDict()  # may be newer than the cache
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if not _concerns(request) or not self._quotas(request.namespace):
+        if not _applies_to(request) or not self._newest_quotas(request.namespace):
             return
         now_s = time.time()
         new = usage(request.group, request.resource, request.object or {}, now_s)
@@ -46,14 +46,14 @@ class ResourceQuota(Plugin):
             raise forbidden(request, f"quota usage is negative for resource(s): {names}")
         lock = self._locks.setdefault(request.namespace, asyncio.Lock())
         async with lock:
-            quotas = self._quotas(request.namespace)
+            quotas = self._newest_quotas(request.namespace)
             for quota in quotas if len(quotas) > 1 else ():
                 # Check all quotas first, so that a request that one rejects is charged to none.
                 self._charged(request, quota, new, now_s)
             for quota in quotas:
-                await self._charge(request, quota, new, now_s)
+                await self._charge_with_retries(request, quota, new, now_s)
 
-    def _quotas(self, namespace: str) -> list[Object]:
+    def _newest_quotas(self, namespace: str) -> list[Object]:
         found = self._reader.list("", "resourcequotas", namespace)
         return sorted(map(self._newest, found), key=meta.name_of)
 
@@ -64,7 +64,9 @@ class ResourceQuota(Plugin):
             return cached
         return max(cached, written, key=lambda quota: int(meta.resource_version_of(quota) or 0))
 
-    async def _charge(self, request: AdmissionRequest, quota: Object, new: Resources, now_s: float) -> None:
+    async def _charge_with_retries(
+        self, request: AdmissionRequest, quota: Object, new: Resources, now_s: float
+    ) -> None:
         current: Object | None = quota
         for _ in range(MAX_ATTEMPTS):
             if current is None:
@@ -81,7 +83,7 @@ class ResourceQuota(Plugin):
                     "", "resourcequotas", meta.namespace_of(quota), meta.name_of(quota)
                 )
                 continue
-            self._remember(written)
+            self._cache_written(written)
             return
         raise errors.conflict("", "resourcequotas", meta.name_of(quota))
 
@@ -102,7 +104,7 @@ class ResourceQuota(Plugin):
             missing = ledger.missing_requests(obj, names)
             if missing:
                 raise forbidden(request, f"failed quota: {meta.name_of(quota)}: must specify {missing}")
-        books = quota if ledger.is_counted(quota) else self._recounted(quota, now_s)
+        books = quota if ledger.is_counted(quota) else self._recount_usage(quota, now_s)
         delta = self._delta(request, quota, new, now_s)
         try:
             charged = ledger.charge(books, delta, enforce=request.subresource != "status")
@@ -126,7 +128,7 @@ class ResourceQuota(Plugin):
         delta = ledger.difference(new, before)
         return {name: value for name, value in delta.items() if value.nanos > 0}
 
-    def _recounted(self, quota: Object, now_s: float) -> Object:
+    def _recount_usage(self, quota: Object, now_s: float) -> Object:
         namespace = meta.namespace_of(quota)
         kinds = [("", resource) for resource in sorted(LEGACY_COUNTS)]
         kinds += [kind for kind in map(_kind_of_count, (quota.get("spec") or {}).get("hard") or {}) if kind]
@@ -137,13 +139,13 @@ class ResourceQuota(Plugin):
             now_s,
         )
 
-    def _remember(self, quota: Object) -> None:
+    def _cache_written(self, quota: Object) -> None:
         self._written[(meta.namespace_of(quota), meta.name_of(quota))] = quota
         if len(self._written) > MAX_REMEMBERED_QUOTAS:
             self._written.popitem(last=False)
 
 
-def _concerns(request: AdmissionRequest) -> bool:
+def _applies_to(request: AdmissionRequest) -> bool:
     kind = (request.group, request.resource)
     if not request.namespace or request.object is None or kind in NOT_COUNTED or kind == ("", "namespaces"):
         return False

@@ -19,12 +19,12 @@ class RuntimeClass(Plugin):
         if request.operation is not Operation.CREATE or not is_resource(request, "", "pods"):
             return
         spec = (request.object or {}).get("spec") or {}
-        found = await self._find(request, spec)
+        found = await self._get_runtime_class(request, spec)
         if found is None:
             return
         overhead = (found.get("overhead") or {}).get("podFixed") or {}
         if overhead:
-            if spec.get("overhead") and not _equal(spec["overhead"], overhead):
+            if spec.get("overhead") and not _same_quantities(spec["overhead"], overhead):
                 raise forbidden(
                     request, "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead"
                 )
@@ -35,14 +35,14 @@ class RuntimeClass(Plugin):
         if request.operation is not Operation.CREATE or not is_resource(request, "", "pods"):
             return
         spec = (request.object or {}).get("spec") or {}
-        found = await self._find(request, spec)
+        found = await self._get_runtime_class(request, spec)
         defined = ((found or {}).get("overhead") or {}).get("podFixed")
         if spec.get("overhead") is not None and not defined:
             raise forbidden(
                 request, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead"
             )
 
-    async def _find(self, request: AdmissionRequest, spec: Object) -> Object | None:
+    async def _get_runtime_class(self, request: AdmissionRequest, spec: Object) -> Object | None:
         name = spec.get("runtimeClassName")
         if not name:
             return None
@@ -71,7 +71,7 @@ def _merge_scheduling(request: AdmissionRequest, spec: Object, scheduling: Objec
         spec["tolerations"] = tolerations
 
 
-def _equal(one: Object, other: Object) -> bool:
+def _same_quantities(one: Object, other: Object) -> bool:
     return one.keys() == other.keys() and all(
         quantity.parse_or_zero(one[name]) == quantity.parse_or_zero(other[name]) for name in one
     )

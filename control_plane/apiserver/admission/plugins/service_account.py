@@ -46,9 +46,9 @@ class ServiceAccount(Plugin):
             return
         name = spec.get("serviceAccountName") or spec.get("serviceAccount") or DEFAULT_ACCOUNT
         spec["serviceAccountName"] = spec["serviceAccount"] = name
-        account = await self._account(request, name)
+        account = await self._wait_for_account(request, name)
         if should_automount(account, spec):
-            mount_token(spec, lambda: TOKEN_VOLUME_PREFIX + self._suffix())
+            mount_token(spec, lambda: TOKEN_VOLUME_PREFIX + self._random_suffix())
         if not spec.get("imagePullSecrets") and account.get("imagePullSecrets"):
             spec["imagePullSecrets"] = [{"name": s.get("name", "")} for s in account["imagePullSecrets"]]
 
@@ -60,11 +60,11 @@ class ServiceAccount(Plugin):
         if _is_mirror(pod):
             _check_mirror(request, spec)
             return
-        account = await self._account(request, spec.get("serviceAccountName") or DEFAULT_ACCOUNT)
+        account = await self._wait_for_account(request, spec.get("serviceAccountName") or DEFAULT_ACCOUNT)
         if meta.annotations(account).get(ENFORCE_MOUNTABLE, "").lower() in ("1", "t", "true"):
             _check_secrets(request, account, spec)
 
-    async def _account(self, request: AdmissionRequest, name: str) -> Object:
+    async def _wait_for_account(self, request: AdmissionRequest, name: str) -> Object:
         attempts = DEFAULT_ACCOUNT_ATTEMPTS if name == DEFAULT_ACCOUNT else 1
         for attempt in range(attempts):
             if attempt:
@@ -79,7 +79,7 @@ class ServiceAccount(Plugin):
             f'error looking up service account {request.namespace}/{name}: serviceaccount "{name}" not found',
         )
 
-    def _suffix(self) -> str:
+    def _random_suffix(self) -> str:
         return "".join(self._random.choices(_NAME_CHARACTERS, k=5))
 
 

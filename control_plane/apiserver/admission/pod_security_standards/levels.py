@@ -59,7 +59,7 @@ def _is_windows(spec: Object) -> bool:
     return bool((spec.get("os") or {}).get("name") == "windows")
 
 
-def _unless(exempt: Callable[[Object], bool], check: CheckFunction) -> CheckFunction:
+def _skip_if_exempt(exempt: Callable[[Object], bool], check: CheckFunction) -> CheckFunction:
     return lambda metadata, spec: None if exempt(spec) else check(metadata, spec)
 
 
@@ -72,7 +72,7 @@ CHECKS: tuple[Check, ...] = (
     Check("hostProbesAndHostLifecycle", BASELINE, baseline.host_probes, since=34),
     Check("privileged", BASELINE, baseline.privileged),
     Check("procMount", BASELINE, baseline.proc_mount),
-    Check("procMount", BASELINE, _unless(_in_user_namespace, baseline.proc_mount), since=35),
+    Check("procMount", BASELINE, _skip_if_exempt(_in_user_namespace, baseline.proc_mount), since=35),
     Check("seLinuxOptions", BASELINE, baseline.selinux(baseline.SELINUX_TYPES)),
     Check(
         "seLinuxOptions",
@@ -87,7 +87,7 @@ CHECKS: tuple[Check, ...] = (
     Check(
         "allowPrivilegeEscalation",
         RESTRICTED,
-        _unless(_is_windows, restricted.privilege_escalation),
+        _skip_if_exempt(_is_windows, restricted.privilege_escalation),
         since=25,
     ),
     Check(
@@ -96,23 +96,25 @@ CHECKS: tuple[Check, ...] = (
     Check(
         "capabilities_restricted",
         RESTRICTED,
-        _unless(_is_windows, restricted.capabilities_restricted),
+        _skip_if_exempt(_is_windows, restricted.capabilities_restricted),
         25,
         "capabilities_baseline",
     ),
     Check("procMount_restricted", RESTRICTED, baseline.proc_mount, 35, "procMount"),
     Check("restrictedVolumes", RESTRICTED, restricted.restricted_volumes, 0, "hostPathVolumes"),
     Check("runAsNonRoot", RESTRICTED, restricted.run_as_non_root),
-    Check("runAsNonRoot", RESTRICTED, _unless(_in_user_namespace, restricted.run_as_non_root), since=35),
+    Check(
+        "runAsNonRoot", RESTRICTED, _skip_if_exempt(_in_user_namespace, restricted.run_as_non_root), since=35
+    ),
     Check("runAsUser", RESTRICTED, restricted.run_as_user, since=23),
-    Check("runAsUser", RESTRICTED, _unless(_in_user_namespace, restricted.run_as_user), since=35),
+    Check("runAsUser", RESTRICTED, _skip_if_exempt(_in_user_namespace, restricted.run_as_user), since=35),
     Check(
         "seccompProfile_restricted", RESTRICTED, restricted.seccomp_restricted, 19, "seccompProfile_baseline"
     ),
     Check(
         "seccompProfile_restricted",
         RESTRICTED,
-        _unless(_is_windows, restricted.seccomp_restricted),
+        _skip_if_exempt(_is_windows, restricted.seccomp_restricted),
         25,
         "seccompProfile_baseline",
     ),

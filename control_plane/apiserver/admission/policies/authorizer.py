@@ -29,15 +29,16 @@ class Asking:
     known: dict[tuple[str, Question], Answer] = field(default_factory=dict)
 
     def ask(self, question: Question) -> Answer:
+        """Return the authorizer's answer to a CEL expression's question, from the cache if it was asked before."""
         key = (self.user.name, question)
         if key not in self.known:
-            self.known[key] = self._ask(question)
+            self.known[key] = self._authorize_now(question)
         return self.known[key]
 
     def as_service_account(self, namespace: str, name: str) -> Asking:
         return Asking(self.authorizer, service_account(namespace, name, ""), self.known)
 
-    def _ask(self, question: Question) -> Answer:
+    def _authorize_now(self, question: Question) -> Answer:
         try:
             decision, reason = _now(self.authorizer.authorize(self._attributes(question)))
         except _Waits:

@@ -26,60 +26,62 @@ def check(request: AdmissionRequest) -> None:
     """
     obj, old = request.object or {}, request.old_object or {}
     if request.resource.endswith("webhookconfigurations"):
-        found = list(_webhooks(obj))
+        found = list(_webhook_errors(obj))
     elif request.resource.endswith("policies"):
-        found = list(_policy(obj))
+        found = list(_policy_errors(obj))
     else:
         return
     known = (
-        {error.value for error in (_webhooks(old) if "webhooks" in old else _policy(old))} if old else set()
+        {error.value for error in (_webhook_errors(old) if "webhooks" in old else _policy_errors(old))}
+        if old
+        else set()
     )
     problems = [error for error in found if error.value not in known]
     if problems:
         raise errors.invalid(request.group, request.kind, request.name, problems)
 
 
-def _webhooks(obj: Object) -> Iterator[FieldError]:
+def _webhook_errors(obj: Object) -> Iterator[FieldError]:
     for number, webhook in enumerate(obj.get("webhooks") or ()):
         for index, condition in enumerate(webhook.get("matchConditions") or ()):
             path = f"webhooks[{number}].matchConditions[{index}].expression"
-            yield from _problem(path, compile_condition(condition.get("expression", "")))
+            yield from _compile_errors(path, compile_condition(condition.get("expression", "")))
 
 
-def _policy(obj: Object) -> Iterator[FieldError]:
+def _policy_errors(obj: Object) -> Iterator[FieldError]:
     spec = obj.get("spec") or {}
     names = known_names(params=bool(spec.get("paramKind")))
     for index, condition in enumerate(spec.get("matchConditions") or ()):
         path = f"spec.matchConditions[{index}].expression"
-        yield from _problem(path, compile_one(condition.get("expression", ""), names, (cel.BOOL,)))
+        yield from _compile_errors(path, compile_one(condition.get("expression", ""), names, (cel.BOOL,)))
     variables, names = compile_variables(spec.get("variables") or (), names)
     for index, each in enumerate(variables):
-        yield from _problem(f"spec.variables[{index}].expression", each.expression)
-    yield from _validations(spec, names)
-    yield from _mutations(spec, names)
+        yield from _compile_errors(f"spec.variables[{index}].expression", each.expression)
+    yield from _validation_errors(spec, names)
+    yield from _mutation_errors(spec, names)
 
 
-def _validations(spec: Object, names: Mapping[str, cel.Type]) -> Iterator[FieldError]:
+def _validation_errors(spec: Object, names: Mapping[str, cel.Type]) -> Iterator[FieldError]:
     without = {name: type_ for name, type_ in names.items() if name != "authorizer"}
     for index, validation in enumerate(spec.get("validations") or ()):
         path = f"spec.validations[{index}]"
         expression = compile_one(validation.get("expression", ""), names, (cel.BOOL,))
-        yield from _problem(f"{path}.expression", expression)
+        yield from _compile_errors(f"{path}.expression", expression)
         if validation.get("messageExpression"):
             message = compile_one(validation["messageExpression"], without, (cel.STRING,))
-            yield from _problem(f"{path}.messageExpression", message)
+            yield from _compile_errors(f"{path}.messageExpression", message)
     for index, annotation in enumerate(spec.get("auditAnnotations") or ()):
         value = compile_one(annotation.get("valueExpression", ""), without, (cel.STRING, cel.NULL))
-        yield from _problem(f"spec.auditAnnotations[{index}].valueExpression", value)
+        yield from _compile_errors(f"spec.auditAnnotations[{index}].valueExpression", value)
 
 
-def _mutations(spec: Object, names: Mapping[str, cel.Type]) -> Iterator[FieldError]:
+def _mutation_errors(spec: Object, names: Mapping[str, cel.Type]) -> Iterator[FieldError]:
     for index, mutation in enumerate(spec.get("mutations") or ()):
         field = "jsonPatch" if mutation.get("patchType") == "JSONPatch" else "applyConfiguration"
         path = f"spec.mutations[{index}].{field}.expression"
-        yield from _problem(path, compile_mutation(mutation, names).expression)
+        yield from _compile_errors(path, compile_mutation(mutation, names).expression)
 
 
-def _problem(path: str, expression: Expression) -> Iterator[FieldError]:
+def _compile_errors(path: str, expression: Expression) -> Iterator[FieldError]:
     if expression.program is None:
         yield errors.invalid_value(path, expression.text, expression.error)

@@ -70,7 +70,7 @@ class WebhookConditions:
         If they cannot be evaluated, return False with `ignore_failure`, and otherwise raise StatusError
         Forbidden.
         """
-        expressions = [self._expression(each.get("expression", "")) for each in conditions]
+        expressions = [self._compile_cached(each.get("expression", "")) for each in conditions]
         values = await environment.values(request, versions, view, None, self._authorizer)
         try:
             return all_hold(expressions, values)
@@ -79,7 +79,7 @@ class WebhookConditions:
                 return False
             raise forbidden(request, str(error)) from error
 
-    def _expression(self, text: str) -> Expression:
+    def _compile_cached(self, text: str) -> Expression:
         found = self._compiled.get(text)
         if found is None:
             found = self._compiled[text] = compile_condition(text)

@@ -101,7 +101,9 @@ class Policies(Generic[T]):
             key = (meta.uid_of(each), meta.resource_version_of(each))
             known = self._bodies.get(key)
             policy = (
-                compile_policy(each, bound, self._compile_body) if known is None else _bound(known, bound)
+                compile_policy(each, bound, self._compile_body)
+                if known is None
+                else _with_bindings(known, bound)
             )
             kept[key] = policy
             found.append(policy)
@@ -109,7 +111,7 @@ class Policies(Generic[T]):
         return tuple(found)
 
 
-def _bound(policy: Policy[T], bindings: Sequence[Binding]) -> Policy[T]:
+def _with_bindings(policy: Policy[T], bindings: Sequence[Binding]) -> Policy[T]:
     return Policy(
         policy.name,
         policy.match,

@@ -72,7 +72,7 @@ class Matcher:
 
         Raises StatusError.
         """
-        gvr = await self._match(match, request)
+        gvr = await self._matching_resource(match, request)
         return self._versions.view(request, gvr) if gvr is not None else None
 
     async def _applies(self, match: Match | None, request: AdmissionRequest) -> bool:
@@ -80,9 +80,11 @@ class Matcher:
 
         One without rules matches whatever its policy does. Raises StatusError.
         """
-        return match is None or await self._match(match, request, all_without_rules=True) is not None
+        return (
+            match is None or await self._matching_resource(match, request, all_without_rules=True) is not None
+        )
 
-    async def _match(
+    async def _matching_resource(
         self, match: Match, request: AdmissionRequest, all_without_rules: bool = False
     ) -> GVR | None:
         problem: StatusError | None = None
@@ -95,17 +97,17 @@ class Matcher:
             return None
         own = (request.group, request.version, request.resource)
         others = self._equivalents.of(own, request.subresource) if match.equivalent else ()
-        if self._named(match.excluded, request, others) is not None:
+        if self._match_named_rules(match.excluded, request, others) is not None:
             return None
         if not match.rules and all_without_rules:
             found: GVR | None = own
         else:
-            found = self._named(match.rules, request, others)
+            found = self._match_named_rules(match.rules, request, others)
         if found is not None and problem is not None:
             raise problem
         return found
 
-    def _named(
+    def _match_named_rules(
         self, rules: Sequence[Object], request: AdmissionRequest, equivalents: Sequence[GVR]
     ) -> GVR | None:
         fitting = [

@@ -7,10 +7,7 @@ reinvocation are then evaluated again if the object has changed since their last
 from __future__ import annotations
 
 from copy import deepcopy
-from dataclasses import dataclass, field
 from typing import Any
-
-import orjson
 
 from control_plane import cel
 from control_plane.api import errors
@@ -20,7 +17,7 @@ from control_plane.api.meta import Object
 from control_plane.api.schema import lookup
 from control_plane.apiserver import patch_schema
 from control_plane.apiserver.admission import resource_rules
-from control_plane.apiserver.admission.interface import AdmissionRequest
+from control_plane.apiserver.admission.interface import AdmissionRequest, Calls
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin, forbidden
 from control_plane.apiserver.admission.policies import environment
 from control_plane.apiserver.admission.policies.conditions import ConditionFailed, all_hold, namespace_for
@@ -43,19 +40,6 @@ def compile_body(spec: Object, names: Any) -> Body:
     return [compile_mutation(each, names) for each in spec.get("mutations") or ()]
 
 
-@dataclass(slots=True)
-class _Calls:
-    """The state of one request that is kept between the first run of the policies and their reinvocation."""
-
-    invoked: set[str] = field(default_factory=set)
-    again: set[str] = field(default_factory=set)
-    output: bytes = b""
-
-    def changed(self) -> None:
-        self.again |= self.invoked
-        self.invoked = set()
-
-
 class MutatingAdmissionPolicy(Plugin):
     name = "MutatingAdmissionPolicy"
 
@@ -75,29 +59,29 @@ class MutatingAdmissionPolicy(Plugin):
         policies = self._policies.current()
         if not policies or resource_rules.is_exempt(request):
             return
-        calls = request.reinvocation.memo.setdefault(self.name, _Calls())
-        if request.reinvocation.running and calls.output != _snapshot(request.object):
+        calls = request.reinvocation.memo.setdefault(self.name, Calls())
+        if request.reinvocation.running and calls.output != request.snapshot():
             calls.changed()
         problems: list[str] = []
         for policy in policies:
             found = await self._apply(policy, request, calls)
             if not policy.ignore_failure:
                 problems += found
-        calls.output = _snapshot(request.object)
+        calls.output = request.snapshot()
         if problems:
             raise denial(request, problems)
 
-    async def _apply(self, policy: Policy[Body], request: AdmissionRequest, calls: _Calls) -> list[str]:
+    async def _apply(self, policy: Policy[Body], request: AdmissionRequest, calls: Calls) -> list[str]:
         """Apply a policy's mutations to the request, and return the messages of any failures."""
         problems: list[str] = []
         async for each in self._matcher.invocations(policy, request):
             if isinstance(each, Misconfigured):
-                problems.append(_denied(policy, each.binding, each.why))
+                problems.append(_denial_message(policy, each.binding, each.why))
                 continue
             try:
                 await self._invoke(policy, each.binding, request, each.view, each.param, calls)
             except (ConditionFailed, Failed, BadMutation) as error:
-                problems.append(_denied(policy, each.binding, str(error)))
+                problems.append(_denial_message(policy, each.binding, str(error)))
         return problems
 
     async def _invoke(
@@ -107,22 +91,22 @@ class MutatingAdmissionPolicy(Plugin):
         request: AdmissionRequest,
         view: View,
         param: Object | None,
-        calls: _Calls,
+        calls: Calls,
     ) -> None:
         """Apply a policy's mutations for one binding and parameter object, if its match conditions hold.
         Raises ConditionFailed, Failed or BadMutation."""
         metadata = (param or {}).get("metadata") or {}
         key = f"{policy.name}/{binding.name}/{metadata.get('namespace', '')}/{metadata.get('name', '')}"
         if request.object is None or not all_hold(
-            policy.conditions, await self._values(request, view, param)
+            policy.conditions, await self._cel_variables(request, view, param)
         ):
             return
         if request.reinvocation.running and key not in calls.again:
             return
-        before = _snapshot(request.object)
+        before = request.snapshot()
         for mutation in policy.body:
             await self._mutate(policy, mutation, request, view, param)
-        if _snapshot(request.object) != before:
+        if request.snapshot() != before:
             calls.changed()
             request.reinvocation.wanted = True
         if policy.reinvoke:
@@ -138,7 +122,7 @@ class MutatingAdmissionPolicy(Plugin):
     ) -> None:
         """Apply one mutation to the object. Raises Failed, BadMutation."""
         budget = cel.Budget(PER_POLICY_LIMIT)
-        values = with_variables(await self._values(request, view, param), policy.variables, budget)
+        values = with_variables(await self._cel_variables(request, view, param), policy.variables, budget)
         result = mutation.expression.evaluate(values, budget)
         schema = patch_schema.node_of(view.resource) if view.resource is not None else None
         shown = values["object"]
@@ -150,16 +134,14 @@ class MutatingAdmissionPolicy(Plugin):
         except DecodeError as error:
             raise BadMutation(str(error)) from error
 
-    async def _values(self, request: AdmissionRequest, view: View, param: Object | None) -> dict[str, Any]:
+    async def _cel_variables(
+        self, request: AdmissionRequest, view: View, param: Object | None
+    ) -> dict[str, Any]:
         namespace = await namespace_for(request, self._reader)
         return await environment.values(request, self._versions, view, namespace, self._authorizer, param)
 
 
-def _snapshot(obj: Object | None) -> bytes:
-    return orjson.dumps(obj, option=orjson.OPT_SORT_KEYS)
-
-
-def _denied(policy: Policy[Any], binding: Binding | None, message: str) -> str:
+def _denial_message(policy: Policy[Any], binding: Binding | None, message: str) -> str:
     if binding is None:
         return f"policy '{policy.name}' denied request: {message}"
     return f"policy '{policy.name}' with binding '{binding.name}' denied request: {message}"

@@ -39,7 +39,7 @@ async def collect(
     if resource is None:
         known = f"&ParamKind{{APIVersion:{kind.get('apiVersion', '')},Kind:{kind.get('kind', '')},}}"
         raise BadParams(f"paramKind kind `{known}` not known")
-    namespace = _namespace(resource.namespaced, ref, request)
+    namespace = _params_namespace(resource.namespaced, ref, request)
     stored = resource.storage_group, resource.resource
     if ref.get("name"):
         found = reader.get(*stored, namespace, ref["name"])
@@ -76,7 +76,7 @@ async def _as_asked(obj: Object, resource: Resource) -> Object:
 _converted: WeakKeyDictionary[CustomKind, dict[tuple[str, str], Object]] = WeakKeyDictionary()
 
 
-def _namespace(namespaced: bool, ref: Mapping[str, Any], request: AdmissionRequest) -> str:
+def _params_namespace(namespaced: bool, ref: Mapping[str, Any], request: AdmissionRequest) -> str:
     given: str = ref.get("namespace") or ""
     if not namespaced:
         if given:

@@ -74,11 +74,11 @@ def compile_mutation(mutation: Mapping[str, Any], names: Mapping[str, cel.Type])
 def patched(shown: Object, patch_type: str, result: Any, schema: Schema | None) -> Object:
     """Return a copy of the object that the policy saw, with the mutation applied. Raises BadMutation."""
     if patch_type == JSON_PATCH:
-        return _json_patched(shown, result)
-    return _applied(shown, result, schema)
+        return _apply_json_patch(shown, result)
+    return _apply_configuration(shown, result, schema)
 
 
-def _json_patched(shown: Object, operations: Any) -> Object:
+def _apply_json_patch(shown: Object, operations: Any) -> Object:
     if not isinstance(operations, list) or not all(isinstance(each, dict) for each in operations):
         raise BadMutation("type mismatch: JSONPatchType.expression should evaluate to array of JSONPatch")
     try:
@@ -94,7 +94,7 @@ def _json_patched(shown: Object, operations: Any) -> Object:
     return deepcopy(result)
 
 
-def _applied(shown: Object, configuration: Any, schema: Schema | None) -> Object:
+def _apply_configuration(shown: Object, configuration: Any, schema: Schema | None) -> Object:
     if not isinstance(configuration, dict):
         raise BadMutation("type mismatch: ApplyConfigurationType.expression should evaluate to Object")
     configuration = _plain(configuration)

@@ -113,7 +113,7 @@ def evaluate(policy: Policy[Body], values: dict[str, Any]) -> Findings:
             decision = None if policy.ignore_failure else Decision(index, str(error), "")
         if decision is not None:
             findings.decisions.append(decision)
-    _annotate(policy, values, findings)
+    _evaluate_annotations(policy, values, findings)
     return findings
 
 
@@ -143,7 +143,7 @@ def _message(expression: Expression | None, values: dict[str, Any], budget: cel.
     return "" if "\n" in message or len(message.encode()) > MAX_MESSAGE_BYTES else message
 
 
-def _annotate(policy: Policy[Body], values: dict[str, Any], findings: Findings) -> None:
+def _evaluate_annotations(policy: Policy[Body], values: dict[str, Any], findings: Findings) -> None:
     budget = cel.Budget(PER_POLICY_LIMIT)
     for key, expression in policy.body.annotations:
         try:
@@ -195,21 +195,23 @@ class ValidatingAdmissionPolicy(Plugin):
             return
         outcome = _Outcome()
         for policy in policies:
-            await self._apply(policy, request, outcome)
+            await self._enforce_policy(policy, request, outcome)
         if outcome.failures:
             shown = orjson.dumps(outcome.failures[:MAX_AUDITED_FAILURES]).decode()
             request.annotations["validation.policy.admission.k8s.io/validation_failure"] = shown
         if outcome.denials:
             raise denial(request, *outcome.denials[0])
 
-    async def _apply(self, policy: Policy[Body], request: AdmissionRequest, outcome: _Outcome) -> None:
+    async def _enforce_policy(
+        self, policy: Policy[Body], request: AdmissionRequest, outcome: _Outcome
+    ) -> None:
         annotations: dict[str, list[str]] = {}
         async for each in self._matcher.invocations(policy, request):
             if isinstance(each, Invocation):
                 findings = await self._evaluate(policy, request, each.view, each.param)
                 _apply_actions(policy, each.binding, findings, request, outcome, annotations)
             elif not policy.ignore_failure:
-                outcome.denials.append((_denied(policy, each.binding, each.why), ""))
+                outcome.denials.append((_denial_message(policy, each.binding, each.why), ""))
         for key, given in annotations.items():
             request.annotations[f"{policy.name}/{key}"] = ", ".join(given)
 
@@ -233,7 +235,7 @@ def _apply_actions(
     for decision in findings.decisions:
         for action in binding.actions:
             if action == "Deny":
-                outcome.denials.append((_denied(policy, binding, decision.message), decision.reason))
+                outcome.denials.append((_denial_message(policy, binding, decision.message), decision.reason))
             elif action == "Audit":
                 outcome.failures.append(
                     {
@@ -252,14 +254,14 @@ def _apply_actions(
                 if warning not in request.warnings:
                     request.warnings.append(warning)
     for error in findings.annotation_errors:
-        outcome.denials.append((_denied(policy, binding, error), ""))
+        outcome.denials.append((_denial_message(policy, binding, error), ""))
     for key, value in findings.annotations:
         kept = value.encode()[:MAX_AUDIT_VALUE_BYTES].decode("utf-8", "ignore")
         if kept not in annotations.setdefault(key, []):
             annotations[key].append(kept)
 
 
-def _denied(policy: Policy[Any], binding: Binding | None, message: str) -> str:
+def _denial_message(policy: Policy[Any], binding: Binding | None, message: str) -> str:
     bound = f" with binding '{binding.name}'" if binding is not None else ""
     return f"ValidatingAdmissionPolicy '{policy.name}'{bound} denied request: {message}"
 

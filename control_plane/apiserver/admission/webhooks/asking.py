@@ -30,7 +30,7 @@ class Asking:
         if request.dry_run and not webhook.quiet_on_dry_run:
             raise no_dry_run(webhook.name)
         answer = await measured(
-            webhook.name, request, mutating, self._exchange(invocation, request, mutating)
+            webhook.name, request, mutating, self._call_webhook(invocation, request, mutating)
         )
         for key, value in answer.annotations.items():
             request.annotations[f"{webhook.name}/{key}"] = value
@@ -41,7 +41,7 @@ class Asking:
             raise denied(webhook.name, answer.result)
         return answer
 
-    async def _exchange(
+    async def _call_webhook(
         self, invocation: Invocation, request: AdmissionRequest, mutating: bool
     ) -> review.Answer:
         webhook = invocation.webhook

@@ -81,35 +81,35 @@ class WebhookClient:
             raise Unreachable(f"Post {quote(asked)}: {describe(error)}") from error
 
     async def _post(self, endpoint: Endpoint, url: str, body: bytes) -> bytes:
-        context, session = _context(endpoint.ca_bundle), self._session(endpoint)
+        context, session = _tls_context(endpoint.ca_bundle), self._session_for(endpoint)
         redirects = retries = 0
         while True:
-            response, answer = await _exchange(session, url, body, context)
+            response, answer = await _post_and_read(session, url, body, context)
             request_metrics.observe(urlsplit(url).netloc, "POST", response.status)
             wait = response.headers.get("Retry-After", "")
             if response.status in _REDIRECTS and "Location" in response.headers:
                 if (redirects := redirects + 1) == _MAX_REQUESTS:
                     raise Unreachable(f"stopped after {_MAX_REQUESTS} redirects")
                 url = _redirected(url, response.headers["Location"])
-            elif _may_pass(response.status) and _SECONDS.fullmatch(wait) and retries < _MAX_REQUESTS:
+            elif _is_retryable(response.status) and _SECONDS.fullmatch(wait) and retries < _MAX_REQUESTS:
                 retries += 1
                 await asyncio.sleep(int(wait))
             elif 200 <= response.status <= 206:
                 return answer
             else:
-                raise Unreachable(_meaning(response.status, answer))
+                raise Unreachable(_status_message(response.status, answer))
 
-    def _session(self, endpoint: Endpoint) -> aiohttp.ClientSession:
+    def _session_for(self, endpoint: Endpoint) -> aiohttp.ClientSession:
         if endpoint.service is not None:
             if self._by_service is None:
-                self._by_service = _session_on(self._egress.to_services())
+                self._by_service = _new_session(self._egress.to_services())
             return self._by_service
         if self._by_url is None:
-            self._by_url = _session_on(self._egress.to_urls())
+            self._by_url = _new_session(self._egress.to_urls())
         return self._by_url
 
 
-def _session_on(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
+def _new_session(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
     return aiohttp.ClientSession(
         connector=connector,
         timeout=aiohttp.ClientTimeout(total=None),
@@ -118,7 +118,7 @@ def _session_on(connector: aiohttp.TCPConnector) -> aiohttp.ClientSession:
     )
 
 
-async def _exchange(
+async def _post_and_read(
     session: aiohttp.ClientSession, url: str, body: bytes, context: ssl.SSLContext
 ) -> tuple[aiohttp.ClientResponse, bytes]:
     post = partial(session.post, url, data=body, headers=outgoing(), ssl=context, allow_redirects=False)
@@ -134,7 +134,7 @@ async def _exchange(
     return response, answer
 
 
-def _may_pass(code: int) -> bool:
+def _is_retryable(code: int) -> bool:
     return code == 429 or code >= 500
 
 
@@ -154,7 +154,7 @@ def _redirected(url: str, location: str) -> str:
     raise Unreachable(f"the redirect to {quote(location[:MAX_ERROR_CHARS])} leaves the webhook's server")
 
 
-def _meaning(code: int, body: bytes) -> str:
+def _status_message(code: int, body: bytes) -> str:
     if code in _MEANINGS:
         return _MEANINGS[code]
     shown = body[:MAX_ERROR_CHARS].decode("utf-8", "replace").strip() or "unknown"
@@ -182,7 +182,7 @@ def _cleaned(url: str) -> str:
 
 
 @lru_cache(maxsize=MAX_CONTEXTS)
-def _context(ca_bundle: str) -> ssl.SSLContext:
+def _tls_context(ca_bundle: str) -> ssl.SSLContext:
     try:
         return context_for(base64.b64decode(ca_bundle))
     except (binascii.Error, CertsError) as error:

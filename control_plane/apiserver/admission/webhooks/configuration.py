@@ -77,17 +77,17 @@ def parse(configurations: Sequence[Object]) -> list[Webhook]:
             name = webhook.get("name", "")
             again = seen.get(name, 0)
             seen[name] = again + 1
-            found.append(_webhook(configuration["metadata"]["name"], webhook, again))
+            found.append(_parse_webhook(configuration["metadata"]["name"], webhook, again))
     return found
 
 
-def _webhook(configuration: str, webhook: Object, again: int) -> Webhook:
+def _parse_webhook(configuration: str, webhook: Object, again: int) -> Webhook:
     name = webhook.get("name", "")
     return Webhook(
         uid=f"{configuration}/{name}/{again}",
         configuration=configuration,
         name=name,
-        endpoint=_endpoint(webhook.get("clientConfig") or {}),
+        endpoint=_parse_client_config(webhook.get("clientConfig") or {}),
         rules=webhook.get("rules") or (),
         namespace_selector=from_label_selector(webhook.get("namespaceSelector") or {}),
         object_selector=from_label_selector(webhook.get("objectSelector") or {}),
@@ -101,7 +101,7 @@ def _webhook(configuration: str, webhook: Object, again: int) -> Webhook:
     )
 
 
-def _endpoint(client: Object) -> Endpoint:
+def _parse_client_config(client: Object) -> Endpoint:
     given = client.get("service")
     service = None
     if given:

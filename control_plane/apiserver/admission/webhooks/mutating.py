@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from copy import deepcopy
-from dataclasses import dataclass, field
 from typing import Any
 
 import orjson
@@ -17,9 +16,8 @@ import orjson
 from component_base.program import logs
 from control_plane.api import errors
 from control_plane.api.decode import DecodeError
-from control_plane.api.meta import Object
 from control_plane.apiserver.admission import resource_rules
-from control_plane.apiserver.admission.interface import AdmissionRequest
+from control_plane.apiserver.admission.interface import AdmissionRequest, Calls
 from control_plane.apiserver.admission.plugin import Dependencies, Plugin
 from control_plane.apiserver.admission.webhooks.asking import Asking
 from control_plane.apiserver.admission.webhooks.configuration import Webhooks
@@ -30,19 +28,6 @@ from control_plane.apiserver.patch.errors import PatchError
 from control_plane.apiserver.patch.json_patch import apply_json_patch
 
 log = logs.get("apiserver.admission")
-
-
-@dataclass(slots=True)
-class _Calls:
-    """The state of one request that is kept between the first run of the webhooks and their reinvocation."""
-
-    invoked: set[str] = field(default_factory=set)  # webhooks that want to be called again
-    again: set[str] = field(default_factory=set)  # those whose call was followed by a change
-    output: bytes = b""  # the object as the first run left it
-
-    def changed(self) -> None:
-        self.again |= self.invoked
-        self.invoked = set()
 
 
 class MutatingAdmissionWebhook(Plugin):
@@ -57,8 +42,8 @@ class MutatingAdmissionWebhook(Plugin):
         if not webhooks or resource_rules.is_exempt(request):
             return
         again = request.reinvocation.running
-        calls = request.reinvocation.memo.setdefault(self.name, _Calls())
-        if again and calls.output != _snapshot(request.object):
+        calls = request.reinvocation.memo.setdefault(self.name, Calls())
+        if again and calls.output != request.snapshot():
             calls.changed()
         for index, webhook in enumerate(webhooks):
             invocation = await self._asking.matcher.match(webhook, request)
@@ -69,7 +54,7 @@ class MutatingAdmissionWebhook(Plugin):
                 request.reinvocation.wanted = True
             if webhook.reinvoke:
                 calls.invoked.add(webhook.uid)
-        calls.output = _snapshot(request.object)
+        calls.output = request.snapshot()
 
     async def _call(self, invocation: Invocation, request: AdmissionRequest, index: int) -> bool:
         """Call a mutating webhook and apply its patch. Return whether the object changed. Raises StatusError."""
@@ -98,10 +83,6 @@ class MutatingAdmissionWebhook(Plugin):
         return changed
 
 
-def _snapshot(obj: Object | None) -> bytes:
-    return orjson.dumps(obj, option=orjson.OPT_SORT_KEYS)
-
-
 async def _apply(
     asking: Asking, invocation: Invocation, request: AdmissionRequest, patch: Sequence[Any]
 ) -> bool:
@@ -116,7 +97,7 @@ async def _apply(
             f"admission webhook {errors.quote(invocation.webhook.name)} attempted to modify the object, "
             "which is not supported for this operation"
         )
-    before = _snapshot(request.object)
+    before = request.snapshot()
     shown = await asking.versions.shown(request.object, request, invocation.view)
     try:
         patched = apply_json_patch(shown, list(patch))
@@ -128,4 +109,4 @@ async def _apply(
         await asking.versions.put_back(deepcopy(patched), request, invocation.view)
     except (PatchError, DecodeError) as error:
         raise errors.internal(str(error)) from error
-    return _snapshot(request.object) != before
+    return request.snapshot() != before

@@ -107,7 +107,7 @@ async def review(version: str, uid: str, request: AdmissionRequest, versions: Ve
         "object": await versions.shown(request.object, request, view),
         "oldObject": await versions.shown(request.old_object, request, view),
         "dryRun": request.dry_run,
-        "options": _options(request),
+        "options": _review_options(request),
     }
     return {"kind": "AdmissionReview", "apiVersion": f"{GROUP}/{version}", "request": body}
 
@@ -120,7 +120,7 @@ def _gvr(gvr: GVR) -> Object:
     return {"group": gvr[0], "version": gvr[1], "resource": gvr[2]}
 
 
-def _options(request: AdmissionRequest) -> Object | None:
+def _review_options(request: AdmissionRequest) -> Object | None:
     if not request.options:
         return None
     options = dict(request.options)
@@ -139,13 +139,13 @@ def read_answer(body: bytes, version: str, uid: str, mutating: bool) -> Answer:
         raise BadAnswer("webhook response was absent")
     patch = _bytes_of(response.patch or "")
     if version == "v1":
-        _check(response, patch, uid, mutating)
+        _verify_response(response, patch, uid, mutating)
     if problem := wrong_kind(review, f"{GROUP}/{version}", "AdmissionReview"):
         raise BadAnswer(problem)
     return Answer(
         allowed=bool(response.allowed),
         result=msgspec.to_builtins(response.status),
-        patch=_operations(patch) if mutating and patch and response.allowed else (),
+        patch=_decode_patch(patch) if mutating and patch and response.allowed else (),
         warnings=[each for each in response.warnings or () if each and each.isprintable()],
         annotations={key: value or "" for key, value in (response.audit_annotations or {}).items()},
     )
@@ -163,7 +163,7 @@ def wrong_kind(review: TypeMeta, api_version: str, kind: str) -> str:
     return f"expected webhook response of {api_version}, Kind={kind}, got {given[0]}, Kind={given[1]}"
 
 
-def _check(response: _Response, patch: bytes, uid: str, mutating: bool) -> None:
+def _verify_response(response: _Response, patch: bytes, uid: str, mutating: bool) -> None:
     if response.uid != uid:
         raise BadAnswer(f"expected response.uid={quote(uid)}, got {quote(response.uid or '')}")
     patch_type = response.patch_type
@@ -177,7 +177,9 @@ def _check(response: _Response, patch: bytes, uid: str, mutating: bool) -> None:
         raise BadAnswer("webhook returned response.patch but not response.patchType")
     if patch_type is not None and not patch:
         raise BadAnswer("webhook returned response.patchType but not response.patch")
-    if patch_type == "" or (patch_type not in (None, JSON_PATCH) and response.allowed and _operations(patch)):
+    if patch_type == "" or (
+        patch_type not in (None, JSON_PATCH) and response.allowed and _decode_patch(patch)
+    ):
         raise BadAnswer(f"unsupported patch type {quote(patch_type)}")
 
 
@@ -192,7 +194,7 @@ def _bytes_of(patch: str | list[int]) -> bytes:
         raise BadAnswer(f"illegal base64 data in response.patch: {error}") from error
 
 
-def _operations(patch: bytes) -> Sequence[Any]:
+def _decode_patch(patch: bytes) -> Sequence[Any]:
     try:
         # Go writes null for a slice without elements.
         return msgspec.convert(orjson.loads(patch), list[dict[str, Any] | None] | None) or ()

@@ -36,13 +36,16 @@ class ValidatingAdmissionWebhook(Plugin):
         if not invocations:
             return
         outcomes = await asyncio.gather(
-            *(self._call(invocation, request, index) for index, invocation in enumerate(invocations))
+            *(
+                self._call_for_denial(invocation, request, index)
+                for index, invocation in enumerate(invocations)
+            )
         )
         for refusal in outcomes:
             if refusal is not None:
                 raise refusal
 
-    async def _call(
+    async def _call_for_denial(
         self, invocation: Invocation, request: AdmissionRequest, index: int
     ) -> StatusError | None:
         webhook = invocation.webhook

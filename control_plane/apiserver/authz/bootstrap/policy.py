@@ -34,14 +34,16 @@ def node_rules() -> list[Object]:
 def cluster_roles() -> list[Object]:
     """Return every default ClusterRole. The aggregated ones already carry the rules of their parts."""
     plain = [
-        _role("ClusterRole", name, lines, labels=_aggregation_label(roles.AGGREGATION_LABELS.get(name, "")))
+        _make_role(
+            "ClusterRole", name, lines, labels=_aggregation_label(roles.AGGREGATION_LABELS.get(name, ""))
+        )
         for name, lines in roles.CLUSTER_ROLES.items()
     ]
     plain += [
-        _role("ClusterRole", controller_roles.PREFIX + name, lines)
+        _make_role("ClusterRole", controller_roles.PREFIX + name, lines)
         for name, lines in controller_roles.CONTROLLER_ROLES.items()
     ]
-    aggregated = [_aggregated(name, *labels) for name, labels in roles.AGGREGATED.items()]
+    aggregated = [_aggregated_role(name, *labels) for name, labels in roles.AGGREGATED.items()]
     everything = plain + aggregated
     filled = {role["metadata"]["name"]: aggregate(role, everything) for role in aggregated}
     return [{**role, "rules": filled.get(role["metadata"]["name"], role["rules"])} for role in everything]
@@ -59,19 +61,19 @@ def cluster_role_bindings() -> list[Object]:
 def namespaced() -> tuple[list[Object], list[Object]]:
     """Return the default Roles and RoleBindings."""
     found_roles = [
-        _role("Role", name, lines, namespace)
+        _make_role("Role", name, lines, namespace)
         for namespace, table in namespaced_roles.ROLES.items()
         for name, lines in table.items()
     ]
     bindings = [
-        _binding("RoleBinding", name, "Role", role, subjects, namespace)
+        _make_binding("RoleBinding", name, "Role", role, subjects, namespace)
         for namespace, table in namespaced_roles.BINDINGS.items()
         for name, (role, subjects) in table.items()
     ]
     return found_roles, bindings
 
 
-def _role(
+def _make_role(
     kind: str, name: str, lines: Iterable[str], namespace: str = "", labels: dict[str, str] | None = None
 ) -> Object:
     return {
@@ -82,8 +84,8 @@ def _role(
     }
 
 
-def _aggregated(name: str, selected: str, own: str) -> Object:
-    role = _role("ClusterRole", name, (), labels=_aggregation_label(own))
+def _aggregated_role(name: str, selected: str, own: str) -> Object:
+    role = _make_role("ClusterRole", name, (), labels=_aggregation_label(own))
     selector = {"matchLabels": _aggregation_label(selected)}
     return {**role, "aggregationRule": {"clusterRoleSelectors": [selector]}}
 
@@ -93,10 +95,10 @@ def _aggregation_label(name: str) -> dict[str, str]:
 
 
 def _cluster_binding(name: str, role: str, subjects: Iterable[str]) -> Object:
-    return _binding("ClusterRoleBinding", name, "ClusterRole", role, subjects)
+    return _make_binding("ClusterRoleBinding", name, "ClusterRole", role, subjects)
 
 
-def _binding(
+def _make_binding(
     kind: str, name: str, role_kind: str, role: str, subjects: Iterable[str], namespace: str = ""
 ) -> Object:
     return {
@@ -104,11 +106,11 @@ def _binding(
         "kind": kind,
         "metadata": _metadata(name, namespace),
         "roleRef": {"apiGroup": GROUP, "kind": role_kind, "name": role},
-        "subjects": [_subject(text) for text in subjects],
+        "subjects": [_parse_subject(text) for text in subjects],
     }
 
 
-def _subject(text: str) -> Object:
+def _parse_subject(text: str) -> Object:
     kind, name = text.split(" ", 1)
     if kind == "S":
         namespace, account = name.split("/")

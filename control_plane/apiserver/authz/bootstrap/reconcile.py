@@ -91,7 +91,7 @@ def extended(existing: Object, wanted: Object) -> Object | None:
     if "subjects" in wanted:
         changed["subjects"] = _union(existing.get("subjects") or [], wanted["subjects"])
     elif "aggregationRule" in wanted:
-        changed["aggregationRule"] = _aggregation(
+        changed["aggregationRule"] = _merge_aggregation_rule(
             existing.get("aggregationRule") or {}, wanted["aggregationRule"]
         )
     else:
@@ -115,6 +115,6 @@ def _union(present: list[Object], wanted: list[Object]) -> list[Object]:
     return [*present, *(subject for subject in wanted if subject not in present)]
 
 
-def _aggregation(present: Object, wanted: Object) -> Object:
+def _merge_aggregation_rule(present: Object, wanted: Object) -> Object:
     selectors = _union(present.get("clusterRoleSelectors") or [], wanted["clusterRoleSelectors"])
     return {**present, "clusterRoleSelectors": selectors}

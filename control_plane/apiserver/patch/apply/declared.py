@@ -41,11 +41,11 @@ def undeclared(config: Object, node: Node | None, unknown: Iterable[str]) -> lis
     if not (paths := list(unknown)):
         return []
     tolerated = set(_tolerated(config, node, "", False))
-    refused = (path for path in paths if tolerated.isdisjoint(_beginnings(path)))
+    refused = (path for path in paths if tolerated.isdisjoint(_path_prefixes(path)))
     return [f"{_shown(config, node, path)}: {_NOT_DECLARED}" for path in refused]
 
 
-def _beginnings(path: str) -> Iterator[str]:
+def _path_prefixes(path: str) -> Iterator[str]:
     return (path[: step.end()] for step in _STEP.finditer(path))
 
 
@@ -79,7 +79,7 @@ def mistyped(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
             yield from mistyped(inner, node.child(key), f"{path}.{key}")
     elif isinstance(value, list):
         for index, item in enumerate(value):
-            yield from mistyped(item, node.element, path + _element(item, node, str(index)))
+            yield from mistyped(item, node.element, path + _element_label(item, node, str(index)))
 
 
 def _is_well_typed(value: Any, node: Node) -> bool:
@@ -100,11 +100,11 @@ def _is_well_typed(value: Any, node: Node) -> bool:
 
 def twice(value: Any, node: Node | None, path: str = "") -> Iterator[str]:
     """Yield a message for each duplicate key in a keyed list, and each duplicate value in a set."""
-    for at, key in _twice(value, node, (), []):
+    for at, key in _find_duplicate_keys(value, node, (), []):
         yield f"{path}{show(at)}: duplicate entries for key {show((key,))}"
 
 
-def _twice(
+def _find_duplicate_keys(
     value: Any, node: Node | None, path: Path, found: list[tuple[Path, str]]
 ) -> list[tuple[Path, str]]:
     if node is None or node.type is Type.ANY:
@@ -112,7 +112,7 @@ def _twice(
     if isinstance(value, dict):
         for key, inner in value.items():
             if type(inner) is not str and isinstance(inner, CONTAINERS):
-                _twice(inner, node.child(key), (*path, "f:" + key), found)
+                _find_duplicate_keys(inner, node.child(key), (*path, "f:" + key), found)
         return found
     seen: set[str] = set()
     for index, element in enumerate(value):
@@ -121,7 +121,7 @@ def _twice(
             found.append((path, key))
         seen.add(key)
         if isinstance(element, CONTAINERS):
-            _twice(element, node.element, (*path, key), found)
+            _find_duplicate_keys(element, node.element, (*path, key), found)
     return found
 
 
@@ -145,12 +145,12 @@ def _shown(value: Any, node: Node | None, path: str) -> str:
             node = child(node, name)
         else:
             value = value[int(index)] if isinstance(value, list) and int(index) < len(value) else None
-            shown.append(_element(value, node, index))
+            shown.append(_element_label(value, node, index))
             node = node.element if node is not None else None
     return "".join(shown)
 
 
-def _element(element: Any, node: Node | None, index: str) -> str:
+def _element_label(element: Any, node: Node | None, index: str) -> str:
     if node is None or is_atomic(node, [element]):
         return f"[{index}]"
     try:

@@ -55,11 +55,11 @@ def flatten(value: Any, node: Node | None, path: Path = ()) -> dict[Path, Any]:
         if made is not NotImplemented:
             return made
     found: dict[Path, Any] = {}
-    _flatten(value, node, path, found)
+    _collect_leaves(value, node, path, found)
     return found
 
 
-def _flatten(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) -> None:
+def _collect_leaves(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) -> None:
     if is_atomic(node, value):
         if path:
             found[path] = value
@@ -70,7 +70,7 @@ def _flatten(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) 
             if inner == {} or (node is not None and node.type is Type.MAP):
                 found[below] = _PRESENT
             if isinstance(inner, CONTAINERS):
-                _flatten(inner, child(node, key), below, found)
+                _collect_leaves(inner, child(node, key), below, found)
             else:
                 found[below] = inner
         return
@@ -79,7 +79,7 @@ def _flatten(value: Any, node: Node | None, path: Path, found: dict[Path, Any]) 
         below = (*path, key)
         found[below] = _PRESENT if len(alike) == 1 else alike
         if len(alike) == 1 and isinstance(alike[0], dict):
-            _flatten(alike[0], node.element, below, found)
+            _collect_leaves(alike[0], node.element, below, found)
 
 
 def by_key(elements: list[Any], node: Node) -> dict[str, list[Any]]:

@@ -46,6 +46,7 @@ class _Difference(NamedTuple):
 
     @classmethod
     def of(cls, old: Object, new: Object, node: Node | None) -> _Difference:
+        """Compute the fields that differ between two objects."""
         return cls(old, new, node, *fields.flatten_differences(old, new, node))
 
 
@@ -77,12 +78,12 @@ async def apply(
     manager = Manager(manager_name, APPLY, "", subresource)
     versions = Versions(api_version, node, show)
     try:
-        managers = await _managers(live or {}, versions, schema_changes)
+        managers = await _load_managers(live or {}, versions, schema_changes)
         if live is not None and not managers.owned:
-            _remember_before(managers, live, node, now, reset | unowned)
+            _record_before_first_apply(managers, live, node, now, reset | unowned)
         config = remove(config, set(reset), node)
-        wanted = _outside(unowned, fields.flatten(config, node)) - UNMANAGED
-        return await _apply(
+        wanted = _paths_outside(unowned, fields.flatten(config, node)) - UNMANAGED
+        return await _apply_and_prune(
             live or {}, config, wanted, node, manager, force, now, managers, versions, schema_changes
         )
     except MalformedPatch as error:
@@ -91,7 +92,7 @@ async def apply(
         raise errors.bad_request("error decoding patch: exceeded max depth") from error
 
 
-async def _apply(
+async def _apply_and_prune(
     present: Object,
     config: Object,
     wanted: Paths,
@@ -110,10 +111,10 @@ async def _apply(
     if present:
         pairs = await versions.pairs(unmanaged(present), pruned, managers.by_version())
         differences = {version: _Difference.of(*pair) for version, pair in pairs.items()}
-        conflicts = _conflicts(differences, managers, manager)
+        conflicts = _find_conflicts(differences, managers, manager)
         if conflicts and not force:
             allowed = last_applied.applied_before(present, manager.name, node)
-            if refused := _without(conflicts, allowed):
+            if refused := _without_allowed(conflicts, allowed):
                 raise _conflict_error(refused)
         for other, paths in conflicts.items():
             managers.give_up(other, paths)
@@ -124,7 +125,7 @@ async def _apply(
     return _with_managers(last_applied.keep(pruned, config, manager.name), managers)
 
 
-async def _managers(live: Object, versions: Versions, schema_changes: bool) -> Managers:
+async def _load_managers(live: Object, versions: Versions, schema_changes: bool) -> Managers:
     managers = Managers.of(live)
     for api_version in managers.by_version() if schema_changes else ():
         shown = await versions.one(unmanaged(live), api_version)
@@ -133,20 +134,22 @@ async def _managers(live: Object, versions: Versions, schema_changes: bool) -> M
     return managers
 
 
-def _remember_before(managers: Managers, live: Object, node: Node | None, now: str, unowned: Paths) -> None:
-    paths = _outside(unowned, fields.from_fields_v1(fields_of({"metadata": {}, **live}, node)))
+def _record_before_first_apply(
+    managers: Managers, live: Object, node: Node | None, now: str, unowned: Paths
+) -> None:
+    paths = _paths_outside(unowned, fields.from_fields_v1(fields_of({"metadata": {}, **live}, node)))
     api_version = live.get("apiVersion", "")
     managers.owned[Manager(BEFORE_FIRST_APPLY, UPDATE, api_version)] = Owned(paths, api_version, now)
 
 
-def _outside(parts: Paths, paths: Iterable[Path]) -> Paths:
+def _paths_outside(parts: Paths, paths: Iterable[Path]) -> Paths:
     found = frozenset(paths)
     for part in parts:
         found -= {path for path in found if path[0] == part[0] and path[: len(part)] == part}
     return found
 
 
-def _conflicts(
+def _find_conflicts(
     differences: Mapping[str, _Difference], managers: Managers, manager: Manager
 ) -> dict[Manager, Paths]:
     others = managers.others(manager)
@@ -156,7 +159,7 @@ def _conflicts(
     return {other: paths for other, paths in found.items() if paths}
 
 
-def _without(conflicts: Mapping[Manager, Paths], allowed: Paths) -> dict[Manager, Paths]:
+def _without_allowed(conflicts: Mapping[Manager, Paths], allowed: Paths) -> dict[Manager, Paths]:
     return {manager: left for manager, paths in conflicts.items() if (left := paths - allowed)}
 
 
@@ -198,22 +201,22 @@ def _gone(difference: _Difference) -> Paths:
 def _conflict_error(conflicts: Mapping[Manager, Paths]) -> errors.StatusError:
     entries = [(manager, fields.show(path)) for manager, paths in conflicts.items() for path in sorted(paths)]
     causes = [
-        {"reason": "FieldManagerConflict", "message": f"conflict with {_describe(m)}", "field": path}
+        {"reason": "FieldManagerConflict", "message": f"conflict with {_describe_manager(m)}", "field": path}
         for m, path in entries
     ]
     if len(entries) == 1:
         manager, path = entries[0]
-        message = f"Apply failed with 1 conflict: conflict with {_describe(manager)}: {path}"
+        message = f"Apply failed with 1 conflict: conflict with {_describe_manager(manager)}: {path}"
     else:
         lines: list[str] = []
-        for manager in sorted({m for m, _ in entries}, key=_describe):
-            lines.append(f"conflicts with {_describe(manager)}:")
+        for manager in sorted({m for m, _ in entries}, key=_describe_manager):
+            lines.append(f"conflicts with {_describe_manager(manager)}:")
             lines += [f"- {path}" for m, path in entries if m == manager]
         message = f"Apply failed with {len(entries)} conflicts: " + "\n".join(lines)
     return errors.StatusError(409, "Conflict", message, {"causes": causes})
 
 
-def _describe(manager: Manager) -> str:
+def _describe_manager(manager: Manager) -> str:
     text = errors.quote(manager.name)
     if manager.subresource:
         text += f" with subresource {errors.quote(manager.subresource)}"

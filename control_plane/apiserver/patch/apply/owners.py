@@ -42,6 +42,7 @@ class Managers:
 
     @classmethod
     def of(cls, obj: Object) -> Managers:
+        """Parse an object's managedFields."""
         found = cls()
         for entry in meta.metadata(obj).get("managedFields") or ():
             operation, api_version = entry.get("operation", UPDATE), entry.get("apiVersion", "")
@@ -54,7 +55,9 @@ class Managers:
         return found
 
     def entries(self) -> list[Object]:
-        return in_places([_entry(manager, owned) for manager, owned in self.owned.items() if owned.paths])
+        return in_places(
+            [_managed_fields_entry(manager, owned) for manager, owned in self.owned.items() if owned.paths]
+        )
 
     def others(self, manager: Manager) -> dict[Manager, Owned]:
         return {each: owned for each, owned in self.owned.items() if each != manager}
@@ -87,7 +90,7 @@ class Managers:
             self.owned[manager] = replace(owned, paths=owned.paths - paths)
 
 
-def _entry(manager: Manager, owned: Owned) -> Object:
+def _managed_fields_entry(manager: Manager, owned: Owned) -> Object:
     entry: Object = {
         "manager": manager.name,
         "operation": manager.operation,

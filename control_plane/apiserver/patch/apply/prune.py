@@ -37,7 +37,9 @@ async def prune(merged: Object, last: Owned, managers: Managers, versions: Versi
         pruned = await _with_owned(merged, pruned, owned.items(), versions)
         left = await versions.one(pruned, last.api_version)
         assert left is not None, "it has been shown in this version before"
-        pruned = remove(there, (_all_of(there, node) - _all_of(left[0], node)) & applied, node)
+        pruned = remove(
+            there, (_all_field_paths(there, node) - _all_field_paths(left[0], node)) & applied, node
+        )
     back = await versions.one(pruned, merged.get("apiVersion", ""))
     assert back is not None, "the version of the request is served"
     return back[0]
@@ -53,12 +55,12 @@ async def _with_owned(
         if whole is None or rest is None:
             continue
         there, node = whole
-        kept = _all_of(rest[0], node) | fields.with_containers(paths)
-        pruned = remove(there, _all_of(there, node) - kept, node)
+        kept = _all_field_paths(rest[0], node) | fields.with_containers(paths)
+        pruned = remove(there, _all_field_paths(there, node) - kept, node)
     return pruned
 
 
-def _all_of(obj: Object, node: Node | None) -> set[Path]:
+def _all_field_paths(obj: Object, node: Node | None) -> set[Path]:
     return fields.with_containers(fields.flatten(obj, node))
 
 

@@ -30,11 +30,11 @@ def shown(entries: Entries, replicas: Tree) -> Entries:
 def carried_over(entries: Entries, scale_entries: Entries, replicas: Tree, api_version: str) -> Entries:
     """Return an object's managedFields `entries`, with the owners of its replicas field taken from
     those of its Scale."""
-    owners = {_key(each): each for each in scale_entries if trees.holds(each["fieldsV1"], REPLICAS)}
+    owners = {_entry_key(each): each for each in scale_entries if trees.holds(each["fieldsV1"], REPLICAS)}
     found: Entries = []
     for entry in entries:
         fields = entry.get("fieldsV1") or {}
-        if trees.holds(fields, replicas) and owners.pop(_key(entry), None) is None:
+        if trees.holds(fields, replicas) and owners.pop(_entry_key(entry), None) is None:
             left = trees.cut(fields, replicas)
             if left is None:
                 continue
@@ -43,5 +43,5 @@ def carried_over(entries: Entries, scale_entries: Entries, replicas: Tree, api_v
     return [*found, *({**each, "apiVersion": api_version, "fieldsV1": replicas} for each in owners.values())]
 
 
-def _key(entry: Object) -> Key:
+def _entry_key(entry: Object) -> Key:
     return entry.get("manager", ""), entry.get("operation", ""), entry.get("subresource", "")

@@ -68,7 +68,7 @@ def track_create(
         return  # a list that breaks its own rules is for validation to refuse
     entries = _disowned(sent, owned, {}) if _is_list_of_entries(sent) else []
     if owned:
-        entries.append(_entry((manager, UPDATE, new["apiVersion"], subresource), owned, now))
+        entries.append(_make_entry((manager, UPDATE, new["apiVersion"], subresource), owned, now))
     if entries:
         metadata["managedFields"] = in_places(entries)
 
@@ -123,15 +123,15 @@ async def track(
             identity = (manager, UPDATE, new["apiVersion"], subresource)
             changes = await _changes(live, new, node, change, entries, show)
             if schema_changes:
-                entries = [_as_declared(each, live, node) for each in entries]
-            entries = _tracked(entries, identity, changes, now)
+                entries = [_fit_to_schema(each, live, node) for each in entries]
+            entries = _updated_entries(entries, identity, changes, now)
     except (MalformedPatch, RecursionError):
         pass
     if entries:
         metadata["managedFields"] = entries
 
 
-def _as_declared(entry: Object, live: Object, node: Node | None) -> Object:
+def _fit_to_schema(entry: Object, live: Object, node: Node | None) -> Object:
     if entry.get("apiVersion") != live.get("apiVersion"):
         return entry  # the schema of another version is not at hand; an apply checks the entry
     return {**entry, "fieldsV1": trees.as_declared(entry.get("fieldsV1") or {}, live, node)}
@@ -153,7 +153,7 @@ async def _changes(
     }
 
 
-def _tracked(entries: list[Object], writer: Identity, changes: Changes, now: str) -> list[Object]:
+def _updated_entries(entries: list[Object], writer: Identity, changes: Changes, now: str) -> list[Object]:
     own = next((entry for entry in entries if _identity(entry) == writer), None)
     changed, removed = changes[writer[2]]
     found = []
@@ -167,7 +167,7 @@ def _tracked(entries: list[Object], writer: Identity, changes: Changes, now: str
     if left:
         moved = bool(changed) or left != before
         time = now if moved or own is None else own.get("time", "")
-        found.append(_entry(writer, left, time))
+        found.append(_make_entry(writer, left, time))
     return in_places(_bounded(found))
 
 
@@ -202,7 +202,7 @@ def _bounded(entries: list[Object]) -> list[Object]:
             break
         known = oldest.setdefault(entry.get("apiVersion", ""), entry)
         if known is not entry:
-            oldest[entry.get("apiVersion", "")] = _merged(known, entry)
+            oldest[entry.get("apiVersion", "")] = _merge_as_ancient(known, entry)
             merged |= {id(known), id(entry)}
             excess -= 1
     given = set(map(id, entries))
@@ -210,9 +210,9 @@ def _bounded(entries: list[Object]) -> list[Object]:
     return [*kept, *(entry for entry in oldest.values() if id(entry) not in given)]
 
 
-def _merged(known: Object, entry: Object) -> Object:
+def _merge_as_ancient(known: Object, entry: Object) -> Object:
     fields = trees.united(known.get("fieldsV1") or {}, entry.get("fieldsV1") or {})
-    return _entry((ANCIENT, UPDATE, entry.get("apiVersion", ""), ""), fields, entry.get("time", ""))
+    return _make_entry((ANCIENT, UPDATE, entry.get("apiVersion", ""), ""), fields, entry.get("time", ""))
 
 
 def _managed(obj: Object) -> Object:
@@ -263,7 +263,7 @@ def _place(entry: Object) -> tuple[str, str, str, str, str]:
     return operation, entry.get("time") or "", manager, api_version, subresource
 
 
-def _entry(identity: Identity, fields: Tree, time: str) -> Object:
+def _make_entry(identity: Identity, fields: Tree, time: str) -> Object:
     manager, operation, api_version, subresource = identity
     entry: Object = {
         "manager": manager,

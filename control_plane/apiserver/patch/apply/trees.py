@@ -31,10 +31,10 @@ def created(value: Object, node: Node | None) -> Tree:
         made: Tree = native.extension.created_fields(value, node, element_key)
         if made is not NotImplemented:
             return made
-    return _created(value, node)
+    return _tree_of_created(value, node)
 
 
-def _created(value: Object, node: Node | None) -> Tree:
+def _tree_of_created(value: Object, node: Node | None) -> Tree:
     found: Tree = {}
     for key, inner in value.items():
         below = child(node, key)
@@ -42,7 +42,7 @@ def _created(value: Object, node: Node | None) -> Tree:
             if inner and is_atomic(below, inner):
                 found[FIELD + key] = {}
             elif below is not None and below.type is Type.STRUCT and not below.is_pointer:
-                if fields := _created(inner, below):
+                if fields := _tree_of_created(inner, below):
                     found[FIELD + key] = fields
             else:
                 found[FIELD + key] = _added(inner, below)
@@ -88,12 +88,12 @@ def united(one: Tree, other: Tree) -> Tree:
 
 def without(tree: Tree, taken: Tree) -> Tree | None:
     """Return a field set without these fields, or None if nothing is left."""
-    return _less(tree, taken, whole=False)
+    return _subtract(tree, taken, whole=False)
 
 
 def cut(tree: Tree, gone: Tree) -> Tree | None:
     """Return a field set without these fields and everything below them, or None if nothing is left."""
-    return _less(tree, gone, whole=True)
+    return _subtract(tree, gone, whole=True)
 
 
 def as_declared(tree: Tree, value: Any, node: Node | None) -> Tree:
@@ -108,7 +108,7 @@ def as_declared(tree: Tree, value: Any, node: Node | None) -> Tree:
         return {}
     if isinstance(value, dict) and not any(tree.values()):
         return tree
-    members = _members(value, node)
+    members = _members_by_key(value, node)
     made = dict(tree)
     for key, below in tree.items():
         if below and key in members:
@@ -116,7 +116,7 @@ def as_declared(tree: Tree, value: Any, node: Node | None) -> Tree:
     return made
 
 
-def _members(value: Any, node: Node | None) -> dict[str, tuple[Any, Node | None]]:
+def _members_by_key(value: Any, node: Node | None) -> dict[str, tuple[Any, Node | None]]:
     if isinstance(value, dict):
         return {FIELD + key: (inner, child(node, key)) for key, inner in value.items()}
     assert node is not None, "a list that is not atomic is declared"
@@ -170,14 +170,14 @@ def _compare(name: str, old: Any, new: Any, node: Node | None, changed: Tree, re
         more, less = difference(old, new, node)
     else:
         assert node is not None
-        more, less = _elements(old, new, node)
+        more, less = _diff_elements(old, new, node)
     if more:
         changed[name] = more
     if less:
         removed[name] = less
 
 
-def _elements(old: list[Any], new: list[Any], node: Node) -> tuple[Tree, Tree]:
+def _diff_elements(old: list[Any], new: list[Any], node: Node) -> tuple[Tree, Tree]:
     changed: Tree = {}
     removed: Tree = {}
     before = by_key(old, node)
@@ -206,7 +206,7 @@ def _with_self(tree: Tree) -> Tree:
     return tree if not tree or SELF in tree else {SELF: {}, **tree}
 
 
-def _less(tree: Tree, taken: Tree, whole: bool) -> Tree | None:
+def _subtract(tree: Tree, taken: Tree, whole: bool) -> Tree | None:
     made = dict(tree)
     for key, below in taken.items():
         node = made.get(key)
@@ -232,4 +232,4 @@ def _below(node: Tree, taken: Tree, whole: bool) -> Tree | None:
         taken = {SELF: {}}
     if not node:
         return None if SELF in taken and not whole else node
-    return _less(node, taken, whole)
+    return _subtract(node, taken, whole)

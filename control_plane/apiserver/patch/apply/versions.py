@@ -30,6 +30,7 @@ class Versions:
         self._show = show
 
     async def one(self, obj: Object, api_version: str) -> tuple[Object, Node | None] | None:
+        """Return an object in another API version with that version's schema, or None if it cannot be shown so."""
         found = await self._shown([obj], api_version)
         return (found[0][0], found[1]) if found is not None else None
 

@@ -99,6 +99,7 @@ class Values:
         return response
 
     def event(self, event: t.Event) -> t.Event:
+        """Return a watch event with its values decrypted."""
         if event.type == "DELETE":
             self.unreadable.discard(event.kv.key)
         previous = self.decrypted(event.prev_kv) if event.prev_kv is not None else None
@@ -170,7 +171,7 @@ class EncryptingClient(StoreClient):
         done = [self.values.encrypted(each) for each in success]
         undone = [self.values.encrypted(each) for each in failure]
         answer = await super().txn(compares, done, undone)
-        await self.values.prepare(_read_by(answer))
+        await self.values.prepare(_key_values_in(answer))
         response: t.TxnResponse = self.values.answered(answer)
         return response
 
@@ -181,7 +182,7 @@ class EncryptingClient(StoreClient):
         return watch
 
 
-def _read_by(response: t.TxnResponse) -> Iterator[t.KeyValue]:
+def _key_values_in(response: t.TxnResponse) -> Iterator[t.KeyValue]:
     for each in response.responses:
         if isinstance(each, t.RangeResponse):
             yield from each.kvs

@@ -52,13 +52,13 @@ def load(raw: bytes, known: Sequence[KmsProvider] = ()) -> Transformers:
         raise BadConfiguration(f"the encryption configuration is not an {KIND}")
     if document.get("apiVersion") != API_VERSION:
         raise BadConfiguration(f"the encryption configuration's apiVersion must be {API_VERSION}")
-    problems = list(_problems(document))
+    problems = list(_validate_config(document))
     if problems:
         raise BadConfiguration("the encryption configuration is invalid: " + "; ".join(problems))
-    return _transformers(document, known)
+    return _build_transformers(document, known)
 
 
-def _transformers(document: Object, known: Sequence[KmsProvider]) -> Transformers:
+def _build_transformers(document: Object, known: Sequence[KmsProvider]) -> Transformers:
     providers: dict[str, list[Provider]] = {}
     services: list[KmsProvider] = []
     for entry in document["resources"]:
@@ -105,15 +105,15 @@ def _bad_kms(kms: Any, path: str) -> Iterator[str]:
         yield f"{path}.timeout: Invalid value: timeout should be a positive value"
 
 
-def _problems(document: Object) -> Iterator[str]:
+def _validate_config(document: Object) -> Iterator[str]:
     entries = document.get("resources")
     if not isinstance(entries, list) or not entries:
         yield "resources: Required value: at least one resources is required"
         return
     services = [
-        str(_map(provider.get("kms")).get("name") or "")
+        str(_dict_or_empty(provider.get("kms")).get("name") or "")
         for entry in entries
-        for provider in _list(_map(entry).get("providers"))
+        for provider in _list(_dict_or_empty(entry).get("providers"))
         if isinstance(provider, dict) and "kms" in provider
     ]
     for name in sorted({name for name in services if services.count(name) > 1}):
@@ -143,7 +143,7 @@ def _bad_names(names: Any, path: str) -> Iterator[str]:
     if any(one == other for one, other in pairwise(sorted(names))):
         yield f"{path}: Invalid value: the same resource cannot be specified multiple times"
     scopes = [Scope.parse(name) for name in names]
-    if any(_overlap(one, other) for one, other in permutations(scopes, 2) if one != other):
+    if any(_wildcard_covers(one, other) for one, other in permutations(scopes, 2) if one != other):
         yield (
             f"{path}: Invalid value: using overlapping resources such as 'secrets' and '*.' in the same resource "
             "list is not allowed as they will be masked"
@@ -170,7 +170,7 @@ def _bad_name(name: str) -> str:
     return ""
 
 
-def _overlap(one: Scope, other: Scope) -> bool:
+def _wildcard_covers(one: Scope, other: Scope) -> bool:
     return one.resource == "*" and one.group in ("*", other.group)
 
 
@@ -218,7 +218,7 @@ def _bad_keys(given: Any, path: str, sizes: tuple[int, ...]) -> Iterator[str]:
             )
 
 
-def _map(value: Any) -> Object:
+def _dict_or_empty(value: Any) -> Object:
     return value if isinstance(value, dict) else {}
 
 

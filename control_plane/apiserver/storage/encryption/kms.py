@@ -92,16 +92,16 @@ class KmsProvider(Provider):
         if sealed is None or self._clock() > self._good_until_s:
             raise Unavailable(f"the key management service {self.name} does not answer: {self._failure}")
         info, nonce = os.urandom(INFO_BYTES), os.urandom(NONCE_BYTES)
-        data = info + nonce + AESGCM(_derived(self._seed, info)).encrypt(nonce, value, path)
+        data = info + nonce + AESGCM(_derive_key(self._seed, info)).encrypt(nonce, value, path)
         return encode_object(data, sealed)
 
     def decrypt(self, value: bytes, path: bytes) -> bytes:
-        data, sealed, kind = self._decoded(value)
+        data, sealed, kind = self._decode_or_fail(value)
         seed = self._seeds.get((kind, sealed.identity))
         if seed is None:
             raise CannotDecrypt("the seed of the stored value could not be had")
         info = data[:INFO_BYTES] if kind == HKDF_SEED else b""
-        key = _derived(seed[0], info) if kind == HKDF_SEED else seed[0]
+        key = _derive_key(seed[0], info) if kind == HKDF_SEED else seed[0]
         nonce, text = data[len(info) :][:NONCE_BYTES], data[len(info) + NONCE_BYTES :]
         try:
             return AESGCM(key).decrypt(nonce, text, path)
@@ -109,15 +109,16 @@ class KmsProvider(Provider):
             raise CannotDecrypt("the stored value is not of this key") from error
 
     def is_stale(self, value: bytes) -> bool:
-        _, sealed, kind = self._decoded(value)
+        _, sealed, kind = self._decode_or_fail(value)
         return self._sealed is not None and (sealed.key_id != self._sealed.key_id or kind != HKDF_SEED)
 
     async def prepare(self, value: bytes) -> None:
+        """Have the key management service decrypt a stored value's seed, unless it is cached."""
         try:
-            _, sealed, kind = self._decoded(value)
+            _, sealed, kind = self._decode_or_fail(value)
             if (kind, sealed.identity) not in self._seeds:
-                seed = await self._plugin().decrypt(str(uuid.uuid4()), sealed)
-                self._remember(sealed, seed, kind)
+                seed = await self._connect_once().decrypt(str(uuid.uuid4()), sealed)
+                self._cache_seed(sealed, seed, kind)
         except CannotDecrypt:
             return  # `decrypt` reports the error
         except KmsFailed as error:
@@ -127,7 +128,7 @@ class KmsProvider(Provider):
         """Check the KMS plugin's status, and make a new seed if its key ID changed. Return the
         seconds until the next check."""
         try:
-            version, health, key_id = await self._plugin().status()
+            version, health, key_id = await self._connect_once().status()
             if health != "ok":
                 raise KmsFailed(f"got unexpected healthz status: {health}")
             if version not in ("v2", "v2beta1"):
@@ -144,31 +145,31 @@ class KmsProvider(Provider):
 
     async def _renew(self, key_id: str) -> None:
         seed = os.urandom(SEED_BYTES)
-        sealed = await self._plugin().encrypt(str(uuid.uuid4()), seed)
+        sealed = await self._connect_once().encrypt(str(uuid.uuid4()), seed)
         sealed.check()
         if sealed.key_id != key_id:
             raise KmsFailed("the service encrypts with another key than its status names")
         self._seed, self._sealed = seed, sealed
-        self._remember(sealed, seed, HKDF_SEED)
+        self._cache_seed(sealed, seed, HKDF_SEED)
         log.info("a key management service has another key", provider=self.name)
 
-    def _remember(self, sealed: Sealed, seed: bytes, kind: int) -> None:
+    def _cache_seed(self, sealed: Sealed, seed: bytes, kind: int) -> None:
         self._seeds[kind, sealed.identity] = (seed, kind)
         if len(self._seeds) > MAX_SEEDS:
             self._seeds.popitem(last=False)
 
-    def _plugin(self) -> Service:
+    def _connect_once(self) -> Service:
         if self._service is None:
             _, endpoint, timeout_s = self._about
             self._service = GrpcService(endpoint, timeout_s)
         return self._service
 
-    def _decoded(self, value: bytes) -> tuple[bytes, Sealed, int]:
+    def _decode_or_fail(self, value: bytes) -> tuple[bytes, Sealed, int]:
         try:
             return decode_object(value)
         except Malformed as error:
             raise CannotDecrypt(str(error)) from error
 
 
-def _derived(seed: bytes, info: bytes) -> bytes:
+def _derive_key(seed: bytes, info: bytes) -> bytes:
     return HKDFExpand(SHA256(), SEED_BYTES, info).derive(seed)

@@ -30,7 +30,7 @@ class Encryption:
         self.values = Values(load(raw))
         self._reloads = reloads
         self._due_s: dict[KmsProvider, float] = {}
-        self._reloading = Reloading(path, METRICS, self._replace, BadConfiguration)
+        self._reloading = Reloading(path, METRICS, self._load_config, BadConfiguration)
         self._reloading.start(raw)
 
     async def run(self, refill: Callable[[], Awaitable[None]]) -> None:
@@ -65,5 +65,5 @@ class Encryption:
             if due_s <= now_s:
                 self._due_s[service] = now_s + await service.refresh()
 
-    def _replace(self, raw: bytes) -> None:
+    def _load_config(self, raw: bytes) -> None:
         self.values.transformers = load(raw, self.values.transformers.services)

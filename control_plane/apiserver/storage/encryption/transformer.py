@@ -81,9 +81,9 @@ class Transformers:
         if resource is None or resource == keys.NODE_PORTS:
             return None
         if resource not in self._known:
-            self._known[resource] = self._find(*resource)
+            self._known[resource] = self._first_covering(*resource)
         return self._known[resource]
 
-    def _find(self, group: str, resource: str) -> Transformer | None:
+    def _first_covering(self, group: str, resource: str) -> Transformer | None:
         covering = (each for scope, each in self._configured if scope.covers(group, resource))
         return next(covering, None)

@@ -17,7 +17,7 @@ from control_plane.apiserver.past import main
 async def test_after_a_jump(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, days: int, ends: bool) -> None:
     ending, reader, writer = asyncio.Event(), asyncio.StreamReader(), Mock(drain=AsyncMock())
     control = main._Control(Mock(), tmp_path, "", Mock(), None, ending)
-    monkeypatch.setattr(control, "_answer", AsyncMock(return_value={}))
+    monkeypatch.setattr(control, "_answer_request", AsyncMock(return_value={}))
     monkeypatch.setattr(main, "time", types.SimpleNamespace(time=lambda: time.time() + days * 86_400))
     reader.feed_data(b"{}\n")
     await control.serve(reader, writer)
