@@ -21,20 +21,40 @@ ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
 
 class Entry:
-    __slots__ = ("_packed", "_selectable", "_unpacked", "raw", "revision")
-    _packed: tuple[bytes, Callable[[bytes], bytes], list[Entry] | None]
-    _unpacked: bytes | None
-    is_packed = False
+    __slots__ = ("_packed", "_raw", "_selectable", "revision")
 
     def __init__(self, raw: bytes, revision: int) -> None:
-        self.raw = raw
+        self._raw: bytes | None = raw
+        self._packed: tuple[bytes, Callable[[bytes], bytes], list[Entry] | None] | None = None
         self.revision = revision
         self._selectable: tuple[FieldsOf, Mapping[str, str], Mapping[str, str]] | None = None
 
     @property
+    def raw(self) -> bytes:
+        """Return the JSON that a client reads, decompressing it if necessary."""
+        if self._raw is not None:
+            return self._raw
+        assert self._packed is not None
+        packed, unpack, read = self._packed
+        raw = unpack(packed)
+        if read is not None:
+            self._raw = raw
+            read.append(self)
+        return raw
+
+    @property
     def stored(self) -> bytes:
-        """Return the object's JSON as it was written to the store, with its resourceVersion."""
+        """Return the object's JSON as it was written to the store, with its resourceVersion.
+
+        Decompressed bytes are not kept, since the journal reads every object once.
+        """
+        if self._raw is None and self._packed is not None:
+            return self._packed[1](self._packed[0])
         return self.raw
+
+    @property
+    def is_packed(self) -> bool:
+        return self._packed is not None
 
     def object(self) -> Object:
         """Decode the cached object into a fresh copy that the caller may change."""
@@ -54,38 +74,16 @@ class Entry:
         self._selectable = None
 
     def forget_unpacked(self) -> None:
-        self._unpacked = None
+        if self._packed is not None:
+            self._raw = None
 
     def pack(self, packed: bytes, unpack: Callable[[bytes], bytes], read: list[Entry] | None = None) -> None:
         """Replace this cache entry's JSON by its compressed form `packed`, which `unpack` restores on each read.
 
         If `read` is given, a read also keeps the uncompressed JSON, and adds the entry to that list. The
-        entry changes in place, since two changes and any running list may refer to it. It changes its class,
-        so that `raw` stays a plain attribute of all other entries.
+        entry changes in place, since two changes and any running list may refer to it.
         """
-        del self.raw
-        self._packed, self._unpacked, self.__class__ = (packed, unpack, read), None, _PackedEntry
-
-
-class _PackedEntry(Entry):
-    __slots__ = ()
-    is_packed = True
-
-    @property
-    def raw(self) -> bytes:  # type: ignore[override]
-        if (raw := self._unpacked) is None:
-            packed, unpack, read = self._packed
-            raw = unpack(packed)
-            if read is not None:
-                self._unpacked = raw
-                read.append(self)
-        return raw
-
-    @property
-    def stored(self) -> bytes:
-        """Return the object's JSON without caching the decompressed bytes, since the journal reads
-        every object once."""
-        return self._unpacked or self._packed[1](self._packed[0])
+        self._packed, self._raw = (packed, unpack, read), None
 
 
 class Normal:
@@ -103,13 +101,12 @@ class NormalizedEntry(Entry):
     __slots__ = ("_by", "_normal", "_shown", "_stored", "_versions")
 
     def __init__(self, stored: bytes, revision: int, normal: Normal) -> None:
+        super().__init__(stored, revision)
         self._versions: dict[str, Entry] = {}
         self._stored = stored
         self._shown = stored
         self._normal = normal
         self._by: Callable[[bytes], bytes] | None = None
-        self.revision = revision
-        self._selectable = None
 
     @classmethod
     def of(cls, entry: Entry, normal: Normal) -> NormalizedEntry:
@@ -118,7 +115,7 @@ class NormalizedEntry(Entry):
         return entry if entry._normal is normal else cls(entry._stored, entry.revision, normal)
 
     @property
-    def raw(self) -> bytes:  # type: ignore[override]
+    def raw(self) -> bytes:
         normalize = self._normal.normalize
         if self._by is not normalize:
             self._shown = normalize(self._stored)
