@@ -132,6 +132,7 @@ MODULES = {
     "component_base.watchdog": "component_base.program.watchdog",
     "component_base.yaml_text": "component_base.encodings.yaml_text",
     "control_plane.api.durations": "component_base.encodings.durations",
+    "control_plane.api.validation.replicas": "balsa_compat.once_per_template",
     "control_plane.apiserver.admission.pod_resources": "control_plane.api.pod_resources",
     "control_plane.apiserver.admission.policies.expressions": "control_plane.cel.policies.expressions",
     "control_plane.apiserver.admission.policies.names": "control_plane.cel.policies.names",

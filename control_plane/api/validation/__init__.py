@@ -7,7 +7,7 @@ spec for the kinds that have rules here. A status update is validated by metadat
 
 shared       registry (which rules apply to which resource), metadata, status
 pods         pod, pod_annotations, pod_resize, pod_resources, pod_status, pod_steering, pod_update, placement,
-             security, windows, volumes; replicas skips checks that a pod's template has passed
+             security, windows, volumes
 containers   containers, environment, handlers (probes and hooks), mounts, resources, restarts, stop_signals
 workloads    workloads, stateful_sets, batch, cron, job_policies, job_status, autoscaling
 networking   service, networking, ingress

@@ -27,7 +27,6 @@ from control_plane.api.validation.registry import (
     problems,
     spec_of,
 )
-from control_plane.api.validation.replicas import OncePerTemplate
 from control_plane.api.validation.stop_signals import stop_signals
 
 _RESTART_POLICIES = ("Always", "OnFailure", "Never")
@@ -44,7 +43,7 @@ def pod(obj: Object) -> Errors:
     spec, meta = spec_of(obj), obj.get("metadata") or {}
     annotations = meta.get("annotations") or {}
     yield from pod_annotations.meanings("metadata.annotations", annotations, spec)
-    yield from _spec_of_replica("spec", spec)
+    yield from pod_spec("spec", spec)
     yield from containers.only_in_pods("spec", spec)
     yield from volumes.only_in_pods("spec.volumes", spec, meta.get("name", ""))
     if pod_annotations.MIRROR in annotations and spec.get("resourceClaims"):
@@ -73,7 +72,7 @@ def pod_template(path: str, template: Mapping[str, Any]) -> Errors:
     yield from metadata.labels(f"{path}.labels", meta.get("labels"))
     yield from metadata.annotations(f"{path}.annotations", annotations)
     yield from pod_annotations.meanings(f"{path}.annotations", annotations, spec)
-    yield from _spec_of_replica(f"{path}.spec", spec)
+    yield from pod_spec(f"{path}.spec", spec)
     yield from pod_annotations.contradictions(f"{path}.spec", annotations, spec)
     if spec.get("ephemeralContainers"):
         yield errors.forbidden_field(
@@ -115,14 +114,6 @@ def pod_spec(path: str, spec: Mapping[str, Any]) -> Errors:
         yield from one_of(f"{path}.preemptionPolicy", policy, _PREEMPTION)
     if overhead := spec.get("overhead"):
         yield from resources.requirements(f"{path}.overhead", {"limits": overhead})
-
-
-def _own_fields(path: str, spec: Mapping[str, Any]) -> Errors:
-    yield from _names(path, spec)
-    yield from placement.affinity(f"{path}.affinity", spec.get("affinity") or {})
-
-
-_spec_of_replica = OncePerTemplate(pod_spec, _own_fields)
 
 
 def _names(path: str, spec: Mapping[str, Any]) -> Errors:

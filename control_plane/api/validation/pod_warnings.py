@@ -12,7 +12,6 @@ from control_plane.api.quantity import NANO, parse_or_zero
 from control_plane.api.strategy.label_keys import PREFERRED, REQUIRED
 from control_plane.api.validation import node_labels
 from control_plane.api.validation.path_warnings import overlapping_paths
-from control_plane.api.validation.replicas import OncePerTemplate
 
 Spec = Mapping[str, Any]
 Containers = Sequence[tuple[str, Spec]]  # each with its path
@@ -29,7 +28,6 @@ OLD_VOLUMES = {
     "rbd": "deprecated in v1.28, non-functional in v1.31+",
 }
 SPELLED = {"storageos": "storageOS"}
-_PROFILE_ANNOTATIONS = (SECCOMP_POD, SECCOMP_PREFIX, APPARMOR_PREFIX)
 _OLD_ANNOTATIONS = {
     "scheduler.alpha.kubernetes.io/critical-pod": 'non-functional in v1.16+; use the "priorityClassName" field instead',
     "security.alpha.kubernetes.io/sysctls": 'non-functional in v1.11+; use the "sysctls" field instead',
@@ -43,12 +41,6 @@ _BYTES = ("memory", "ephemeral-storage")
 def of_pod(path: str, metadata: Mapping[str, Any], spec: Spec) -> Iterator[str]:
     """Yield the warnings about a pod or a template. `path` leads to the template, and is "" for a pod."""
     annotations = metadata.get("annotations") or {}
-    if any(key in _OLD_ANNOTATIONS or key.startswith(_PROFILE_ANNOTATIONS) for key in annotations):
-        return _of_pod(path, spec, annotations)
-    return _of_replica(path, spec)
-
-
-def _of_pod(path: str, spec: Spec, annotations: Mapping[str, str]) -> Iterator[str]:
     root = f"{path}." if path else ""
     containers = [
         (f"{root}spec.{key}[{index}]", container)
@@ -77,12 +69,6 @@ def _of_pod(path: str, spec: Spec, annotations: Mapping[str, str]) -> Iterator[s
         yield f"{where}: must be >= 0; negative values are invalid and will be treated as 1"
     yield from _other_pods(f"{root}spec", spec)
     yield from _addresses(f"{root}spec", spec)
-
-
-_of_replica = OncePerTemplate(
-    lambda path, spec: _of_pod(path, spec, {}),
-    lambda path, spec: (*_placement(path, spec), *_other_pods(path, spec)),
-)
 
 
 def _annotations(path: str, annotations: Mapping[str, str]) -> Iterator[str]:
