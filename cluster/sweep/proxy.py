@@ -25,6 +25,7 @@ from component_base.transport.proxying import end_to_end, request_head
 from control_plane.api.errors import StatusError
 from control_plane.apiserver.messages import MAX_BODY_SIZE_BYTES, PROTOBUF, Request, Response
 from control_plane.apiserver.pipeline import failure
+from control_plane.apiserver.proxy import proxy_session
 from control_plane.apiserver.server import HTTPServer
 from control_plane.client.streams.duplex import Duplex, SocketDuplex, splice
 from node.dns.names import HOST_NAME
@@ -51,14 +52,7 @@ class Proxy:
         }
         self._serving = _serving_context(home)
         self._servers: list[HTTPServer] = []
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0),
-            timeout=aiohttp.ClientTimeout(),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            auto_decompress=False,
-            skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type", "User-Agent"),
-            read_bufsize=LONGEST_EVENT_BYTES,
-        )
+        self._session = proxy_session(aiohttp.TCPConnector(limit=0), None, LONGEST_EVENT_BYTES)
 
     async def listen(self, handler: Handler) -> int:
         """Serve HTTPS requests with `handler` on a free port of the loopback interface, and

@@ -20,6 +20,7 @@ from control_plane.api.remote_nodes import LocalNodes
 from control_plane.apiserver.dial_errors import describe
 from control_plane.apiserver.egress import AddrInfo, socket_to
 from control_plane.apiserver.messages import Write
+from control_plane.apiserver.proxy import proxy_session
 from control_plane.client.streams.duplex import Duplex, over_tls
 
 DEFAULT_ADDRESS_TYPES = ("ExternalIP", "InternalIP", "Hostname")
@@ -122,16 +123,10 @@ class KubeletClient:
         """
         context = self._require_tls_context()
         if self._session is None:
-            timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
             connector = aiohttp.TCPConnector(
                 ssl=context, limit=0, keepalive_timeout=15, socket_factory=self._make_socket
             )
-            self._session = aiohttp.ClientSession(
-                connector=connector,
-                timeout=timeout,
-                auto_decompress=False,
-                cookie_jar=aiohttp.DummyCookieJar(),
-            )
+            self._session = proxy_session(connector, CONNECT_TIMEOUT_S)
         return self._session
 
     async def _connect(self, host: str, port: int) -> socket.socket:

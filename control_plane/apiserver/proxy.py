@@ -27,6 +27,7 @@ from control_plane.apiserver.tunnels import HOP_BY_HOP, passed_on
 from control_plane.client.streams.duplex import Duplex
 
 MAX_BODY_BYTES = 32 * 1024 * 1024  # the limit for a request; responses are streamed
+_BUFFER_BYTES = 256 * 1024  # how much of a response is read ahead, as by default in aiohttp
 CORS = {f"access-control-allow-{name}" for name in ("credentials", "headers", "methods", "origin")}
 _OF_OURS = HOP_BY_HOP | CORS | {"content-type"}
 
@@ -62,14 +63,7 @@ class Proxy:
 
     def session(self) -> aiohttp.ClientSession:
         if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=self._egress.to_pods(),
-                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
-                auto_decompress=False,
-                cookie_jar=aiohttp.DummyCookieJar(),
-                max_line_size=MAX_LINE_BYTES,
-                max_field_size=MAX_LINE_BYTES,
-            )
+            self._session = proxy_session(self._egress.to_pods(), CONNECT_TIMEOUT_S)
         return self._session
 
     async def dial(self, backend: Backend) -> Duplex:
@@ -84,6 +78,22 @@ class Proxy:
             await self._session.close()
 
 
+def proxy_session(
+    connector: aiohttp.BaseConnector, connect_timeout_s: float | None, buffer_bytes: int = _BUFFER_BYTES
+) -> aiohttp.ClientSession:
+    """Return a session that adds no headers of its own, expands no body, and lets a response take any time."""
+    return aiohttp.ClientSession(
+        connector=connector,
+        timeout=aiohttp.ClientTimeout(sock_connect=connect_timeout_s),
+        auto_decompress=False,
+        cookie_jar=aiohttp.DummyCookieJar(),  # cookies belong to one user, and all users share the session
+        skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type", "User-Agent"),
+        max_line_size=MAX_LINE_BYTES,
+        max_field_size=MAX_LINE_BYTES,
+        read_bufsize=buffer_bytes,
+    )
+
+
 async def hand_on(session: aiohttp.ClientSession, request: Request, target: Target) -> Response:
     """Forward a proxy request to its backend, and return the response.
     Raises StatusError ServiceUnavailable or BodyTooLarge."""
@@ -92,9 +102,8 @@ async def hand_on(session: aiohttp.ClientSession, request: Request, target: Targ
     url = URL(f"{backend.scheme}://{backend.authority}{target.path}", encoded=True)
     try:
         answer = await session.request(
-            request.method, url, headers=_headers(request), data=body or None, allow_redirects=False,
-            skip_auto_headers=("User-Agent", "Content-Type", "Accept", "Accept-Encoding"),
-        )  # fmt: skip
+            request.method, url, headers=_headers(request), data=body or None, allow_redirects=False
+        )
     except aiohttp.ClientConnectorError as error:
         raise _unreachable(backend, error.os_error) from error
     except (aiohttp.ClientError, TimeoutError) as error:

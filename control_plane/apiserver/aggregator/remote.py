@@ -26,6 +26,7 @@ from control_plane.api import meta
 from control_plane.api.meta import Object
 from control_plane.apiserver.authn.user import UserInfo
 from control_plane.apiserver.egress import Egress
+from control_plane.apiserver.proxy import proxy_session
 from control_plane.client.streams.duplex import Duplex
 
 DEFAULT_PORT = 443
@@ -141,14 +142,7 @@ class RemoteClient:
         """
         context = self._identity.context(remote)
         if self._session is None:
-            self._session = aiohttp.ClientSession(
-                connector=self._egress.to_services(),
-                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
-                auto_decompress=False,
-                # Cookies belong to one user, and all users share this session.
-                cookie_jar=aiohttp.DummyCookieJar(),
-                skip_auto_headers=("Accept-Encoding", "User-Agent", "Accept", "Content-Type"),
-            )
+            self._session = proxy_session(self._egress.to_services(), CONNECT_TIMEOUT_S)
         return await self._session.request(
             method,
             URL(remote.base_url + target, encoded=True),

@@ -130,6 +130,18 @@ def test_cookies_are_their_users(api: Harness, registered: SampleServer) -> None
     assert "cookie" not in registered.requests[-1][2]
 
 
+def test_a_long_header_passes_and_those_of_one_hop_do_not(api: Harness, registered: SampleServer) -> None:
+    registered.more_headers = [("X-Long", "a" * 20_000), ("Connection", "X-Hop"), ("X-Hop", "1")]
+    try:
+        answer = api.request(
+            "GET", f"{ROOT}/flunders", headers={"Connection": "X-Hop, X-Remote-User", "X-Hop": "1"}
+        )
+    finally:
+        registered.more_headers = []
+    assert (answer.status, answer.headers.keys() & {"x-long", "x-hop"}) == (200, {"x-long"})
+    assert registered.requests[-1][2].keys() & {"x-hop", "x-remote-user"} == {"x-remote-user"}
+
+
 def test_no_redirects(api: Harness, registered: SampleServer) -> None:
     registered.redirect = "https://elsewhere/"
     try:
