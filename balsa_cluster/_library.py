@@ -28,27 +28,27 @@ _PRIVATE_NAMES = {
 
 def load(name: str) -> ModuleType:
     """Import one of Balsa's modules under its private name."""
-    return importlib.import_module(_redirected(name))
+    return importlib.import_module(_private_module_name(name))
 
 
-def _redirected(name: str) -> str:
+def _private_module_name(name: str) -> str:
     top, dot, rest = name.partition(".")
     return f"{_PRIVATE_NAMES.get(top, top)}{dot}{rest}"
 
 
-def _import(
+def _redirecting_import(
     name: str,
     globals: Mapping[str, Any] | None = None,
     locals: Mapping[str, Any] | None = None,
     fromlist: Sequence[str] = (),
     level: int = 0,
 ) -> ModuleType:
-    return builtins.__import__(_redirected(name), globals, locals, fromlist, level)
+    return builtins.__import__(_private_module_name(name), globals, locals, fromlist, level)
 
 
 class _Loader(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
-        vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import}
+        vars(module)["__builtins__"] = {**vars(builtins), "__import__": _redirecting_import}
         super().exec_module(module)
 
 

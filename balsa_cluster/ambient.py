@@ -26,8 +26,8 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
     """
     with ExitStack() as undo:
         for name, value in {**dict.fromkeys(MISLEADING), **environment}.items():
-            undo.callback(_set, name, os.environ.get(name))
-            _set(name, value)
+            undo.callback(_set_or_unset_variable, name, os.environ.get(name))
+            _set_or_unset_variable(name, value)
         for module in filter(None, map(sys.modules.get, _CLIENT_MODULES)):
             if hasattr(module, _CLIENT_DEFAULT):
                 undo.callback(setattr, module, _CLIENT_DEFAULT, getattr(module, _CLIENT_DEFAULT))
@@ -35,7 +35,7 @@ def pointing_to(environment: Mapping[str, str]) -> Iterator[None]:
         yield
 
 
-def _set(name: str, value: str | None) -> None:
+def _set_or_unset_variable(name: str, value: str | None) -> None:
     if value is None:
         os.environ.pop(name, None)
     else:

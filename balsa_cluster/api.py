@@ -63,7 +63,7 @@ class Api:
         data = None if body is None else _encoded(body)
         for _ in waiting.Polls(PATIENCE_S, PAUSE_S, stretch=False):
             try:
-                status, answer = self._once(method, path, data, headers or {})
+                status, answer = self._request_once(method, path, data, headers or {})
             except FAILURES as error:
                 failure: Exception | None = error
                 continue
@@ -87,7 +87,9 @@ class Api:
         with self._in_use:
             connection.close_all(self._kept)
 
-    def _once(self, method: str, path: str, data: bytes | None, headers: dict[str, str]) -> tuple[int, str]:
+    def _request_once(
+        self, method: str, path: str, data: bytes | None, headers: dict[str, str]
+    ) -> tuple[int, str]:
         with self._in_use:
             (server, context), headers = self._access, {"Content-Type": "application/json", **headers}
             # A stretched timeout would wait for a paused API server, although another one could answer.
@@ -103,10 +105,14 @@ class Api:
         """
         config = yaml_documents.parse(self._kubeconfig.read_bytes(), str(self._kubeconfig))[0]
         cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
-        context = ssl.create_default_context(cadata=_decoded(cluster, "certificate-authority-data").decode())
+        context = ssl.create_default_context(
+            cadata=_from_base64(cluster, "certificate-authority-data").decode()
+        )
         context.verify_flags &= ~getattr(ssl, "VERIFY_X509_STRICT", 0)  # `certs.tls` verifies in the same way
         with tempfile.NamedTemporaryFile() as pem:  # only this user can read the file
-            pem.write(_decoded(user, "client-certificate-data") + b"\n" + _decoded(user, "client-key-data"))
+            pem.write(
+                _from_base64(user, "client-certificate-data") + b"\n" + _from_base64(user, "client-key-data")
+            )
             pem.flush()
             context.load_cert_chain(pem.name)
         return cluster["server"], context
@@ -120,5 +126,5 @@ def _encoded(body: Object) -> bytes:
     return re.sub("[\x7f-\uffff]", lambda found: f"\\u{ord(found[0]):04x}", text).encode()
 
 
-def _decoded(section: dict[str, str], field: str) -> bytes:
+def _from_base64(section: dict[str, str], field: str) -> bytes:
     return base64.b64decode(section[field])

@@ -41,6 +41,8 @@ class Balsa:
 
     @property
     def environment(self) -> dict[str, str]:
+        """Return the environment for the `balsa` command, without variables that would point it at another
+        cluster."""
         kept = {name: value for name, value in os.environ.items() if not name.startswith(UNWANTED)}
         kept = {name: value for name, value in kept.items() if name not in MISLEADING}
         return {**kept, "BALSA_HOME": str(self.home)}

@@ -24,6 +24,7 @@ _ABSENT = object()
 
 
 def parse(wanted: Wanted) -> Check:
+    """Turn a condition to wait for, as text or as a function, into a check of an object."""
     if not isinstance(wanted, str):
         return lambda obj: obj is not None and bool(wanted(obj))
     if wanted in _CREATED:
@@ -31,7 +32,7 @@ def parse(wanted: Wanted) -> Check:
     if wanted in _DELETED:
         return lambda obj: obj is None
     if field := _FIELD.fullmatch(wanted):
-        return _field(field["path"], field["value"])
+        return _field_check(field["path"], field["value"])
     name, _, status = wanted.removeprefix("condition=").partition("=")
     return lambda obj: obj is not None and _has_condition(obj, name.lower(), (status or "True").lower())
 
@@ -46,7 +47,7 @@ def finding(wanted: Wanted, obj: Object | None) -> str:
     if obj is None or not isinstance(wanted, str) or wanted in (*_CREATED, *_DELETED):
         return ""
     if field := _FIELD.fullmatch(wanted):
-        found = _value(obj, field["path"])
+        found = _value_at_path(obj, field["path"])
         return f"it has no field .{field['path']}" if found is _ABSENT else f".{field['path']} is {found!r}"
     name, _, status = wanted.removeprefix("condition=").partition("=")
     known = {str(each.get("type")): each for each in (obj.get("status") or {}).get("conditions") or ()}
@@ -61,16 +62,16 @@ def finding(wanted: Wanted, obj: Object | None) -> str:
     return f"it has no condition {name}{near}; its conditions: {', '.join(known) or 'none'}"
 
 
-def _field(path: str, value: str | None) -> Check:
+def _field_check(path: str, value: str | None) -> Check:
     def check(obj: Object | None) -> bool:
-        found = _value(obj, path)
+        found = _value_at_path(obj, path)
         text = str(found).lower() if isinstance(found, bool) else str(found)
         return found is not _ABSENT and value in (None, text)
 
     return check
 
 
-def _value(found: Any, path: str) -> Any:
+def _value_at_path(found: Any, path: str) -> Any:
     for name, index in _STEP.findall(path):
         try:
             found = found[name or int(index)]

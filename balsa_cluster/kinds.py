@@ -24,7 +24,7 @@ class Kinds:
         Raises BalsaError.
         """
         name, _, group = text.lower().partition(".")
-        return self._find(
+        return self._discover_kind(
             lambda kind: name in kind.names and kind.group.startswith(group),
             f"the cluster has no kind {text!r}",
         )
@@ -33,12 +33,12 @@ class Kinds:
         """Return the kind of a manifest. Raises BalsaError."""
         version, name = str(document.get("apiVersion", "")), str(document.get("kind", ""))
         group, _, version = version.rpartition("/")
-        return self._find(
+        return self._discover_kind(
             lambda kind: (kind.group, kind.version, kind.name) == (group, version, name),
             f"the cluster has no kind {name!r} in {document.get('apiVersion')!r}",
         )
 
-    def _find(self, fits: Callable[[Kind], bool], complaint: str) -> Kind:
+    def _discover_kind(self, fits: Callable[[Kind], bool], complaint: str) -> Kind:
         if kind := next(filter(fits, self._known), None):
             return kind
         for _ in waiting.Polls(APPEARS_WITHIN_S, PAUSE_S, stretch=False):

@@ -25,7 +25,7 @@ def load(manifests: Iterable[Manifest]) -> list[Object]:
     """
     given = list(manifests)
     found = [
-        _checked(each, source)
+        _require_named_object(each, source)
         for one in given
         for source, document in _documents(one)
         for each in shared.flattened(document)
@@ -61,7 +61,7 @@ def _read(path: Path) -> bytes:
         raise BalsaError(f"cannot read {path}: {error.strerror}") from error
 
 
-def _checked(document: Any, source: str) -> Object:
+def _require_named_object(document: Any, source: str) -> Object:
     if not isinstance(document, dict) or not document.get("kind") or not document.get("apiVersion"):
         raise BalsaError(f"{source}: this is no object with apiVersion and kind: {str(document)[:200]}")
     metadata = document.get("metadata")

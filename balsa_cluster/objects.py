@@ -62,7 +62,7 @@ class Namespace:
 
     def get(self, target: str) -> Object:
         """Return the object that `target` names. Raises Refused, with the status 404 if it does not exist."""
-        return self._api.get(self._path(target))
+        return self._api.get(self._url_path_of(target))
 
     def list(self, kind: str, selector: str = "") -> Objects:
         query = f"?{urlencode({'labelSelector': selector})}" if selector else ""
@@ -73,7 +73,7 @@ class Namespace:
         NotReached.
         """
         try:
-            self._api.request("DELETE", self._path(target))
+            self._api.request("DELETE", self._url_path_of(target))
         except Refused as refused:
             if refused.status != 404:
                 raise
@@ -89,7 +89,7 @@ class Namespace:
         missing.
         """
         __tracebackhide__ = True  # pytest then shows the test's own line
-        kind, name = self._parse(target)
+        kind, name = self._parse_target(target)
         check, deadline = conditions.parse(condition), time.monotonic() + timeout_s
         obj = None
         for obj in self._seen(kind, name, deadline):
@@ -111,7 +111,7 @@ class Namespace:
     def logs(self, target: str, container: str = "") -> str:
         """Return the log of a pod's container, as `kubectl logs` does. Raises Refused."""
         query = f"?{urlencode({'container': container})}" if container else ""
-        status, text = self._api.request_text("GET", f"{self._path(target)}/log{query}")
+        status, text = self._api.request_text("GET", f"{self._url_path_of(target)}/log{query}")
         if status >= 400:
             raise Refused(text, status)
         return text
@@ -135,14 +135,14 @@ class Namespace:
 
     # ---- inside
 
-    def _parse(self, target: str) -> tuple[Kind, str]:
+    def _parse_target(self, target: str) -> tuple[Kind, str]:
         kind, slash, name = target.partition("/")
         if not slash or not kind or not name:
             raise BalsaError(f"name the object as KIND/NAME, not {target!r}")
         return self._kinds.called(kind), name
 
-    def _path(self, target: str) -> str:
-        kind, name = self._parse(target)
+    def _url_path_of(self, target: str) -> str:
+        kind, name = self._parse_target(target)
         return kind.path(self.name, name)
 
     def _apply(self, document: Object) -> Object:
@@ -158,7 +158,7 @@ class Namespace:
         for name in ("managedFields", *(OF_A_FORMER_LIFE if is_exported and not self._exists(path) else ())):
             metadata.pop(name, None)
         try:
-            return self._patch(path, document)
+            return self._server_side_apply(path, document)
         except Refused as refused:
             if NO_SCHEMA_FITS not in str(refused) or self._exists(path):
                 raise
@@ -168,7 +168,7 @@ class Namespace:
     def _exists(self, path: str) -> bool:
         return self._api.request_text("GET", path)[0] != 404
 
-    def _patch(self, path: str, document: Object) -> Object:
+    def _server_side_apply(self, path: str, document: Object) -> Object:
         query = urlencode({"fieldManager": FIELD_MANAGER, "force": "true"})
         for _ in waiting.Polls(APPEARS_WITHIN_S, PAUSE_S, stretch=False):
             try:

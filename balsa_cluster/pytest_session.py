@@ -50,11 +50,13 @@ def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
         with closing(Cluster(home=os.environ["BALSA_HOME"])) as cluster:
             yield cluster
         return
-    start = _shared(config, paths) if config.getoption("--balsa-shared") else _own(config, paths)
+    start = _shared(config, paths) if config.getoption("--balsa-shared") else _private_cluster(config, paths)
     artifacts = config.getoption("--balsa-artifacts") or config.getini("balsa_artifacts")
     with start as cluster:
         keeper = _Tests(
-            cluster, _restores(config), Path(artifacts) if artifacts else paths.mktemp("balsa-failures")
+            cluster,
+            _restores_between_tests(config),
+            Path(artifacts) if artifacts else paths.mktemp("balsa-failures"),
         )
         config.pluginmanager.register(keeper, "balsa-tests")
         try:
@@ -63,26 +65,26 @@ def running(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
             config.pluginmanager.unregister(keeper)
 
 
-def _restores(config: pytest.Config) -> bool:
+def _restores_between_tests(config: pytest.Config) -> bool:
     return not (config.getoption("--balsa-shared") or config.getoption("--balsa-no-restore"))
 
 
-def _made(config: pytest.Config, home: Path) -> Cluster:
+def _cluster_from_options(config: pytest.Config, home: Path) -> Cluster:
     flags = config.getoption("--balsa-up")
     words = shlex.split(config.getini("balsa_up") if flags is None else flags)
     version = config.getoption("--balsa-api-version") or config.getini("balsa_api_version")
     return Cluster(
         *words,
         api_version=version,
-        restores=_restores(config),
+        restores=_restores_between_tests(config),
         home=home,
         small=config.getoption("--balsa-small"),
     )
 
 
 @contextmanager
-def _own(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with _made(config, paths.mktemp("balsa")) as cluster:
+def _private_cluster(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with _cluster_from_options(config, paths.mktemp("balsa")) as cluster:
         yield cluster
 
 
@@ -93,7 +95,7 @@ def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
     """
     given: dict[str, Any] = getattr(config, "workerinput", {})
     if OWNER not in given:
-        with _own(config, paths) as cluster:
+        with _private_cluster(config, paths) as cluster:
             yield cluster
         return
     root = paths.getbasetemp().parent
@@ -101,7 +103,7 @@ def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
         fcntl.flock(lock, fcntl.LOCK_EX)
         lock.seek(0)
         started = lock.read()
-        cluster = _made(config, Path(started) if started else root / "balsa")
+        cluster = _cluster_from_options(config, Path(started) if started else root / "balsa")
         if not started:
             cluster.start(owner=given[OWNER])
             lock.write(str(cluster.kubeconfig.parent))
@@ -112,6 +114,7 @@ def _shared(config: pytest.Config, paths: pytest.TempPathFactory) -> Iterator[Cl
 
 @contextmanager
 def namespace(config: pytest.Config, cluster: Cluster, test: str) -> Iterator[Namespace]:
+    """Give one test a namespace of its own, named after the test."""
     words = re.sub(r"[^a-z0-9]+", "-", test.lower()).strip("-")[:NAME_LENGTH]
     worker = os.environ.get("PYTEST_XDIST_WORKER", "")
     name = "-".join(filter(None, (words.strip("-") or "test", worker, str(next(_numbers)))))
@@ -121,7 +124,7 @@ def namespace(config: pytest.Config, cluster: Cluster, test: str) -> Iterator[Na
     finally:
         # The namespace need not be deleted if a restore removes it, and must stay if a sweep compares its
         # contents.
-        if not (_restores(config) or os.environ.get(IN_A_SWEEP)):
+        if not (_restores_between_tests(config) or os.environ.get(IN_A_SWEEP)):
             cluster.delete(f"namespace/{name}", timeout_s=0)
 
 
@@ -142,20 +145,25 @@ class _Tests:
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Iterator[None]:
-        if not _uses(item):
+        if not _uses_cluster(item):
             yield
             return
         self._begin(item)
         with ExitStack() as faults:
             for marker in item.iter_markers("balsa_fault"):
-                faults.enter_context(_fault(self._cluster, *marker.args, **marker.kwargs))
+                faults.enter_context(_inject_marked_fault(self._cluster, *marker.args, **marker.kwargs))
             yield
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_makereport(self, item: pytest.Item, call: Any) -> Iterator[None]:
         outcome: Any = yield
         report = outcome.get_result()
-        if report.failed and report.when != "teardown" and _uses(item) and self._failures < MAX_ARTIFACTS:
+        if (
+            report.failed
+            and report.when != "teardown"
+            and _uses_cluster(item)
+            and self._failures < MAX_ARTIFACTS
+        ):
             self._failures += 1
             name = re.sub(r"[^\w.-]+", "-", item.name)[:NAME_LENGTH]
             place = self._artifacts / f"{name}-{zlib.crc32(item.nodeid.encode()):08x}"
@@ -167,18 +175,18 @@ class _Tests:
         if self._restores and self._begun is not item:
             self._begun = item
             self._cluster.snapshot()
-            item.addfinalizer(self._end)
+            item.addfinalizer(self._restore_after_test)
 
-    def _end(self) -> None:
+    def _restore_after_test(self) -> None:
         self._begun = None
         self._cluster.restore()
 
 
-def _uses(item: pytest.Item) -> bool:
+def _uses_cluster(item: pytest.Item) -> bool:
     return FIXTURE in getattr(item, "fixturenames", ())
 
 
-def _fault(
+def _inject_marked_fault(
     cluster: Cluster, action: str, target: str, leader: bool = False, every_s: float = 0, **options: object
 ) -> AbstractContextManager[object]:
     def kill_pods() -> None:

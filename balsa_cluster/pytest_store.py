@@ -35,16 +35,16 @@ def running(home: Path) -> Iterator[Cluster]:
 def connected(cluster: Cluster) -> Iterator[BlockingStore]:
     """Yield a connection to the store, with etcdctl's variables pointing to it, and delete all keys afterwards."""
     try:
-        with _pointing_to(_variables(cluster)), connect() as store:
+        with _pointing_to(_etcdctl_variables(cluster)), connect() as store:
             yield store
     finally:
         cluster.resume()
-        with _pointing_to(_variables(cluster)), connect(timeout_s=_CLEANUP_TIMEOUT_S) as store:
+        with _pointing_to(_etcdctl_variables(cluster)), connect(timeout_s=_CLEANUP_TIMEOUT_S) as store:
             store.delete("", prefix=True)
 
 
 @cache
-def _variables(cluster: Cluster) -> dict[str, str]:
+def _etcdctl_variables(cluster: Cluster) -> dict[str, str]:
     return {name: each for name, each in _exported(cluster.balsa("env")).items() if name.startswith(_PREFIX)}
 
 

@@ -27,6 +27,7 @@ class Swept(pytest.Item):
         self._test, self._marker = test, marker
 
     def runtest(self) -> None:
+        """Sweep the marked operator with this test as the scenario, and fail if the sweep does."""
         if len(self._marker.args) != 1:
             pytest.fail("balsa_operator takes the operator's command, and options by name", pytrace=False)
         balsa = Balsa(Path())
@@ -35,8 +36,8 @@ class Swept(pytest.Item):
         }
         words = [
             f"--operator={self._marker.args[0]}",
-            f"--scenario={self._scenario()}",
-            *_flags(self._marker.kwargs),
+            f"--scenario={self._scenario_command()}",
+            *_options_as_flags(self._marker.kwargs),
         ]
         done = subprocess.run(
             [*balsa.words, "test-operator", *words],
@@ -54,13 +55,13 @@ class Swept(pytest.Item):
     def reportinfo(self) -> tuple[os.PathLike[str] | str, int | None, str]:
         return self._test.reportinfo()
 
-    def _scenario(self) -> str:
+    def _scenario_command(self) -> str:
         name = f"{os.path.relpath(self.path)}::{self.nodeid.partition('::')[2]}"
         alone = ["-n0"] if self.config.pluginmanager.hasplugin("xdist") else []
         return shlex.join([sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *alone, name])
 
 
-def _flags(options: Mapping[str, Any]) -> Iterator[str]:
+def _options_as_flags(options: Mapping[str, Any]) -> Iterator[str]:
     for name, given in options.items():
         for each in given if isinstance(given, list | tuple) else [given]:
             flag = f"--{name.replace('_', '-')}"

@@ -74,7 +74,7 @@ class _Loop:
             tasks.append(loop.create_task(work))
             tasks[0].add_done_callback(lambda _: has_ended.set())
 
-        with self._running() as loop:
+        with self._use_loop_thread() as loop:
             loop.call_soon_threadsafe(start)
             try:
                 has_ended.wait()
@@ -86,7 +86,8 @@ class _Loop:
 
     @contextmanager
     def within(self, manager: AbstractAsyncContextManager[_T]) -> Iterator[_T]:
-        with self._running():
+        """Enter an asynchronous context manager on the loop's thread for the length of a blocking `with` block."""
+        with self._use_loop_thread():
             stack = AsyncExitStack()
             try:
                 yield self.run(stack.enter_async_context(manager))
@@ -99,7 +100,7 @@ class _Loop:
             self.run(stack.aclose())
 
     @contextmanager
-    def _running(self) -> Iterator[asyncio.AbstractEventLoop]:
+    def _use_loop_thread(self) -> Iterator[asyncio.AbstractEventLoop]:
         with _starting:
             if self._thread is not None and self._thread.pid != os.getpid():
                 _inherited.append(self._thread)
@@ -109,9 +110,9 @@ class _Loop:
         try:
             yield thread.loop
         finally:
-            self._leave()
+            self._release_loop_thread()
 
-    def _leave(self) -> None:
+    def _release_loop_thread(self) -> None:
         with _starting:
             self._users -= 1
             if self._users or (thread := self._thread) is None:

@@ -28,18 +28,18 @@ class _Changes(AsyncIterator[Change]):
         self._is_closed = False
         self._is_from_now = after is None
         self._seen = max(_int64(after or 0), 0)  # no change up to this revision is due
-        self._watch = self._watching(0 if after is None else _int64(self._seen + 1))
+        self._watch = self._open_watch(0 if after is None else _int64(self._seen + 1))
 
     async def open(self) -> None:
         """Wait until the store keeps the changes for this watch. Raises StoreError."""
         # A watch would wait for a member for ever, but a read times out.
-        revision = (await self._read()).revision
+        revision = (await self._read_watched_key()).revision
         if self._is_from_now:
             self._seen = revision  # the watch's member may be behind it
         created = asyncio.ensure_future(anext(self._watch, None))
         try:
             while not (await asyncio.wait([created], timeout=_CHECK_S))[0]:
-                await self._read()
+                await self._read_watched_key()
         finally:
             created.cancel()
             await asyncio.gather(created, return_exceptions=True)
@@ -60,7 +60,7 @@ class _Changes(AsyncIterator[Change]):
                 if self._is_closed:
                     return False
                 try:
-                    await self._receive()
+                    await self._receive_next_events()
                 except Compacted:
                     if not await self._resume_if_unchanged():
                         raise
@@ -71,7 +71,7 @@ class _Changes(AsyncIterator[Change]):
         if self._pid == os.getpid():
             await self._watch.close()
 
-    async def _receive(self) -> None:
+    async def _receive_next_events(self) -> None:
         self._link.client()  # this raises once the connection has ended
         with _translated():
             response = await anext(self._watch, None)
@@ -84,17 +84,17 @@ class _Changes(AsyncIterator[Change]):
         so. Only a single key that exists shows it: any other may have been created and deleted meanwhile."""
         if self._range_end:
             return False
-        now = await self._read()
+        now = await self._read_watched_key()
         if not now.kvs or now.kvs[0].mod_revision > self._seen:
             return False
         await self._watch.close()
         if not self._is_closed:
-            self._watch = self._watching(now.revision + 1)
+            self._watch = self._open_watch(now.revision + 1)
         return True
 
-    def _watching(self, start_revision: int) -> library.Watch:
+    def _open_watch(self, start_revision: int) -> library.Watch:
         return self._link.client().watch(self._key, self._range_end, start_revision=start_revision)
 
-    async def _read(self) -> library.RangeResponse:
+    async def _read_watched_key(self) -> library.RangeResponse:
         with self._link.call() as client:
             return await client.range(self._key, keys_only=True)

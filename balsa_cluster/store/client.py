@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanage
 from balsa_cluster.store._library import client as library
 from balsa_cluster.store._library import errors, pages
 from balsa_cluster.store.changes import _Changes
-from balsa_cluster.store.leases import Lock, _found, _holder, _leased, _locked
+from balsa_cluster.store.leases import Lock, _hold_lease, _hold_lock, _keys_read_by_txn, _read_lock_holder
 from balsa_cluster.store.link import _Link
 from balsa_cluster.store.messages import (
     Change,
@@ -18,12 +18,12 @@ from balsa_cluster.store.messages import (
     Lease,
     Operation,
     TxnResult,
-    _condition,
     _encoded,
     _entry,
     _int64,
-    _request,
     _span,
+    _to_store_compare,
+    _to_store_operation,
 )
 
 TTL_S = 10
@@ -53,8 +53,8 @@ class Store:
             await client.range(span[0], count_only=True)  # this raises if the list's size was not the cause
             for _ in range(_LIST_ATTEMPTS - 1):
                 with suppress(library.Compacted):
-                    return await _in_pages(client, span, revision, limit)
-            return await _in_pages(client, span, revision, limit)
+                    return await _list_in_pages(client, span, revision, limit)
+            return await _list_in_pages(client, span, revision, limit)
 
     async def put(self, key: str, value: str | bytes, *, lease: Lease | None = None) -> int:
         """Write a key, and return the revision of that write."""
@@ -75,10 +75,14 @@ class Store:
         """Run the operations of `then` if every condition holds, and else those of `otherwise`, atomically and in
         one revision.
         """
-        request = [*map(_condition, when)], [*map(_request, then)], [*map(_request, otherwise)]
+        request = (
+            [*map(_to_store_compare, when)],
+            [*map(_to_store_operation, then)],
+            [*map(_to_store_operation, otherwise)],
+        )
         with self._link.call() as client:
             answer = await client.txn(*request)
-        return TxnResult(answer.succeeded, answer.revision, [*map(_entry, _found(answer))])
+        return TxnResult(answer.succeeded, answer.revision, [*map(_entry, _keys_read_by_txn(answer))])
 
     @asynccontextmanager
     async def watch(
@@ -94,27 +98,27 @@ class Store:
     def lease(self, ttl_s: int = TTL_S) -> AbstractAsyncContextManager[Lease]:
         """Keep a lease alive while the block runs, and revoke it then. Raises LeaseLost at the block's end if the
         lease has not lasted."""
-        return _leased(self._link, ttl_s)
+        return _hold_lease(self._link, ttl_s)
 
     def lock(
         self, name: str, *, ttl_s: int = TTL_S, timeout_s: float | None = None
     ) -> AbstractAsyncContextManager[Lock]:
         """Wait for a lock, first come first served, and hold it while the block runs. A holder that dies loses it
         after `ttl_s`. Raises TimeoutError, and LeaseLost as `lease` does."""
-        return _locked(self._link, name, b"", ttl_s, timeout_s)
+        return _hold_lock(self._link, name, b"", ttl_s, timeout_s)
 
     def campaign(
         self, election: str, value: str | bytes, *, ttl_s: int = TTL_S, timeout_s: float | None = None
     ) -> AbstractAsyncContextManager[Lock]:
         """Win an election and lead while the block runs. It is a lock whose holder shows `value` to others."""
-        return _locked(self._link, election, value, ttl_s, timeout_s)
+        return _hold_lock(self._link, election, value, ttl_s, timeout_s)
 
     async def leader(self, election: str) -> Entry | None:
         """Return the entry of an election's leader, whose value is that of its campaign, or None."""
-        return await _holder(self._link, election)
+        return await _read_lock_holder(self._link, election)
 
 
-async def _in_pages(
+async def _list_in_pages(
     client: library.StoreClient, span: tuple[bytes, bytes], revision: int, limit: int
 ) -> list[Entry]:
     found: list[Entry] = []

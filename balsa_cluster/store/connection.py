@@ -55,7 +55,7 @@ class Connection:
         self._given, self._timeout_s = given, timeout_s
 
     async def __aenter__(self) -> Store:
-        store = await (stack := AsyncExitStack()).enter_async_context(self._opened())
+        store = await (stack := AsyncExitStack()).enter_async_context(self._open_store())
         _async_blocks.append((self, asyncio.current_task(), stack))
         return store
 
@@ -65,7 +65,7 @@ class Connection:
 
     def __enter__(self) -> BlockingStore:
         loop, stack = _Loop(), ExitStack()
-        store = stack.enter_context(loop.within(self._opened()))
+        store = stack.enter_context(loop.within(self._open_store()))
         _blocks.append((self, threading.current_thread(), stack))
         return BlockingStore(store, loop)
 
@@ -82,10 +82,10 @@ class Connection:
         return candidates[-1][2]
 
     @asynccontextmanager
-    async def _opened(self) -> AsyncIterator[Store]:
+    async def _open_store(self) -> AsyncIterator[Store]:
         settings = dict(self._given)
         if "ENDPOINTS" not in settings:
-            found = _of_variables(os.environ)
+            found = _settings_from_variables(os.environ)
             settings = (found if "ENDPOINTS" in found else await asyncio.to_thread(_of_cluster)) | settings
         make = partial(_client, settings, self._timeout_s)
         store = Store(make(), make)
@@ -95,7 +95,7 @@ class Connection:
             await store._link.close()
 
 
-def _of_variables(variables: Mapping[str, str]) -> dict[str, str]:
+def _settings_from_variables(variables: Mapping[str, str]) -> dict[str, str]:
     return {name.removeprefix(_PREFIX): each for name, each in variables.items() if name.startswith(_PREFIX)}
 
 
@@ -107,7 +107,7 @@ def _of_cluster() -> dict[str, str]:
     )
     if done.returncode:
         raise Unavailable(f"no endpoints are given, and {done.stderr.strip().removeprefix('balsa: ')}")
-    return _of_variables(_exported(done.stdout))
+    return _settings_from_variables(_exported(done.stdout))
 
 
 def _exported(script: str) -> dict[str, str]:
@@ -123,7 +123,7 @@ def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClien
     user, _, password = settings.get("USER", "").partition(":")
     account = login.Login(user, password or settings.get("PASSWORD", "")) if user else None
     try:
-        context = _tls(settings) if any(each.startswith("https:") for each in urls) else None
+        context = _build_tls_context(settings) if any(each.startswith("https:") for each in urls) else None
         return library.StoreClient(urls, context, timeout_s, login=account, named_writes=True)
     except OSError as error:
         files = ", ".join(settings[each] for each in ("CACERT", "CERT", "KEY") if each in settings)
@@ -132,7 +132,7 @@ def _client(settings: Mapping[str, str], timeout_s: float) -> library.StoreClien
         raise StoreError(str(error)) from error
 
 
-def _tls(settings: Mapping[str, str]) -> ssl.SSLContext:
+def _build_tls_context(settings: Mapping[str, str]) -> ssl.SSLContext:
     context = _RenewingContext(ssl.PROTOCOL_TLS_CLIENT)
     if "CACERT" in settings:
         context.load_verify_locations(settings["CACERT"])

@@ -64,20 +64,21 @@ class _KeptLease(Lease):
         return self._pid != os.getpid()
 
     async def lost(self) -> None:
+        """Wait until the lease is lost."""
         is_keepers_loop = asyncio.get_running_loop() is self._loop
         while not self.is_lost:
             await (super().lost() if is_keepers_loop else asyncio.sleep(_POLL_S))
 
 
 @asynccontextmanager
-async def _leased(link: _Link, ttl_s: int) -> AsyncIterator[Lease]:
+async def _hold_lease(link: _Link, ttl_s: int) -> AsyncIterator[Lease]:
     async with _kept(link, ttl_s) as lease:
         yield lease
-        await _confirm(lease, partial(_renew, link, lease))
+        await _confirm(lease, partial(_try_keep_alive, link, lease))
 
 
 @asynccontextmanager
-async def _locked(
+async def _hold_lock(
     link: _Link, name: str, value: str | bytes, ttl_s: int, timeout_s: float | None
 ) -> AsyncIterator[Lock]:
     deadline = asyncio.get_running_loop().time() + (math.inf if timeout_s is None else timeout_s)
@@ -98,18 +99,18 @@ async def _locked(
 async def _kept(link: _Link, ttl_s: int) -> AsyncIterator[_KeptLease]:
     """Renew a new lease while the block runs, and revoke it then. A forked child leaves it to its parent."""
     with link.call() as client:
-        lease = await _grant(client, _int64(ttl_s))
+        lease = await _grant_kept_lease(client, _int64(ttl_s))
         link.keepers.add(lease.keeper)
     try:
         yield lease
     finally:
         if not lease.is_inherited:
-            await _release(link, lease)
+            await _revoke_kept_lease(link, lease)
 
 
-async def _grant(client: library.StoreClient, ttl_s: int) -> _KeptLease:
+async def _grant_kept_lease(client: library.StoreClient, ttl_s: int) -> _KeptLease:
     asked_at = keeping.now()
-    granted = await _repeated(partial(client.lease_grant, ttl_s))  # a lease without keys harms nobody
+    granted = await _with_retries(partial(client.lease_grant, ttl_s))  # a lease without keys harms nobody
     if keeping.now() - asked_at > granted.ttl_s / 3:  # its first renewal is overdue, as after a failover
         asked_at = keeping.now()
         await client.lease_keep_alive(granted.id)
@@ -117,10 +118,10 @@ async def _grant(client: library.StoreClient, ttl_s: int) -> _KeptLease:
     return _KeptLease(keeper, granted.ttl_s)
 
 
-async def _release(link: _Link, lease: _KeptLease) -> None:
+async def _revoke_kept_lease(link: _Link, lease: _KeptLease) -> None:
     link.keepers.discard(lease.keeper)
     lease.keeper.give_up()
-    await _cancel(lease.tasks)
+    await _cancel_and_wait(lease.tasks)
     await lease.keeper.close()
     with suppress(StoreError), link.call() as client:  # the lease then expires by itself
         await client.lease_revoke(lease.id)
@@ -138,7 +139,7 @@ async def _confirm(lease: _KeptLease, send: Callable[[], Awaitable[object]]) -> 
     raise LeaseLost("the lease ended before its block did")
 
 
-async def _renew(link: _Link, lease: Lease) -> bool:
+async def _try_keep_alive(link: _Link, lease: Lease) -> bool:
     with suppress(LeaseLost), link.call() as client:
         await client.lease_keep_alive(lease.id)
         return True
@@ -171,8 +172,10 @@ async def _guard(link: _Link, lock: Lock, keeper: library.LeaseKeeper) -> None:
 async def _enqueue(client: library.StoreClient, key: bytes, value: bytes, lease: Lease) -> int:
     """Join a lock's queue by writing this key, unless an earlier attempt has. Return its create revision."""
     is_new, read = types.Compare.create_revision(key, "=", 0), types.RangeOp(key)
-    answer = await _repeated(partial(client.txn, [is_new], [types.PutOp(key, value, lease.id), read], [read]))
-    return _found(answer)[0].create_revision
+    answer = await _with_retries(
+        partial(client.txn, [is_new], [types.PutOp(key, value, lease.id), read], [read])
+    )
+    return _keys_read_by_txn(answer)[0].create_revision
 
 
 async def _await_turn(link: _Link, name: str, lock: Lock, deadline: float) -> None:
@@ -184,7 +187,7 @@ async def _await_turn(link: _Link, name: str, lock: Lock, deadline: float) -> No
                 done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
             done.pop().result()
         finally:
-            await _cancel(waits)
+            await _cancel_and_wait(waits)
 
 
 async def _predecessor(link: _Link, name: str, lock: Lock, deadline: float) -> tuple[bytes, int] | None:
@@ -210,7 +213,7 @@ async def _predecessor(link: _Link, name: str, lock: Lock, deadline: float) -> t
             continue
         if answer is None or lock.lease.is_lost:  # this process may have been paused since the answer
             break
-        return next(((each.key, answer.revision) for each in _found(answer)), None)
+        return next(((each.key, answer.revision) for each in _keys_read_by_txn(answer)), None)
     raise LeaseLost(f"the lease ended while it waited for {name!r}")
 
 
@@ -226,7 +229,7 @@ async def _deletion(link: _Link, key: bytes, after_revision: int) -> None:
         await watch.close()
 
 
-async def _holder(link: _Link, name: str) -> Entry | None:
+async def _read_lock_holder(link: _Link, name: str) -> Entry | None:
     with link.call() as client:
         first = await client.range(
             *_span(f"{name}/", True), limit=1, sort_order="ASCEND", sort_target="CREATE"
@@ -234,18 +237,18 @@ async def _holder(link: _Link, name: str) -> Entry | None:
     return next(map(_entry, first.kvs), None)
 
 
-async def _repeated(send: Callable[[], Awaitable[_T]]) -> _T:
+async def _with_retries(send: Callable[[], Awaitable[_T]]) -> _T:
     for _ in range(_ATTEMPTS - 1):
         with suppress(library.OutcomeUnknown):
             return await send()
     return await send()
 
 
-async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
+async def _cancel_and_wait(tasks: list[asyncio.Task[None]]) -> None:
     for each in tasks:
         each.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _found(answer: types.TxnResponse) -> list[types.KeyValue]:
+def _keys_read_by_txn(answer: types.TxnResponse) -> list[types.KeyValue]:
     return [each for read in answer.responses if isinstance(read, types.RangeResponse) for each in read.kvs]

@@ -23,9 +23,9 @@ class _Link:
     ) -> None:
         self._reopen = reopen
         self._is_closed = False
-        self._begin(client)
+        self._reset_for_client(client)
 
-    def _begin(self, client: library.StoreClient) -> None:
+    def _reset_for_client(self, client: library.StoreClient) -> None:
         self._client, self._pid = client, os.getpid()
         self._loop: asyncio.AbstractEventLoop | None = None  # that of the first call
         self._calls = 0
@@ -41,7 +41,7 @@ class _Link:
         if self._reopen is not None and (is_copy or (self._loop is not None and self._loop.is_closed())):
             if is_copy:
                 _inherited.append(self._client)
-            self._begin(self._reopen())
+            self._reset_for_client(self._reopen())
         if not self._is_at_home():
             raise StoreError("this Store is in use in another event loop; threads can share a BlockingStore")
         self._loop = asyncio.get_running_loop()

@@ -160,7 +160,7 @@ def _span(key: str, prefix: bool) -> tuple[bytes, bytes]:
     return (first or b"\0", types.prefix_end(first)) if prefix else (first, b"")
 
 
-def _request(operation: Operation) -> types.Operation:
+def _to_store_operation(operation: Operation) -> types.Operation:
     match operation:
         case Put(key, value, lease):
             return types.PutOp(_encoded(key), _encoded(value), lease.id if lease else 0)
@@ -171,7 +171,7 @@ def _request(operation: Operation) -> types.Operation:
     raise TypeError(f"{operation!r} is no Put, Get or Delete")
 
 
-def _condition(compare: Compare) -> types.Compare:
+def _to_store_compare(compare: Compare) -> types.Compare:
     operand = compare.operand if isinstance(compare.operand, bytes) else _int64(compare.operand)
     return types.Compare(_encoded(compare.key), compare.target, compare.relation, operand)
 

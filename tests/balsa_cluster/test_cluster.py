@@ -46,7 +46,7 @@ def machine(sim, monkeypatch):  # noqa: F811
     sim.asked = []
     monkeypatch.setattr(tempfile, "tempdir", str(sim.directory))
     monkeypatch.setattr(Balsa, "run", run)
-    monkeypatch.setattr(api.Api, "_once", once)
+    monkeypatch.setattr(api.Api, "_request_once", once)
     monkeypatch.setattr(States, "ask", lambda _, *words: sim.asked.append(" ".join(words)))
     monkeypatch.setattr(States, "prepare", lambda _: sim.asked.append("prepare"))
     return sim
