@@ -23,11 +23,11 @@ class Cause:
 
     def next_steps(self) -> list[str]:
         """List what to do about the root causes, each step once."""
-        return list(dict.fromkeys(self._steps()))
+        return list(dict.fromkeys(self._steps_deepest_first()))
 
-    def _steps(self) -> Iterator[str]:
+    def _steps_deepest_first(self) -> Iterator[str]:
         for each in self.because:
-            yield from each._steps()
+            yield from each._steps_deepest_first()
         yield from self.do
 
     def as_json(self) -> dict[str, Any]:

@@ -27,7 +27,7 @@ def missing(name: str) -> Cause:
 def explain(world: World, claim: Object) -> Cause:
     about = f"persistentvolumeclaim/{meta.name_of(claim)}"
     if meta.is_deleting(claim):
-        return _deleting(world, claim, about)
+        return _explain_deletion(world, claim, about)
     if lost := without_data(world, claim) or without_node(world, claim):
         return lost
     if phase(claim) == "Bound":
@@ -38,7 +38,7 @@ def explain(world: World, claim: Object) -> Cause:
             f"has lost its volume {claim['spec'].get('volumeName')}",
             do=("restore the volume from a backup, or delete the claim and make a new one",),
         )
-    return _pending(world, claim, about)
+    return _explain_pending(world, claim, about)
 
 
 def without_data(world: World, claim: Object) -> Cause | None:
@@ -52,11 +52,11 @@ def without_data(world: World, claim: Object) -> Cause | None:
         return None
     if lost_volumes.is_new(volume):  # the volume's data was given up just now
         return None
-    give_up = _anew(claim, pods)
+    give_up = _recreate_claim_command(claim, pods)
     if lost_volumes.has_data(volume):
         give_up = f"kubectl annotate --overwrite pv {name} {lost_volumes.HAS_DATA}={lost_volumes.NOT_YET}"
         if running := [each for each in pods if phase(each) == "Running"]:
-            give_up += f"; {_deletion(claim, running)}"
+            give_up += f"; {_delete_pods_command(claim, running)}"
     return Cause(
         f"persistentvolumeclaim/{meta.name_of(claim)}",
         f"has lost the data of its volume {name}",
@@ -72,27 +72,30 @@ def without_node(world: World, claim: Object) -> Cause | None:
     volume = world.get("persistentvolumes", claim["spec"].get("volumeName", "")) if is_bound else None
     if volume is None or not (host := local_path.made(volume) and local_path.hostname_of(volume)):
         return None
-    hosts = world.once(_hostnames, lambda: _hostnames(world))
+    hosts = world.once(_node_hostnames, lambda: _node_hostnames(world))
     if host in hosts or not world.knows("nodes"):
         return None
     return Cause(
         f"persistentvolumeclaim/{meta.name_of(claim)}",
         f"has its data on {host}, which is no node of the cluster any more",
-        do=(f"add {host} again, with its volumes", f"{_GIVE_UP}: {_anew(claim, users(world, claim))}"),
+        do=(
+            f"add {host} again, with its volumes",
+            f"{_GIVE_UP}: {_recreate_claim_command(claim, users(world, claim))}",
+        ),
     )
 
 
-def _hostnames(world: World) -> set[str | None]:
+def _node_hostnames(world: World) -> set[str | None]:
     return {meta.labels(each).get(local_path.HOSTNAME) for each in world.all("nodes")}
 
 
-def _anew(claim: Object, pods: list[Object]) -> str:
+def _recreate_claim_command(claim: Object, pods: list[Object]) -> str:
     steps = [f"kubectl -n {meta.namespace_of(claim)} delete --wait=false pvc {meta.name_of(claim)}"]
-    steps += [_deletion(claim, pods)] if pods else []
+    steps += [_delete_pods_command(claim, pods)] if pods else []
     return f"{'; '.join(steps)}  # a StatefulSet creates the claim again; otherwise do so yourself"
 
 
-def _deletion(claim: Object, pods: list[Object]) -> str:
+def _delete_pods_command(claim: Object, pods: list[Object]) -> str:
     return f"kubectl -n {meta.namespace_of(claim)} delete pod {' '.join(map(meta.name_of, pods))}"
 
 
@@ -122,7 +125,7 @@ def mounted(pod: Object) -> list[str]:
     return [*filter(None, named), *own]
 
 
-def _deleting(world: World, claim: Object, about: str) -> Cause:
+def _explain_deletion(world: World, claim: Object, about: str) -> Cause:
     found = still_there(world, claim, about)
     using = [f"pod/{meta.name_of(pod)}" for pod in users(world, claim) if not has_ended(pod)]
     if PROTECTION in meta.finalizers(claim) and using:
@@ -133,7 +136,7 @@ def _deleting(world: World, claim: Object, about: str) -> Cause:
     return found
 
 
-def _pending(world: World, claim: Object, about: str) -> Cause:
+def _explain_pending(world: World, claim: Object, about: str) -> Cause:
     name = claim["spec"].get("storageClassName")
     if name is None and not any(_is_default(each) for each in world.all("storageclasses")):
         return Cause(
@@ -154,10 +157,10 @@ def _pending(world: World, claim: Object, about: str) -> Cause:
         return Cause(
             about, "waits for a volume that somebody has to create", _unfit(world, claim), do=(step,)
         )
-    return _of_class(world, claim, storage_class, about)
+    return _explain_provisioning(world, claim, storage_class, about)
 
 
-def _of_class(world: World, claim: Object, storage_class: Object, about: str) -> Cause:
+def _explain_provisioning(world: World, claim: Object, storage_class: Object, about: str) -> Cause:
     class_name, provisioner = meta.name_of(storage_class), storage_class.get("provisioner", "")
     late = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
     failed = "" if provisioner == NO_PROVISIONER else world.last_message(claim, "ProvisioningFailed")

@@ -75,7 +75,7 @@ async def fetch(home: Home, config: KubeConfig, namespace: str, at_s: float | No
 
     async def read(name: str, which: GVR, within: str) -> None:
         try:
-            objects[name] = await _all(
+            objects[name] = await _list_all(
                 client, which, within, _outline if name == "allpods" else lambda each: each
             )
         except StatusError as error:
@@ -125,7 +125,7 @@ async def _around_failures(
         with suppress(StatusError):
             is_there = not namespace and name in objects
             found[f"all{name}"] = (
-                objects[name] if is_there else await _all(client, NAMESPACED[name], "", dict)
+                objects[name] if is_there else await _list_all(client, NAMESPACED[name], "", dict)
             )
 
     async def read_one(within: str, resource: str, name: str) -> None:
@@ -143,7 +143,9 @@ async def _around_failures(
     )
     if found.get("allnetworkpolicies"):
         with suppress(StatusError):
-            found["peers"] = await _all(client, gvr.PODS, "", what_counts) if namespace else objects["pods"]
+            found["peers"] = (
+                await _list_all(client, gvr.PODS, "", what_counts) if namespace else objects["pods"]
+            )
     return found
 
 
@@ -160,7 +162,9 @@ def by_namespace(whole: World) -> list[World]:
     ]
 
 
-async def _all(client: Client, which: GVR, namespace: str, kept: Callable[[Object], Object]) -> list[Object]:
+async def _list_all(
+    client: Client, which: GVR, namespace: str, kept: Callable[[Object], Object]
+) -> list[Object]:
     items: list[Object] = []
     token = ""
     while True:

@@ -19,7 +19,9 @@ Listed = Mapping[str, Sequence[Object]]  # the objects of RESOURCES and the name
 
 def at(listed: Listed, addresses: Collection[str], port: int) -> Mapping[str, Sequence[Route]]:
     """Return the routes at a port of the ingress controller that has these addresses, by host."""
-    gateways = [_working(each, port) for each in listed.get("gateways", ()) if _is_at(each, addresses)]
+    gateways = [
+        _working(each, port) for each in listed.get("gateways", ()) if _gateway_has_address(each, addresses)
+    ]
     if not gateways:
         return {}
     from node.ingress.gateway import attach  # this is slow to import
@@ -32,7 +34,7 @@ def at(listed: Listed, addresses: Collection[str], port: int) -> Mapping[str, Se
     return attach.read(world).routes.get(port, {})
 
 
-def _is_at(gateway: Object, addresses: Collection[str]) -> bool:
+def _gateway_has_address(gateway: Object, addresses: Collection[str]) -> bool:
     return any(each["value"] in addresses for each in meta.nested(gateway, "status", "addresses", default=()))
 
 

@@ -28,17 +28,19 @@ def explain(world: World, pod: Object) -> Cause | None:
         return None
     about, says = (
         f"pod/{meta.name_of(pod)}",
-        f"has not ended: {_named(done)} completed, and {_named(running)} not",
+        f"has not ended: {_containers_as_subject(done)} completed, and {_containers_as_subject(running)} not",
     )
     because = tuple(
-        Cause(f"container {name}", f"does not end by itself: {sign}", do=(_step(name),))
+        Cause(f"container {name}", f"does not end by itself: {sign}", do=(_sidecar_advice(name),))
         for name in running
         if (sign := _sign(world, pod, failing.spec_of(pod, name), len(running)))
     )
     # A container that serves one which still works holds nothing up yet.
     if len(because) == len(running):
         return Cause(about, says, because=because)
-    return Cause(about, says, (f"if it only serves the others, {_step(running[-1])}",), healthy=True)
+    return Cause(
+        about, says, (f"if it only serves the others, {_sidecar_advice(running[-1])}",), healthy=True
+    )
 
 
 def _sign(world: World, pod: Object, container: Object, running: int) -> str:
@@ -55,11 +57,11 @@ def _sign(world: World, pod: Object, container: Object, running: int) -> str:
     return ""
 
 
-def _step(name: str) -> str:
+def _sidecar_advice(name: str) -> str:
     return f"make {name} a sidecar: move it to initContainers, with restartPolicy: Always"
 
 
-def _named(containers: list[str]) -> str:
+def _containers_as_subject(containers: list[str]) -> str:
     return (
         f"its container {containers[0]} has" if len(containers) == 1 else f"{' and '.join(containers)} have"
     )

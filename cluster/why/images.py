@@ -51,6 +51,7 @@ ADVICE = (  # the advice by the error of the registry or its client; the first m
 
 
 def explain(world: World, pod: Object, container: Object, reason: str, message: str) -> Cause:
+    """Explain why a container's image cannot be pulled or used."""
     text = message or world.last_message(pod, "Failed")
     # The status has the full name, and the user knows the one in the spec.
     image = str(container.get("image"))
@@ -61,7 +62,7 @@ def explain(world: World, pod: Object, container: Object, reason: str, message: 
     facts = tuple(each for each in (text,) if each)
     if reason == "InvalidImageName":
         says = f"cannot start: {image!r} is not a valid name of an image ({reason})"
-    steps = _steps(image, reason, text)
+    steps = _pull_failure_advice(image, reason, text)
     missing = _NO_SECRET.search(world.last_message(pod, "FailedToRetrieveImagePullSecret"))
     if missing and remedy(image, text) == _LOGIN:  # otherwise the pull has not failed for want of a login
         facts += (
@@ -86,7 +87,7 @@ def is_of_machine(message: str) -> bool:
     )
 
 
-def _steps(image: str, reason: str, message: str) -> tuple[str, ...]:
+def _pull_failure_advice(image: str, reason: str, message: str) -> tuple[str, ...]:
     if reason == "InvalidImageName":
         return ("correct the image's name",)
     name = shlex.quote(image)

@@ -19,8 +19,8 @@ def explain(world: World, ingress: Object) -> Cause:
     about = f"ingress/{meta.name_of(ingress)}"
     classes = world.all("ingressclasses")
     if not ingress_classes.is_ours(ingress, classes):
-        return _of_others(about, ingress, {meta.name_of(each): each for each in classes})
-    if without := _not_served(world, about, ingress):
+        return _explain_foreign_class(about, ingress, {meta.name_of(each): each for each in classes})
+    if without := _explain_not_served(world, about, ingress):
         return without
     if table.refusal(table.find(networking.INGRESS, ingress)):
         step = "remove the annotation to serve everybody, or use the class of a controller that knows it"
@@ -54,12 +54,12 @@ def _places(ingress: Object) -> list[str]:
     return [each for each in shown if each.partition(":")[0] == ingress_status.LOCALHOST] or shown
 
 
-def _of_others(about: str, ingress: Object, classes: dict[str, Object]) -> Cause:
+def _explain_foreign_class(about: str, ingress: Object, classes: dict[str, Object]) -> Cause:
     name = ingress_classes.class_of(ingress)
     patch = '{"spec":{"ingressClassName":"balsa"}}'
     command = f"kubectl -n {meta.namespace_of(ingress)} patch {about} --type=merge -p '{patch}'"
     if not name:
-        return _without_class(about, ingress, classes, command)
+        return _explain_missing_class(about, ingress, classes, command)
     if name not in classes:
         known = ", ".join(sorted(classes)) or "none"
         # The class nginx is served unless that was turned off, or the cluster was started by an older release.
@@ -71,7 +71,7 @@ def _of_others(about: str, ingress: Object, classes: dict[str, Object]) -> Cause
     return Cause(about, f"has the class {name}, which is not Balsa's", tuple(facts), healthy=len(facts) > 1)
 
 
-def _without_class(about: str, ingress: Object, classes: dict[str, Object], command: str) -> Cause:
+def _explain_missing_class(about: str, ingress: Object, classes: dict[str, Object], command: str) -> Cause:
     others = sorted(
         name for name, each in classes.items() if each["spec"].get("controller") != ingress_classes.CONTROLLER
     )
@@ -86,7 +86,7 @@ def _without_class(about: str, ingress: Object, classes: dict[str, Object], comm
     return Cause(about, "has no class, and no controller says that it serves it", (fact,), do=(step,))
 
 
-def _not_served(world: World, about: str, ingress: Object) -> Cause | None:
+def _explain_not_served(world: World, about: str, ingress: Object) -> Cause | None:
     running = {name: each for name, each in world.processes.items() if name.startswith(COMPONENT)}
     if not world.is_present:
         return None if ingress_status.urls(ingress) else Cause(about, "is not served")
@@ -105,7 +105,7 @@ def _not_served(world: World, about: str, ingress: Object) -> Cause | None:
 
 def _problems(world: World, ingress: Object) -> Iterator[Cause]:
     """Yield the problems of the service ports that an Ingress names, each once."""
-    for name, port in dict.fromkeys(_backends(ingress)):
+    for name, port in dict.fromkeys(_backend_services_and_ports(ingress)):
         service = world.get("services", name)
         if service is None:
             step = f"create the service, or correct the name in ingress/{meta.name_of(ingress)}"
@@ -124,7 +124,7 @@ def _problems(world: World, ingress: Object) -> Iterator[Cause]:
             yield shut
 
 
-def _backends(ingress: Object) -> Iterator[tuple[str, int | str]]:
+def _backend_services_and_ports(ingress: Object) -> Iterator[tuple[str, int | str]]:
     spec = ingress["spec"]
     paths = [path for rule in spec.get("rules") or () for path in (rule.get("http") or {}).get("paths") or ()]
     for backend in [spec.get("defaultBackend"), *(path["backend"] for path in paths)]:

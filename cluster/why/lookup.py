@@ -27,7 +27,11 @@ def kind(api: ApiClient, typed: str) -> Served:
     trying the core group first. Raises UnknownTarget, ClusterError."""
     versions = [
         "v1",
-        *(each["groupVersion"] for group in api.send("GET", "/apis")["groups"] for each in _versions(group)),
+        *(
+            each["groupVersion"]
+            for group in api.send("GET", "/apis")["groups"]
+            for each in _ranked_versions(group)
+        ),
     ]
     unasked = ""
     for version in versions:
@@ -42,7 +46,7 @@ def kind(api: ApiClient, typed: str) -> Served:
     raise UnknownTarget(f"the cluster has no kind {typed!r}{unasked}")
 
 
-def _versions(group: Object) -> list[Object]:
+def _ranked_versions(group: Object) -> list[Object]:
     return sorted(group["versions"], key=lambda each: each != group["preferredVersion"])
 
 

@@ -12,7 +12,7 @@ from cluster.why.cause import Cause
 def explain(machines: Sequence[Machine]) -> list[Cause]:
     facts = (machine_status.verdict(machines),) if machines else ()
     unwell = [
-        Cause(f"machine {each.name}", _says(each), facts, do=(_remedy(each),))
+        Cause(f"machine {each.name}", _describe_machine_problem(each), facts, do=(_remedy(each),))
         for each in machines
         if not each.is_well
     ]
@@ -22,7 +22,7 @@ def explain(machines: Sequence[Machine]) -> list[Cause]:
     return [Cause("the cluster", "has split in two", facts, do=(remedy,)), *unwell]
 
 
-def _says(machine: Machine) -> str:
+def _describe_machine_problem(machine: Machine) -> str:
     if machine.state != machine_status.UP:
         return machine.state
     return "runs no API server" if not machine.serves else f"has a member of the store that {machine.store}"

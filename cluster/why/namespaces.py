@@ -24,7 +24,7 @@ BLOCKING = (
 def explain(world: World, namespace: Object) -> Cause:
     about = f"namespace/{meta.name_of(namespace)}"
     if meta.is_deleting(namespace):
-        return _deleting(world, namespace, about)
+        return _explain_deletion(world, namespace, about)
     problems = _problems(world)
     if not problems:
         return Cause(about, "is active, and all objects in it work", healthy=True)
@@ -49,7 +49,7 @@ def explain_all(worlds: Sequence[World], of_machines: Sequence[Cause] = ()) -> C
     return Cause("the cluster", "has problems", facts, tuple(wrong))
 
 
-def _deleting(world: World, namespace: Object, about: str) -> Cause:
+def _explain_deletion(world: World, namespace: Object, about: str) -> Cause:
     says = still_there(world, namespace, about).says
     conditions = [meta.condition(namespace, kind) or {} for kind in BLOCKING]
     facts = [

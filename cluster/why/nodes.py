@@ -33,7 +33,7 @@ def explain(world: World, node: Object) -> Cause:
         )
     since = age(world, (meta.condition(node, "Ready") or {}).get("lastTransitionTime"))
     facts = [f"{plural(len(running), 'pod')} of {limit}"]
-    facts += [f"taint {_taint(each)}" for each in node["spec"].get("taints") or ()]
+    facts += [f"taint {_format_taint(each)}" for each in node["spec"].get("taints") or ()]
     return Cause(about, f"has been ready for {since}", tuple(facts), healthy=True)
 
 
@@ -59,7 +59,7 @@ def trouble(world: World, node: Object) -> Cause | None:
     for kind in PRESSURES:
         if meta.condition_is_true(node, kind):
             message = str((meta.condition(node, kind) or {}).get("message", ""))
-            return Cause(about, f"has the condition {kind}", (message,), do=(_relief(kind),))
+            return Cause(about, f"has the condition {kind}", (message,), do=(_pressure_advice(kind),))
     if node["spec"].get("unschedulable"):
         return Cause(about, "is cordoned: it takes no new pods", do=(f"kubectl uncordon {name}",))
     return None
@@ -114,7 +114,7 @@ def _agent(world: World, node: Object) -> tuple[tuple[Cause, ...], str]:
     return (), f"restart its agent, which does not stop its pods: balsa kill {name}"
 
 
-def _relief(kind: str) -> str:
+def _pressure_advice(kind: str) -> str:
     return {
         "MemoryPressure": "delete pods that use a lot of memory, or set memory limits",
         "DiskPressure": "free disk space on the node",
@@ -123,6 +123,6 @@ def _relief(kind: str) -> str:
     }.get(kind, "see the log of the node's agent")
 
 
-def _taint(taint: Object) -> str:
+def _format_taint(taint: Object) -> str:
     value = f"={taint['value']}" if taint.get("value") else ""
     return f"{taint['key']}{value}:{taint['effect']}"

@@ -40,14 +40,19 @@ def explain(world: World, obj: Object, missing_owners: Sequence[Object] = ()) ->
         return found
     resource = _WITH_TABLES.get((obj.get("apiVersion", ""), obj["kind"]), "")
     is_volume = resource == "persistentvolumes"
-    found = volumes.explain(world, obj) if is_volume else _explain(world, obj, missing_owners)
+    found = volumes.explain(world, obj) if is_volume else _explain_from_status(world, obj, missing_owners)
     return unsupported.noted(world, resource, obj, found)
 
 
-def _explain(world: World, obj: Object, missing_owners: Sequence[Object]) -> Cause:
+def _explain_from_status(world: World, obj: Object, missing_owners: Sequence[Object]) -> Cause:
     about = f"{obj['kind'].lower()}/{meta.name_of(obj)}"
-    because = grouped([each for each in _owned(world, obj) if not each.healthy])
-    facts = (*_status(obj), *_metadata(obj, missing_owners), *_failed_handlers(obj), *_events(world, obj))
+    because = grouped([each for each in _explain_owned_objects(world, obj) if not each.healthy])
+    facts = (
+        *_status_facts(obj),
+        *_metadata_facts(obj, missing_owners),
+        *_failed_handlers(obj),
+        *_event_facts(world, obj),
+    )
     if problem := _problem(world, obj, missing_owners):
         return Cause(about, problem[0], facts, because, (problem[1],))
     if because:
@@ -106,21 +111,21 @@ def _conditions(obj: Object) -> list[Object]:
     """List the conditions in an object's status, then those nested in its parts, such as a Gateway's
     listeners. Each gets a key `of` that names its part."""
     status = _reported(obj)
-    found = _listed(status, "")
+    found = _normalized_conditions(status, "")
     for field, (noun, reference) in _PARTS.items():
-        for part in _structs(status.get(field)):
-            found += _listed(part, f"{noun} {meta.nested(part.get(reference, part), 'name')}")
+        for part in _mappings_in(status.get(field)):
+            found += _normalized_conditions(part, f"{noun} {meta.nested(part.get(reference, part), 'name')}")
     return found
 
 
-def _listed(status: Object, part: str) -> list[Object]:
+def _normalized_conditions(status: Object, part: str) -> list[Object]:
     return [
         each | {"type": str(each.get("type")), "status": str(each.get("status")), "of": part}
-        for each in _structs(status.get("conditions"))
+        for each in _mappings_in(status.get("conditions"))
     ]
 
 
-def _structs(listed: object) -> list[Object]:
+def _mappings_in(listed: object) -> list[Object]:
     return [each for each in listed if isinstance(each, dict)] if isinstance(listed, list) else []
 
 
@@ -129,7 +134,7 @@ def _observed_generation(obj: Object) -> int | None:
     return max((each for each in seen if isinstance(each, int)), default=None)
 
 
-def _status(obj: Object) -> Iterator[str]:
+def _status_facts(obj: Object) -> Iterator[str]:
     for each in _conditions(obj):
         reason = f" ({each['reason']})" if each.get("reason") else ""
         message = f": {' '.join(str(each['message']).split())}" if each.get("message") else ""
@@ -152,7 +157,7 @@ def _written(value: object) -> str:
     return value if isinstance(value, str) else orjson.dumps(value).decode()
 
 
-def _metadata(obj: Object, missing_owners: Sequence[Object]) -> Iterator[str]:
+def _metadata_facts(obj: Object, missing_owners: Sequence[Object]) -> Iterator[str]:
     for each in meta.finalizers(obj):
         yield f"finalizer {each}"
     for owner in obj["metadata"].get("ownerReferences") or ():
@@ -170,7 +175,7 @@ def _failed_handlers(obj: Object) -> Iterator[str]:
                 yield f"the handler {name} has failed: {' '.join(str(progress['message']).split())}"
 
 
-def _events(world: World, obj: Object) -> Iterator[str]:
+def _event_facts(world: World, obj: Object) -> Iterator[str]:
     for each in reversed(world.events(obj)[:MAX_SHOWN]):
         ago = age(
             world,
@@ -180,7 +185,7 @@ def _events(world: World, obj: Object) -> Iterator[str]:
         yield f"event {ago} ago: {each.get('type', 'Normal')} {each.get('reason', '')}: {message}"
 
 
-def _owned(world: World, obj: Object) -> Iterator[Cause]:
+def _explain_owned_objects(world: World, obj: Object) -> Iterator[Cause]:
     def owned(resource: str) -> list[Object]:
         uid, found = meta.uid_of(obj), world.all(resource) if world.knows(resource) else ()
         return [

@@ -36,8 +36,8 @@ GRACE_SLACK_S = 10.0
 
 
 def explain(world: World, pod: Object) -> Cause:
-    found = _explain(world, pod)
-    failed = next((container for container, _ in _states(pod) if _has_failed(container)), None)
+    found = _explain_by_phase(world, pod)
+    failed = next((container for container, _ in _container_states(pod) if _has_failed(container)), None)
     if found.healthy or found.because:
         return found
     if failed is not None:
@@ -59,14 +59,18 @@ def _has_failed(container: Object) -> bool:
     return not container.get("ready") and "terminated" in (container.get("lastState") or {})
 
 
-def _explain(world: World, pod: Object) -> Cause:
+def _explain_by_phase(world: World, pod: Object) -> Cause:
     if meta.is_deleting(pod):
-        return _deleting(world, pod)
+        return _explain_deletion(world, pod)
     if has_ended(pod):
-        return _ended(pod)
+        return _explain_ended(pod)
     if not pod["spec"].get("nodeName"):
         return scheduling.explain(world, pod)
-    problem = _of_node(world, pod) or _of_lost_data(world, pod) or next(_of_containers(world, pod), None)
+    problem = (
+        _explain_node_problem(world, pod)
+        or _explain_lost_data(world, pod)
+        or next(_of_containers(world, pod), None)
+    )
     return problem or held_pods.explain(world, pod) or _starting_or_ready(world, pod)
 
 
@@ -77,12 +81,12 @@ def is_well(pod: Object) -> bool:
     return phase(pod) == "Succeeded" or (phase(pod) == "Running" and meta.condition_is_true(pod, "Ready"))
 
 
-def _about(pod: Object) -> str:
+def _pod_reference(pod: Object) -> str:
     return f"pod/{meta.name_of(pod)}"
 
 
-def _deleting(world: World, pod: Object) -> Cause:
-    about, metadata = _about(pod), pod["metadata"]
+def _explain_deletion(world: World, pod: Object) -> Cause:
+    about, metadata = _pod_reference(pod), pod["metadata"]
     name, namespace = metadata["name"], metadata.get("namespace", "default")
     held = still_there(world, pod, about)
     node_name = pod["spec"].get("nodeName")
@@ -109,21 +113,21 @@ def _deleting(world: World, pod: Object) -> Cause:
     )
 
 
-def _ended(pod: Object) -> Cause:
+def _explain_ended(pod: Object) -> Cause:
     status = pod["status"]
     if status["phase"] == "Succeeded":
-        return Cause(_about(pod), "has completed successfully", healthy=True)
+        return Cause(_pod_reference(pod), "has completed successfully", healthy=True)
     reason, message = status.get("reason") or "", status.get("message") or ""
     facts = [message] if message else []
-    for container, state in _states(pod):
+    for container, state in _container_states(pod):
         ended = state.get("terminated") or {}
         if ended.get("exitCode"):
-            facts.append(f"container {container['name']} ended with {_exit(ended)}")
+            facts.append(f"container {container['name']} ended with {_describe_exit(ended)}")
     target = meta.condition(pod, "DisruptionTarget") or {}
     if target.get("message"):
         facts.append(str(target["message"]))
     says = f"has failed: {reason}" if reason else "has failed"
-    return Cause(_about(pod), says, tuple(facts), do=(_ended_step(pod, reason),))
+    return Cause(_pod_reference(pod), says, tuple(facts), do=(_ended_step(pod, reason),))
 
 
 def _ended_step(pod: Object, reason: str) -> str:
@@ -131,7 +135,7 @@ def _ended_step(pod: Object, reason: str) -> str:
         return f"balsa why node/{pod['spec'].get('nodeName')}"
     if reason == "DeadlineExceeded":
         return "increase activeDeadlineSeconds, or find out why the pod takes so long"
-    for container, state in _states(pod):
+    for container, state in _container_states(pod):
         if (ended := state.get("terminated") or {}).get("exitCode"):
             return _log_step(pod, container["name"], ended)
     return f"kubectl -n {meta.namespace_of(pod)} logs {meta.name_of(pod)}"
@@ -143,7 +147,7 @@ def _log_step(pod: Object, container: str, ended: Object, flags: str = "") -> st
     """
     if ended.get("reason") == NEVER_RAN:
         of_command = f"correct the command of the container {container}, or its image"
-        return _machine_step(pod) if _is_of_machine(ended.get("message") or "") else of_command
+        return _machine_refusal_advice(pod) if _is_of_machine(ended.get("message") or "") else of_command
     return f"kubectl -n {meta.namespace_of(pod)} logs {meta.name_of(pod)} -c {container}{flags}"
 
 
@@ -151,18 +155,18 @@ def _is_of_machine(message: str) -> bool:
     return bool(OF_THE_MACHINE.search(message)) and not OF_THE_POD.search(message)
 
 
-def _machine_step(pod: Object) -> str:
+def _machine_refusal_advice(pod: Object) -> str:
     return f"see what this machine refuses: balsa doctor, and balsa logs {pod['spec'].get('nodeName')}"
 
 
-def _exit(ended: Object) -> str:
+def _describe_exit(ended: Object) -> str:
     reason = ended.get("reason") or ""
     text = f" ({reason})" if reason and reason != "Error" else ""
     message = f": {ended['message'].strip()}" if ended.get("message") else ""
     return f"exit code {ended.get('exitCode')}{text}{message}"
 
 
-def _of_node(world: World, pod: Object) -> Cause | None:
+def _explain_node_problem(world: World, pod: Object) -> Cause | None:
     name = pod["spec"]["nodeName"]
     node = world.get("nodes", name)
     if node is None:
@@ -170,27 +174,27 @@ def _of_node(world: World, pod: Object) -> Cause | None:
             return None
         gone = Cause(f"node/{name}", "does not exist")
         return Cause(
-            _about(pod),
+            _pod_reference(pod),
             "is bound to a node that does not exist any more",
             because=(gone,),
             do=("delete the pod",),
         )
     down = nodes.trouble(world, node)
     if down is not None and nodes.is_ready(node) and nodes.is_paused(world, name):
-        return Cause(_about(pod), f"is on {name}, so its status may be out of date", because=(down,))
+        return Cause(_pod_reference(pod), f"is on {name}, so its status may be out of date", because=(down,))
     if down is None or nodes.is_ready(node):
         return None
-    return Cause(_about(pod), f"is on {name}, which is not ready", because=(down,))
+    return Cause(_pod_reference(pod), f"is on {name}, which is not ready", because=(down,))
 
 
-def _of_lost_data(world: World, pod: Object) -> Cause | None:
+def _explain_lost_data(world: World, pod: Object) -> Cause | None:
     if is_well(pod) or not world.knows("persistentvolumeclaims"):
         return None
-    lost = tuple(filter(None, (claims.without_data(world, each) for each in _claims(world, pod))))
-    return Cause(_about(pod), "does not start without its data", because=lost) if lost else None
+    lost = tuple(filter(None, (claims.without_data(world, each) for each in _mounted_claims(world, pod))))
+    return Cause(_pod_reference(pod), "does not start without its data", because=lost) if lost else None
 
 
-def _claims(world: World, pod: Object) -> Iterator[Object]:
+def _mounted_claims(world: World, pod: Object) -> Iterator[Object]:
     for name in claims.mounted(pod):
         if (claim := world.get("persistentvolumeclaims", name)) is not None:
             yield claim
@@ -199,7 +203,7 @@ def _claims(world: World, pod: Object) -> Iterator[Object]:
 # ---- containers
 
 
-def _states(pod: Object, init: bool = True) -> Iterator[tuple[Object, Object]]:
+def _container_states(pod: Object, init: bool = True) -> Iterator[tuple[Object, Object]]:
     status = pod.get("status") or {}
     lists = ("initContainerStatuses", "containerStatuses") if init else ("containerStatuses",)
     for key in lists:
@@ -209,17 +213,17 @@ def _states(pod: Object, init: bool = True) -> Iterator[tuple[Object, Object]]:
 
 def _of_containers(world: World, pod: Object) -> Iterator[Cause]:
     """Yield what keeps the pod's containers from running or being ready, the most important cause first."""
-    for container, state in _states(pod):
+    for container, state in _container_states(pod):
         reason = (state.get("waiting") or {}).get("reason") or ""
         message = (state.get("waiting") or {}).get("message") or ""
         if reason in images.REASONS:
             yield images.explain(world, pod, container, reason, message)
         elif reason in CONFIG_REASONS:
-            yield _config(world, pod, container, reason, message)
+            yield _explain_start_failure(world, pod, container, reason, message)
         elif reason == "CrashLoopBackOff":
-            yield _crashing(world, pod, container)
-    yield from _init(world, pod)
-    yield from _unready(world, pod)
+            yield _explain_crash_loop(world, pod, container)
+    yield from _explain_init_containers(world, pod)
+    yield from _explain_failing_probes(world, pod)
 
 
 def _of_this_machine(world: World, container: Object) -> tuple[str, ...]:
@@ -232,22 +236,22 @@ def _of_this_machine(world: World, container: Object) -> tuple[str, ...]:
     return (f"container {container['name']} {_HOST_PROGRAMS}, not those of image {image!r}",)
 
 
-def _config(world: World, pod: Object, container: Object, reason: str, message: str) -> Cause:
+def _explain_start_failure(world: World, pod: Object, container: Object, reason: str, message: str) -> Cause:
     says = f"cannot start its container {container['name']} ({reason})"
     step = "correct the container's command or configuration"
     if reason in ("CreateContainerError", "RunContainerError") and _is_of_machine(message):
-        step = _machine_step(pod)
+        step = _machine_refusal_advice(pod)
     for kind in ("configmap", "secret"):
         if message.startswith(f'{kind} "') and "not found" in message:
             step = f"create the {kind} {message.split(chr(34))[1]}, or correct the reference to it"
     facts = (*((message,) if message else ()), *_of_this_machine(world, container))
-    return Cause(_about(pod), says, facts, do=(step,))
+    return Cause(_pod_reference(pod), says, facts, do=(step,))
 
 
-def _crashing(world: World, pod: Object, container: Object) -> Cause:
+def _explain_crash_loop(world: World, pod: Object, container: Object) -> Cause:
     name, restarts = container["name"], container.get("restartCount", 0)
     last = (container.get("lastState") or {}).get("terminated") or {}
-    facts = [f"last time it ended with {_exit(last)}"] if last else []
+    facts = [f"last time it ended with {_describe_exit(last)}"] if last else []
     facts += _of_this_machine(world, container)
     examined = Failing(world, pod, container)
     if kind := examined.killing_probe:
@@ -261,10 +265,10 @@ def _crashing(world: World, pod: Object, container: Object) -> Cause:
         limit = f"resources.limits.memory of the container {name}"
         steps.insert(0, f"increase {limit}, or make the container use less memory")
     says = f"fails repeatedly: its container {name} was restarted {plural(restarts, 'time')}"
-    return Cause(_about(pod), says, tuple(facts), do=tuple(steps))
+    return Cause(_pod_reference(pod), says, tuple(facts), do=tuple(steps))
 
 
-def _init(world: World, pod: Object) -> Iterator[Cause]:
+def _explain_init_containers(world: World, pod: Object) -> Iterator[Cause]:
     specs = pod["spec"].get("initContainers") or ()
     sidecars = {each["name"] for each in specs if each.get("restartPolicy") == "Always"}
     for container in (pod.get("status") or {}).get("initContainerStatuses") or ():
@@ -274,14 +278,14 @@ def _init(world: World, pod: Object) -> Iterator[Cause]:
         if "running" in state and not (name in sidecars and container.get("started")):
             since = age(world, state["running"].get("startedAt"))
             says = f"waits for its init container {name}, which has been running for {since}"
-            yield Cause(_about(pod), says, do=step)
+            yield Cause(_pod_reference(pod), says, do=step)
         elif ended.get("exitCode"):
-            says = f"waits for its init container {name}, which failed with {_exit(ended)}"
-            yield Cause(_about(pod), says, do=step)
+            says = f"waits for its init container {name}, which failed with {_describe_exit(ended)}"
+            yield Cause(_pod_reference(pod), says, do=step)
 
 
-def _unready(world: World, pod: Object) -> Iterator[Cause]:
-    for container, state in _states(pod, init=False):
+def _explain_failing_probes(world: World, pod: Object) -> Iterator[Cause]:
+    for container, state in _container_states(pod, init=False):
         if "running" not in state or container.get("ready"):
             continue
         name = container["name"]
@@ -291,26 +295,28 @@ def _unready(world: World, pod: Object) -> Iterator[Cause]:
         message = Failing(world, pod, container).probe_message(kind, state["running"].get("startedAt"))
         if probes.ERRORED in message:
             says = f"is not ready: the {kind} probe of {name} cannot be run"
-            yield Cause(_about(pod), says, (message,), do=(f"correct the {kind} probe",))
+            yield Cause(_pod_reference(pod), says, (message,), do=(f"correct the {kind} probe",))
             continue
         facts = (message,) if message else (f"the {kind} probe has not succeeded yet",)
         step = (
             f"look for the reason in the log: kubectl -n {meta.namespace_of(pod)} logs "
             f"{meta.name_of(pod)} -c {name}"
         )
-        yield Cause(_about(pod), f"is not ready: the {kind} probe of {name} fails", facts, do=(step,))
+        yield Cause(_pod_reference(pod), f"is not ready: the {kind} probe of {name} fails", facts, do=(step,))
 
 
 def _starting_or_ready(world: World, pod: Object) -> Cause:
-    about, status = _about(pod), pod.get("status") or {}
+    about, status = _pod_reference(pod), pod.get("status") or {}
     ready = meta.condition(pod, "Ready") or {}
     if ready.get("status") == "True":
         facts = [
             f"container {each['name']} was restarted {plural(each['restartCount'], 'time')}"
-            for each, _ in _states(pod)
+            for each, _ in _container_states(pod)
             if each.get("restartCount")
         ]
-        facts += [fact for each, _ in _states(pod, init=False) for fact in _of_this_machine(world, each)]
+        facts += [
+            fact for each, _ in _container_states(pod, init=False) for fact in _of_this_machine(world, each)
+        ]
         facts += _probes_without_effect(world, pod)
         since = age(world, ready.get("lastTransitionTime"))
         return Cause(about, f"is running and has been ready for {since}", tuple(facts), healthy=True)
@@ -321,12 +327,13 @@ def _starting_or_ready(world: World, pod: Object) -> Cause:
         )
     if status.get("phase") == "Running":
         waiting = [
-            f"container {each['name']} {_doing(state)}"
-            for each, state in _states(pod)
+            f"container {each['name']} {_describe_container_state(state)}"
+            for each, state in _container_states(pod)
             if not each.get("ready")
         ]
         failed = next(
-            (each for each, state in _states(pod) if _has_failed(each) and "terminated" in state), None
+            (each for each, state in _container_states(pod) if _has_failed(each) and "terminated" in state),
+            None,
         )
         step = (
             _log_step(pod, failed["name"], failed["state"]["terminated"])
@@ -334,33 +341,35 @@ def _starting_or_ready(world: World, pod: Object) -> Cause:
             else "try again in a moment"
         )
         return Cause(about, "is running and not ready", tuple(waiting), do=(step,))
-    return _setting_up(world, pod)
+    return _explain_starting(world, pod)
 
 
 def _probes_without_effect(world: World, pod: Object) -> Iterator[str]:
     """Yield a note for each liveness probe that cannot be run, and whose results are therefore discarded."""
-    for container, state in _states(pod):
+    for container, state in _container_states(pod):
         since = meta.nested(state, "running", "startedAt")
         message = Failing(world, pod, container).probe_message("liveness", since)
         if probes.ERRORED in message:
             yield f"the liveness probe of {container['name']} could not be run, so it had no effect: {message}"
 
 
-def _doing(state: Object) -> str:
+def _describe_container_state(state: Object) -> str:
     if ended := state.get("terminated"):
-        return f"ended with {_exit(ended)}"
+        return f"ended with {_describe_exit(ended)}"
     return "runs and is not ready" if "running" in state else "is being started"
 
 
-def _setting_up(world: World, pod: Object) -> Cause:
-    about, node = _about(pod), pod["spec"]["nodeName"]
-    because = tuple(claims.explain(world, each) for each in _claims(world, pod) if phase(each) != "Bound")
+def _explain_starting(world: World, pod: Object) -> Cause:
+    about, node = _pod_reference(pod), pod["spec"]["nodeName"]
+    because = tuple(
+        claims.explain(world, each) for each in _mounted_claims(world, pod) if phase(each) != "Bound"
+    )
     if because:
         return Cause(about, "waits for its volumes", because=because)
     if message := world.last_message(pod, *SETUP_EVENTS):
         step = "create the object that the message names, or correct the pod's volumes"
         if message == world.last_message(pod, *SANDBOX_EVENTS) and not OF_A_RUNTIME_CLASS.search(message):
-            step = _machine_step(pod)
+            step = _machine_refusal_advice(pod)
         elif "NodeAffinity check failed" in message:
             step = "create the pod without nodeName, so that it is scheduled to the node of its volume"
         return Cause(about, f"cannot be set up on {node}", (message,), do=(step,))

@@ -71,7 +71,7 @@ def _follow(endpoint: Endpoint) -> Outcome:
         try:
             reply = _exchange(endpoint, path)
         except OSError as error:
-            return Outcome(endpoint, problem=_described(error))
+            return Outcome(endpoint, problem=_describe_connection_error(error))
         if not reply.status:
             return Outcome(endpoint, problem="the answer is not HTTP")
         found = Outcome(endpoint, reply.status, is_trusted=reply.is_trusted)
@@ -94,12 +94,14 @@ def _exchange(endpoint: Endpoint, path: str) -> Reply:
     """Send one GET to an endpoint, and return the reply. If its TLS certificate cannot be verified, repeat
     the request without verification and mark the reply as untrusted. Raises OSError."""
     try:
-        return _get(endpoint, path, _context(verifies=True) if endpoint.scheme == "https" else None)
+        return _get_response_head(
+            endpoint, path, _context(verifies=True) if endpoint.scheme == "https" else None
+        )
     except ssl.SSLCertVerificationError:
-        return _get(endpoint, path, _context(verifies=False))._replace(is_trusted=False)
+        return _get_response_head(endpoint, path, _context(verifies=False))._replace(is_trusted=False)
 
 
-def _get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> Reply:
+def _get_response_head(endpoint: Endpoint, path: str, context: ssl.SSLContext | None) -> Reply:
     deadline, head = time.monotonic() + _TIMEOUT_S, b""
     request = f"GET {path} HTTP/1.1\r\nHost: {endpoint.authority}\r\nUser-Agent: balsa\r\nAccept: */*\r\n"
     with (
@@ -128,11 +130,11 @@ def _connection_problem(endpoint: Endpoint) -> str:
                 if not connection.recv(1):
                     raise ConnectionResetError
     except OSError as error:
-        return _described(error)
+        return _describe_connection_error(error)
     return ""
 
 
-def _described(error: OSError) -> str:
+def _describe_connection_error(error: OSError) -> str:
     if isinstance(error, ConnectionRefusedError):
         return "nothing listens there"
     if isinstance(error, ConnectionError | ssl.SSLEOFError):

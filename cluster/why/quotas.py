@@ -12,6 +12,7 @@ from control_plane.api.quantity import parse_or_zero
 
 
 def exhausted(world: World) -> list[Cause]:
+    """Return a cause for each ResourceQuota that is used up."""
     found = []
     for quota in world.all("resourcequotas"):
         status = quota.get("status") or {}
@@ -21,7 +22,7 @@ def exhausted(world: World) -> list[Cause]:
         if full:
             facts = tuple(f"{key}: {used.get(key, '0')} of {hard[key]}" for key in sorted(full))
             found.append(
-                Cause(f"resourcequota/{meta.name_of(quota)}", "is used up", facts, do=(_step(quota),))
+                Cause(f"resourcequota/{meta.name_of(quota)}", "is used up", facts, do=(_quota_advice(quota),))
             )
     return found
 
@@ -37,8 +38,10 @@ def named_in(world: World, message: str) -> Cause | None:
     status = quota.get("status") or {}
     used, hard = status.get("used") or {}, status.get("hard") or {}
     facts = tuple(f"{key}: {used.get(key, '0')} of {hard[key]} used" for key in sorted(hard))
-    return Cause(f"resourcequota/{meta.name_of(quota)}", "has no room left", facts, do=(_step(quota),))
+    return Cause(
+        f"resourcequota/{meta.name_of(quota)}", "has no room left", facts, do=(_quota_advice(quota),)
+    )
 
 
-def _step(quota: Object) -> str:
+def _quota_advice(quota: Object) -> str:
     return f"increase spec.hard of the quota {meta.name_of(quota)}, or delete objects that count towards it"

@@ -9,7 +9,10 @@ from cluster.why.cause import Cause, without_repeats
 
 
 def text(cause: Cause, complaints: Sequence[str] = (), notes: Sequence[str] = ()) -> str:
-    lines = [*_lines(without_repeats(cause), 0), *(f"(could not be seen: {each})" for each in complaints)]
+    lines = [
+        *_cause_tree_lines(without_repeats(cause), 0),
+        *(f"(could not be seen: {each})" for each in complaints),
+    ]
     steps = cause.next_steps()
     if steps:
         lines += ["", "next:", *(f"  {step}" for step in steps)]
@@ -23,7 +26,7 @@ def document(cause: Cause, complaints: Sequence[str] = ()) -> dict[str, Any]:
     return {**found, "unseen": list(complaints)} if complaints else found
 
 
-def _lines(cause: Cause, depth: int) -> Iterator[str]:
+def _cause_tree_lines(cause: Cause, depth: int) -> Iterator[str]:
     indent = "   " * depth
     lead = f"{indent[3:]}└─ " if depth else ""
     yield f"{lead}{cause.about} {cause.says}"
@@ -32,4 +35,4 @@ def _lines(cause: Cause, depth: int) -> Iterator[str]:
         yield f"{indent}   its log ends with:"
         yield from (f"{indent}   | {line}" for line in cause.log)
     for each in cause.because:
-        yield from _lines(each, depth + 1)
+        yield from _cause_tree_lines(each, depth + 1)

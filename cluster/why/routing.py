@@ -41,13 +41,13 @@ class Routing:
         self._ingresses: dict[str, list[Object]] = defaultdict(list)
         self._tables: dict[tuple[str, str], Table] = {}  # by controller and scheme
         for each in ingresses:
-            self._ingresses[self._controller(each)].append(each)
+            self._ingresses[self._controller_name(each)].append(each)
 
     def verdict(self, ingress: Object, endpoint: Endpoint, holder: Object | None) -> Verdict:
         """Check one URL of an Ingress. `holder` is the pod to which its port leads, unless that is Balsa's
         controller."""
-        route = self._route(ingress, endpoint.scheme, endpoint.host, endpoint.path)
-        if route is not None and not _is_of(route, ingress):
+        route = self._find_route(ingress, endpoint.scheme, endpoint.host, endpoint.path)
+        if route is not None and not _is_route_of(route, ingress):
             elsewhere = f"that URL leads to {route.about}"
             return (
                 Verdict(doubt=f"{elsewhere}, whose canary it is")
@@ -66,14 +66,14 @@ class Routing:
             for each in (rule.get("http") or {}).get("paths") or ():
                 path, is_exact = each.get("path") or "/", each.get("pathType") == "Exact"
                 # A prefix is asked below its own path, which another Ingress may have as an exact one.
-                route = self._route(ingress, scheme, host, path if is_exact else f"{path.rstrip('/')}/-")
-                if route and not _is_of(route, ingress) and route.path.rstrip("/") == path.rstrip("/"):
+                route = self._find_route(ingress, scheme, host, path if is_exact else f"{path.rstrip('/')}/-")
+                if route and not _is_route_of(route, ingress) and route.path.rstrip("/") == path.rstrip("/"):
                     found.append(
                         f"{route.about} has the path {path} of {host or 'every host'} too, and is served"
                     )
         return found
 
-    def _controller(self, ingress: Object) -> str:
+    def _controller_name(self, ingress: Object) -> str:
         if ingress_classes.is_ours(ingress, self._classes):
             return _OURS
         named = self._named_classes(ingress)
@@ -87,12 +87,12 @@ class Routing:
         others = (each for each in self._classes if each["spec"].get("controller") != _OURS)
         return [each for each in others if name in ("", meta.name_of(each))]
 
-    def _route(self, ingress: Object, scheme: str, host: str, path: str) -> Route | None:
-        if (key := (self._controller(ingress), scheme)) not in self._tables:
-            self._tables[key] = self._table(*key)
+    def _find_route(self, ingress: Object, scheme: str, host: str, path: str) -> Route | None:
+        if (key := (self._controller_name(ingress), scheme)) not in self._tables:
+            self._tables[key] = self._build_route_table(*key)
         return self._tables[key].find(Asked(host, path or "/", "GET", lambda _: None, ""))
 
-    def _table(self, controller: str, scheme: str) -> Table:
+    def _build_route_table(self, controller: str, scheme: str) -> Table:
         from node.ingress import from_ingress  # this is slow to import
 
         ingresses = self._ingresses[controller]
@@ -114,7 +114,7 @@ class Routing:
         return ""
 
 
-def _is_of(route: Route, ingress: Object) -> bool:
+def _is_route_of(route: Route, ingress: Object) -> bool:
     return route.about == f"ingress {meta.key_of(ingress)}"
 
 

@@ -29,7 +29,7 @@ def explain(world: World, pod: Object) -> Cause:
     if gates := [each["name"] for each in spec.get("schedulingGates") or ()]:
         return Cause(
             about,
-            f"is not scheduled because of its scheduling {_gates(gates)}",
+            f"is not scheduled because of its scheduling {_describe_gates(gates)}",
             do=("remove the gates from spec.schedulingGates when the pod may be scheduled",),
         )
     if (waiting := _group(world, pod, about)) is not None:
@@ -39,7 +39,7 @@ def explain(world: World, pod: Object) -> Cause:
     # The scheduler has chosen a node for these claims, so what it has said before no longer holds.
     provisioning = _provisioning(world, pod)
     if condition.get("status") == "False" and not provisioning:
-        return _refused(world, pod, str(condition.get("message", "")))
+        return _explain_unschedulable(world, pod, str(condition.get("message", "")))
     if scheduler != DEFAULT_SCHEDULER and not world.events(pod):
         return Cause(
             about,
@@ -87,11 +87,11 @@ def _group_name(pod: Object) -> list[str]:
     return [group.name] if (group := group_of(pod)) is not None else []
 
 
-def _gates(gates: Sequence[str]) -> str:
+def _describe_gates(gates: Sequence[str]) -> str:
     return ("gate " if len(gates) == 1 else "gates ") + ", ".join(gates)
 
 
-def _refused(world: World, pod: Object, message: str) -> Cause:
+def _explain_unschedulable(world: World, pod: Object, message: str) -> Cause:
     about = f"pod/{meta.name_of(pod)}"
     if not world.all("nodes") and world.knows("nodes"):
         return Cause(
@@ -103,12 +103,14 @@ def _refused(world: World, pod: Object, message: str) -> Cause:
     steps: list[str] = []
     because: list[Cause] = []
     for reason in reasons(message):
-        because += _claims_behind(world, pod, reason)
+        because += _explain_blocking_claims(world, pod, reason)
         if (absent := _NO_CLAIM.search(reason)) and world.get("persistentvolumeclaims", absent[1]):
             facts.append(f"persistentvolumeclaim/{absent[1]} was created after the scheduler's last attempt")
             continue
         facts.append(reason)
-        fact, step = world.once((_bare(reason), _demands(pod)), partial(_about, world, pod, reason))
+        fact, step = world.once(
+            (_reason_without_count(reason), _demands(pod)), partial(_about, world, pod, reason)
+        )
         facts += [f"  {fact}"] if fact else []
         steps += [step] if step else []
     if (
@@ -118,11 +120,15 @@ def _refused(world: World, pod: Object, message: str) -> Cause:
     ):
         facts.append(f"waits until other pods on {nominated} have stopped to make room for it")
     return Cause(
-        about, f"fits on no node{_of(message)}", tuple(facts), tuple(because), tuple(dict.fromkeys(steps))
+        about,
+        f"fits on no node{_of_total(message)}",
+        tuple(facts),
+        tuple(because),
+        tuple(dict.fromkeys(steps)),
     )
 
 
-def _of(message: str) -> str:
+def _of_total(message: str) -> str:
     match = re.match(r"(\d+)/(\d+) nodes are available", message)
     return f" of {match[2]}" if match else ""
 
@@ -136,7 +142,7 @@ def reasons(message: str) -> list[str]:
     return [part for part in re.split(r", (?=\d+ )", body) if part]
 
 
-def _bare(reason: str) -> str:
+def _reason_without_count(reason: str) -> str:
     match = _COUNTED.match(reason)
     return match[2] if match else reason
 
@@ -154,18 +160,18 @@ def _demands(pod: Object) -> str:
 def _about(world: World, pod: Object, reason: str) -> tuple[str, str]:
     """For one of the scheduler's reasons why a pod fits no node, return a fact that explains it and a step
     that would fix it. Either may be empty."""
-    bare = _bare(reason)
+    bare = _reason_without_count(reason)
     if match := _RESOURCE.match(bare):
-        return _shortage(world, pod, match[1])
+        return _explain_shortage(world, pod, match[1])
     if bare == "Too many pods":
         return "", "delete pods, or add a node"
     if "untolerated taint" in bare:
-        return _taints(world, pod)
+        return _explain_taints(world, pod)
     if "unschedulable" in bare:
         cordoned = [meta.name_of(n) for n in world.all("nodes") if n["spec"].get("unschedulable")]
         return f"cordoned: {', '.join(cordoned)}", f"kubectl uncordon {cordoned[0]}" if cordoned else ""
     if "node affinity/selector" in bare:
-        return _selector(world, pod)
+        return _explain_node_selector(world, pod)
     if "didn't have free ports" in bare:
         return "", "another pod has its host port on each node: remove hostPort, or use a Service"
     if "topology spread" in bare:
@@ -175,7 +181,7 @@ def _about(world: World, pod: Object, reason: str) -> tuple[str, str]:
     return "", ""
 
 
-def _taints(world: World, pod: Object) -> tuple[str, str]:
+def _explain_taints(world: World, pod: Object) -> tuple[str, str]:
     tolerated = tolerations(pod["spec"].get("tolerations"))
     on_nodes = [
         untolerated(taints(node["spec"].get("taints")), tolerated, HARD) for node in world.all("nodes")
@@ -196,7 +202,7 @@ def _taints(world: World, pod: Object) -> tuple[str, str]:
     )
 
 
-def _selector(world: World, pod: Object) -> tuple[str, str]:
+def _explain_node_selector(world: World, pod: Object) -> tuple[str, str]:
     wanted = pod["spec"].get("nodeSelector") or {}
     step = "label a node so that it matches: kubectl label node NAME KEY=VALUE"
     for key, value in wanted.items():
@@ -208,26 +214,29 @@ def _selector(world: World, pod: Object) -> tuple[str, str]:
     return "", step
 
 
-def _shortage(world: World, pod: Object, resource: str) -> tuple[str, str]:
+def _explain_shortage(world: World, pod: Object, resource: str) -> tuple[str, str]:
     asked = requested(pod, resource)
     free = world.once(
-        (_free, resource), lambda: {name: _free(world, node, resource) for name, node in _named(world)}
+        (_unrequested_on_node, resource),
+        lambda: {
+            name: _unrequested_on_node(world, node, resource) for name, node in _nodes_with_names(world)
+        },
     )
-    largest = {name: _allocatable(node, resource) for name, node in _named(world)}
+    largest = {name: _allocatable(node, resource) for name, node in _nodes_with_names(world)}
     if not free:
         return "", ""
     best = max(free, key=lambda name: free[name].nanos)
-    fact = f"it requests {asked} {resource}; {best} has the most free: {_shown(free[best])}"
+    fact = f"it requests {asked} {resource}; {best} has the most free: {_format_non_negative(free[best])}"
     if all(size.nanos < asked.nanos for size in largest.values()):
         return fact, f"no node is large enough: request less {resource}, or add a larger node"
     return fact, f"request less {resource}, add a node, or delete pods that are not needed"
 
 
-def _shown(quantity: Quantity) -> str:
+def _format_non_negative(quantity: Quantity) -> str:
     return str(quantity if quantity.nanos > 0 else from_units(0))
 
 
-def _named(world: World) -> list[tuple[str, Object]]:
+def _nodes_with_names(world: World) -> list[tuple[str, Object]]:
     return [(meta.name_of(node), node) for node in world.all("nodes")]
 
 
@@ -235,7 +244,7 @@ def _allocatable(node: Object, resource: str) -> Quantity:
     return parse_or_zero(((node.get("status") or {}).get("allocatable") or {}).get(resource))
 
 
-def _free(world: World, node: Object, resource: str) -> Quantity:
+def _unrequested_on_node(world: World, node: Object, resource: str) -> Quantity:
     left = _allocatable(node, resource)
     for pod in world.pods_on(meta.name_of(node)):
         left = left - requested(pod, resource)
@@ -261,7 +270,7 @@ def _is_of_claims(reason: str) -> bool:
     return "persistentvolume" in reason.lower().replace(" ", "")
 
 
-def _claims_behind(world: World, pod: Object, reason: str) -> list[Cause]:
+def _explain_blocking_claims(world: World, pod: Object, reason: str) -> list[Cause]:
     if not _is_of_claims(reason):
         return []
     found = []

@@ -98,7 +98,7 @@ def facts(world: World, service: Object, pods: Sequence[Object]) -> tuple[str, .
     limits = [f"only clients that networkpolicy/{name} admits reach its pods" for name in sorted(policies)]
     limits += [
         f"networkpolicy/{meta.name_of(each)} limits what clients of this namespace reach, DNS included"
-        for each in world.having("networkpolicies", _types, EGRESS)
+        for each in world.having("networkpolicies", _policy_types, EGRESS)
     ]
     return (*_undeclared(service, [each for each in pods if not _is_seen(world, each)]), *limits)
 
@@ -136,7 +136,7 @@ def _ingress_policies(world: World) -> SelectorTable[tuple[int, Object]]:
     return table
 
 
-def _types(policy: Object) -> Sequence[str]:
+def _policy_types(policy: Object) -> Sequence[str]:
     return policy["spec"].get("policyTypes") or ()
 
 
@@ -144,12 +144,12 @@ def _opens(policy: Object, pod: Object, protocol: str, number: int) -> bool:
     """Tell whether a policy opens this port of the pod to any client at all."""
     for rule in policy["spec"].get("ingress") or ():
         ports = rule.get("ports")
-        if not ports or any(_matches(each, pod, protocol, number) for each in ports):
+        if not ports or any(_policy_port_matches(each, pod, protocol, number) for each in ports):
             return True
     return False
 
 
-def _matches(port: Object, pod: Object, protocol: str, number: int) -> bool:
+def _policy_port_matches(port: Object, pod: Object, protocol: str, number: int) -> bool:
     if port.get("protocol", "TCP") != protocol:
         return False
     wanted = port.get("port")

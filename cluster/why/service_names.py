@@ -18,6 +18,7 @@ def is_answered_by_nodes(service: Object) -> bool:
 
 
 def problems(service: Object, ready: int) -> tuple[str, ...]:
+    """List why a Service's name or variables may not work in pods."""
     spec, name = service["spec"], meta.name_of(service)
     if str(spec.get("clusterIP")).startswith("127."):
         variable = f"${name.upper().replace('-', '_')}_SERVICE_HOST"

@@ -19,9 +19,9 @@ def explain(world: World, service: Object) -> Cause:
     if service["spec"].get("type") == "ExternalName":
         return service_names.alias(world, service)
     ready = ready_endpoints(world, service)
-    found = _explain(world, service, ready)
+    found = _explain_endpoints(world, service, ready)
     well = well_pods(world, service)
-    if found.healthy and (taken := _taken_ports(world, service)) is not None:
+    if found.healthy and (taken := _explain_taken_ports(world, service)) is not None:
         return taken
     if found.healthy and (lost := nodes.cut_off(world, well)):
         return Cause(found.about, "has endpoints that other machines cannot reach", because=lost)
@@ -46,16 +46,16 @@ def well_pods(world: World, service: Object) -> list[Object]:
     return [pod for pod in matching if pods.is_well(pod)]
 
 
-def _explain(world: World, service: Object, ready: int) -> Cause:
+def _explain_endpoints(world: World, service: Object, ready: int) -> Cause:
     about, spec = f"service/{meta.name_of(service)}", service["spec"]
     selector = spec.get("selector") or {}
     if not ready and service_names.is_answered_by_nodes(service):
         return Cause(about, "needs no pods: every node answers DNS at its address", healthy=True)
     if not selector:
-        return _by_hand(about, ready)
+        return _explain_without_selector(about, ready)
     matching = world.selected("pods", {"matchLabels": selector})
     if not matching:
-        return _scaled_down(world, about, selector) or _nobody(world, about, selector)
+        return _scaled_down(world, about, selector) or _explain_no_matching_pod(world, about, selector)
     if wrong := _wrong_port(service, matching):
         return Cause(
             about, "sends requests to a port that its pods do not have", wrong, do=("correct targetPort",)
@@ -72,7 +72,7 @@ def _explain(world: World, service: Object, ready: int) -> Cause:
     return Cause(about, f"has {plural(ready, 'ready endpoint')}", healthy=True)
 
 
-def _taken_ports(world: World, service: Object) -> Cause | None:
+def _explain_taken_ports(world: World, service: Object) -> Cause | None:
     name = meta.name_of(service)
     taken = [each for each in world.taken_ports if (each.namespace, each.service) == (world.namespace, name)]
     if not taken:
@@ -88,7 +88,7 @@ def ready_endpoints(world: World, service: Object) -> int:
     return sum((each.get("conditions") or {}).get("ready") is not False for each in endpoints)
 
 
-def _by_hand(about: str, ready: int) -> Cause:
+def _explain_without_selector(about: str, ready: int) -> Cause:
     if ready:
         return Cause(about, f"has {plural(ready, 'endpoint')} that a user created", healthy=True)
     step = "add a selector, or create an EndpointSlice for the service"
@@ -98,7 +98,7 @@ def _by_hand(about: str, ready: int) -> Cause:
 def _scaled_down(world: World, about: str, selector: dict[str, str]) -> Cause | None:
     """Explain a Service whose selector is right, and whose workload is meant to have no pods."""
     for resource in filter(world.knows, ("deployments", "statefulsets")):
-        for each in world.having(resource, _replicas, 0):
+        for each in world.having(resource, _index_by_replicas, 0):
             if (
                 selector.items()
                 <= meta.nested(each, "spec", "template", "metadata", "labels", default={}).items()
@@ -109,11 +109,11 @@ def _scaled_down(world: World, about: str, selector: dict[str, str]) -> Cause | 
     return None
 
 
-def _replicas(workload: Object) -> list[int | None]:
+def _index_by_replicas(workload: Object) -> list[int | None]:
     return [workload["spec"].get("replicas")]
 
 
-def _nobody(world: World, about: str, selector: dict[str, str]) -> Cause:
+def _explain_no_matching_pod(world: World, about: str, selector: dict[str, str]) -> Cause:
     wanted = ", ".join(f"{key}={value}" for key, value in sorted(selector.items()))
     similar: dict[str, tuple[float, str]] = {}  # (likeness, a pod) by the labels that differ
     for pod in world.all("pods"):

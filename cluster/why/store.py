@@ -15,7 +15,7 @@ def explain(rows: Sequence[health.Row], statuses: _Statuses) -> Cause:
     """Diagnose the health of the store, from the supervisor's list of processes and the etcd status of each
     member that has answered."""
     members = health.store_rows(rows)
-    unwell = tuple(filter(None, (_member(each, statuses) for each in members)))
+    unwell = tuple(filter(None, (_explain_member(each, statuses) for each in members)))
     if not unwell:
         return Cause("the store", "has no problem: all its members work and know the leader", healthy=True)
     working = sum(_knows_leader(each["name"], statuses) for each in members)
@@ -23,7 +23,7 @@ def explain(rows: Sequence[health.Row], statuses: _Statuses) -> Cause:
     return Cause("the store", says, (f"{working} of {len(members)} members know a leader",), unwell)
 
 
-def _member(row: health.Row, statuses: _Statuses) -> Cause | None:
+def _explain_member(row: health.Row, statuses: _Statuses) -> Cause | None:
     name = row["name"]
     faults = tuple(f"it has the fault {each}" for each in row.get("faults", ()))
     if state := health.absence(row):

@@ -65,7 +65,7 @@ def explain(world: World, resource: str, name: str) -> Cause:
         raise CannotSee(world.unseen[resource])
     obj = world.get(resource, name)
     if obj is None:
-        raise _absent(world, resource, name)
+        raise _not_found_error(world, resource, name)
     if resource in workloads.RESOURCES:
         return unsupported.noted(world, resource, obj, workloads.explain(world, resource, obj))
     explain_one = {
@@ -79,7 +79,7 @@ def explain(world: World, resource: str, name: str) -> Cause:
     return unsupported.noted(world, resource, obj, explain_one[resource](world, obj))
 
 
-def _absent(world: World, resource: str, name: str) -> UnknownTarget:
+def _not_found_error(world: World, resource: str, name: str) -> UnknownTarget:
     where = "" if resource in ("nodes", "namespaces") else f" in the namespace {world.namespace}"
     known = [meta.name_of(each) for each in world.all(resource)]
     near = difflib.get_close_matches(name, known, n=3)

@@ -27,14 +27,14 @@ def noted(world: World, resource: str, obj: Object, cause: Cause) -> Cause:
     """Add the object's unsupported features to the facts of an explanation, unless it names them already."""
     facts = [
         each
-        for each in dict.fromkeys(_facts(world, resource, obj))
+        for each in dict.fromkeys(_unsupported_field_facts(world, resource, obj))
         if not any(each in one for one in cause.facts)
     ]
     return replace(cause, facts=(*cause.facts, *facts))
 
 
-def _facts(world: World, resource: str, obj: Object) -> Iterator[str]:
-    yield from map(str, _own(world, resource, obj))
+def _unsupported_field_facts(world: World, resource: str, obj: Object) -> Iterator[str]:
+    yield from map(str, _unsupported_fields_of(world, resource, obj))
     if resource == "pods":
         yield from (each["message"] for each in world.events(obj, table.REASON))
     elif resource in _TEMPLATES:
@@ -44,10 +44,12 @@ def _facts(world: World, resource: str, obj: Object) -> Iterator[str]:
         for other, field in (("storageclasses", "storageClassName"), ("persistentvolumes", "volumeName")):
             name = obj["spec"].get(field) or ""
             if world.knows(other) and (found := world.get(other, name)):
-                yield from (f"in {other}/{name}, {each}" for each in _own(world, other, found))
+                yield from (
+                    f"in {other}/{name}, {each}" for each in _unsupported_fields_of(world, other, found)
+                )
 
 
-def _own(world: World, resource: str, obj: Object) -> list[Finding]:
+def _unsupported_fields_of(world: World, resource: str, obj: Object) -> list[Finding]:
     match resource:
         case "pods":
             return _in_pod(world, obj)

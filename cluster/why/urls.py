@@ -57,8 +57,8 @@ def candidates(world: World, spec: ClusterSpec | None, resource: str, obj: Objec
         return []
     known = _known(world, spec)
     if resource == "services":
-        found = [Candidate(each, _obstacle(world, obj, each)) for each in known.service_endpoints(obj)]
-    elif ingress_classes.is_ours(obj, _classes(world)) and not ingress_status.read(obj):
+        found = [Candidate(each, _why_unreachable(world, obj, each)) for each in known.service_endpoints(obj)]
+    elif ingress_classes.is_ours(obj, _known_ingress_classes(world)) and not ingress_status.read(obj):
         found = []
     else:
         routing = ingresses.routing_of(world)
@@ -72,13 +72,15 @@ def candidates(world: World, spec: ClusterSpec | None, resource: str, obj: Objec
     return list(dict.fromkeys(found))
 
 
-def _classes(world: World) -> Sequence[Object]:
+def _known_ingress_classes(world: World) -> Sequence[Object]:
     return world.all("ingressclasses") if world.knows("ingressclasses") else ()
 
 
 def _known(world: World, spec: ClusterSpec) -> Urls:
     """Return the cluster's URLs, which are found once, since that tries to bind the published ports."""
-    return world.once_for_cluster(Urls, lambda: Urls(spec, _classes(world), world.all("allpods")))
+    return world.once_for_cluster(
+        Urls, lambda: Urls(spec, _known_ingress_classes(world), world.all("allpods"))
+    )
 
 
 def facts(world: World, spec: ClusterSpec | None, resource: str, obj: Object) -> tuple[str, ...]:
@@ -117,7 +119,7 @@ def untried(count: int) -> list[str]:
     return [f"{count - MAX_TRIED} further URLs were not tried"] if count > MAX_TRIED else []
 
 
-def _obstacle(world: World, service: Object, endpoint: Endpoint) -> str:
+def _why_unreachable(world: World, service: Object, endpoint: Endpoint) -> str:
     if any((each.address, each.port) == (endpoint.address, endpoint.port) for each in world.taken_ports):
         return PORT_TAKEN
     return "" if services.ready_endpoints(world, service) else NO_POD
@@ -168,13 +170,13 @@ def _place(endpoint: Endpoint) -> tuple[str, list[str]]:
     if not endpoint.is_for_browsers:
         return address, ["browsers refuse that port"]
     is_local = f".{endpoint.host}".endswith(".localhost") and endpoint.address in (LOOPBACK, "::1")
-    if is_local or endpoint.host in (endpoint.address, *_names_of(endpoint.address)):
+    if is_local or endpoint.host in (endpoint.address, *_names_in_hosts_file(endpoint.address)):
         return endpoint.url, []
     advice = f"for a browser, that name must lead to {endpoint.address}, as by {_HOSTS}"
     return f"{address}, for {endpoint.host}{endpoint.path}", [advice]
 
 
-def _names_of(address: str) -> Iterator[str]:
+def _names_in_hosts_file(address: str) -> Iterator[str]:
     with suppress(OSError):
         for line in _HOSTS.read_text(errors="replace").splitlines():
             if (words := line.partition("#")[0].split())[:1] == [address]:

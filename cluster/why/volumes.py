@@ -13,7 +13,7 @@ def explain(world: World, volume: Object) -> Cause:
     name, spec = meta.name_of(volume), volume["spec"]
     about, reference = f"persistentvolume/{name}", spec.get("claimRef") or {}
     claim = f"persistentvolumeclaim/{reference.get('name')} of the namespace {reference.get('namespace')}"
-    facts = (_described(spec),)
+    facts = (_describe_volume(spec),)
     if meta.is_deleting(volume):
         found = still_there(world, volume, about)
         if phase(volume) != "Bound":
@@ -39,11 +39,14 @@ def explain(world: World, volume: Object) -> Cause:
     if reference:
         return Cause(about, f"is reserved for {claim}", facts, healthy=True)
     return Cause(
-        about, "is available: no claim is bound to it", (*facts, *_unfit(world, volume)), healthy=True
+        about,
+        "is available: no claim is bound to it",
+        (*facts, *_claim_mismatches(world, volume)),
+        healthy=True,
     )
 
 
-def _described(spec: Object) -> str:
+def _describe_volume(spec: Object) -> str:
     size, modes = meta.nested(spec, "capacity", "storage"), ", ".join(spec.get("accessModes") or ())
     storage_class = (
         f"the storage class {spec['storageClassName']}"
@@ -53,7 +56,7 @@ def _described(spec: Object) -> str:
     return f"{size}, {modes}, {storage_class}, reclaim policy {spec.get('persistentVolumeReclaimPolicy')}"
 
 
-def _unfit(world: World, volume: Object) -> list[str]:
+def _claim_mismatches(world: World, volume: Object) -> list[str]:
     waiting = [each for each in world.all("persistentvolumeclaims") if phase(each) == "Pending"]
     return [
         f"for the waiting claim {meta.key_of(each)}, it {claims.mismatch(each, volume)}"

@@ -42,7 +42,7 @@ def roots(world: World) -> Iterator[tuple[str, Object]]:
 def explain(world: World, resource: str, obj: Object) -> Cause:
     about = f"{resource[:-1]}/{meta.name_of(obj)}"
     if meta.is_deleting(obj):
-        return _deleting(world, obj, about)
+        return _explain_deletion(world, obj, about)
     if resource == "deployments" and coredns.is_stand_in(obj):
         if not obj["spec"].get("replicas"):
             return Cause(about, "needs no pods: every node answers DNS itself", healthy=True)
@@ -53,7 +53,7 @@ def explain(world: World, resource: str, obj: Object) -> Cause:
     return _EXPLAIN[resource](world, obj, about)
 
 
-def _deleting(world: World, obj: Object, about: str) -> Cause:
+def _explain_deletion(world: World, obj: Object, about: str) -> Cause:
     found = still_there(world, obj, about)
     because = grouped([pods.explain(world, pod) for pod in _all_pods(world, obj)])
     return replace(found, because=because, do=()) if because else found
@@ -97,12 +97,12 @@ def _refusal(world: World, obj: Object, about: str, missing: int) -> Cause | Non
     if not message:
         return None
     quota = quotas.named_in(world, message)
-    step = () if quota else (_refusal_step(message),)
+    step = () if quota else (_advice_for_refusal(message),)
     because = (quota,) if quota else ()
     return Cause(about, f"cannot create {plural(missing, 'missing pod')}", (message,), because, step)
 
 
-def _refusal_step(message: str) -> str:
+def _advice_for_refusal(message: str) -> str:
     if "serviceaccount" in message and "not found" in message:
         return "create the service account that it names"
     if "PodSecurity" in message:
@@ -137,12 +137,12 @@ def _pods_of(world: World, owner: Object, about: str, wanted: int, ready: int) -
 # ---- one kind each
 
 
-def _replica_set(world: World, obj: Object, about: str) -> Cause:
+def _explain_replica_set(world: World, obj: Object, about: str) -> Cause:
     status = obj.get("status") or {}
     return _pods_of(world, obj, about, obj["spec"].get("replicas", 1), status.get("readyReplicas", 0))
 
 
-def _deployment(world: World, obj: Object, about: str) -> Cause:
+def _explain_deployment(world: World, obj: Object, about: str) -> Cause:
     wanted, status = obj["spec"].get("replicas", 1), obj.get("status") or {}
     available, updated = status.get("availableReplicas", 0), status.get("updatedReplicas", 0)
     done = available >= wanted and updated >= wanted and status.get("replicas", 0) <= max(wanted, updated)
@@ -167,7 +167,7 @@ def _deployment(world: World, obj: Object, about: str) -> Cause:
     says = f"has {available} of {plural(wanted, 'pod')} available"
     if newest is None:
         return Cause(about, says, (*facts, "it has no replica set yet"), do=("try again in a moment",))
-    below = _replica_set(world, newest, f"replicaset/{meta.name_of(newest)}")
+    below = _explain_replica_set(world, newest, f"replicaset/{meta.name_of(newest)}")
     if below.healthy:
         seconds = obj["spec"].get("minReadySeconds")
         facts.append(
@@ -190,7 +190,7 @@ def _revision(replica_set: Object) -> int:
     return int(meta.annotations(replica_set).get(REVISION) or 0)
 
 
-def _stateful_set(world: World, obj: Object, about: str) -> Cause:
+def _explain_stateful_set(world: World, obj: Object, about: str) -> Cause:
     """Explain a StatefulSet. If its pods are created in order, the first that is not ready holds up all
     later ones.
     """
@@ -202,7 +202,7 @@ def _stateful_set(world: World, obj: Object, about: str) -> Cause:
     ordered = obj["spec"].get("podManagementPolicy", "OrderedReady") == "OrderedReady"
     unwell = sorted(
         (pod for pod in world.owned(obj, "pods") if not pods.is_well(pod)),
-        key=lambda pod: _ordinal(meta.name_of(pod)),
+        key=lambda pod: _pod_ordinal(meta.name_of(pod)),
     )
     if ordered and unwell:
         facts.append(
@@ -219,12 +219,12 @@ def _stateful_set(world: World, obj: Object, about: str) -> Cause:
     return Cause(about, cause.says, tuple(facts), cause.because or unbound, cause.do)
 
 
-def _ordinal(name: str) -> int:
+def _pod_ordinal(name: str) -> int:
     tail = name.rpartition("-")[2]
     return int(tail) if tail.isdigit() else 0
 
 
-def _daemon_set(world: World, obj: Object, about: str) -> Cause:
+def _explain_daemon_set(world: World, obj: Object, about: str) -> Cause:
     status = obj.get("status") or {}
     wanted = status.get("desiredNumberScheduled", 0)
     if wanted == 0 and (why := meta.annotations(obj).get(PLACEHOLDER)):
@@ -235,7 +235,7 @@ def _daemon_set(world: World, obj: Object, about: str) -> Cause:
     return _pods_of(world, obj, about, wanted, status.get("numberReady", 0))
 
 
-def _job(world: World, obj: Object, about: str) -> Cause:
+def _explain_job(world: World, obj: Object, about: str) -> Cause:
     status, spec = obj.get("status") or {}, obj["spec"]
     if meta.condition_is_true(obj, "Complete"):
         return Cause(
@@ -249,16 +249,16 @@ def _job(world: World, obj: Object, about: str) -> Cause:
         message = (str(failed.get("message")),) if failed.get("message") else ()
         return Cause(about, f"has failed: {failed.get('reason')}", message, because, steps)
     if spec.get("suspend"):
-        return _suspended(world, about)
-    return _running_job(world, obj, about, owned)
+        return _explain_suspended(world, about)
+    return _explain_running_job(world, obj, about, owned)
 
 
-def _suspended(world: World, about: str) -> Cause:
+def _explain_suspended(world: World, about: str) -> Cause:
     step = f"""kubectl -n {world.namespace} patch {about} -p '{{"spec":{{"suspend":false}}}}'"""
     return Cause(about, "is suspended", do=(step,))
 
 
-def _running_job(world: World, obj: Object, about: str, owned: list[Object]) -> Cause:
+def _explain_running_job(world: World, obj: Object, about: str, owned: list[Object]) -> Cause:
     status, spec = obj.get("status") or {}, obj["spec"]
     wanted, succeeded, lost = spec.get("completions"), status.get("succeeded", 0), status.get("failed", 0)
     of = f" of {wanted}" if wanted is not None else ""
@@ -278,10 +278,10 @@ def _running_job(world: World, obj: Object, about: str, owned: list[Object]) -> 
     return Cause(about, "is not complete", tuple(facts), because)
 
 
-def _cron_job(world: World, obj: Object, about: str) -> Cause:
+def _explain_cron_job(world: World, obj: Object, about: str) -> Cause:
     spec, status = obj["spec"], obj.get("status") or {}
     if spec.get("suspend"):
-        return _suspended(world, about)
+        return _explain_suspended(world, about)
     jobs = sorted(world.owned(obj, "jobs"), key=lambda job: str(job["metadata"].get("creationTimestamp")))
     facts = [f"schedule {spec.get('schedule')}"]
     if spec.get("timeZone"):
@@ -290,7 +290,7 @@ def _cron_job(world: World, obj: Object, about: str) -> Cause:
         facts.append(f"last run {age(world, last)} ago")
     if not jobs:
         return Cause(about, "has not run yet", tuple(facts), healthy=True)
-    latest = _job(world, jobs[-1], f"job/{meta.name_of(jobs[-1])}")
+    latest = _explain_job(world, jobs[-1], f"job/{meta.name_of(jobs[-1])}")
     if not latest.healthy:
         blocks = spec.get("concurrencyPolicy") == "Forbid" and status.get("active")
         facts += ["no other run starts while this one is active (concurrencyPolicy Forbid)"] if blocks else []
@@ -299,11 +299,11 @@ def _cron_job(world: World, obj: Object, about: str) -> Cause:
 
 
 _EXPLAIN: dict[str, Callable[[World, Object, str], Cause]] = {
-    "deployments": _deployment,
-    "replicasets": _replica_set,
-    "replicationcontrollers": _replica_set,
-    "statefulsets": _stateful_set,
-    "daemonsets": _daemon_set,
-    "jobs": _job,
-    "cronjobs": _cron_job,
+    "deployments": _explain_deployment,
+    "replicasets": _explain_replica_set,
+    "replicationcontrollers": _explain_replica_set,
+    "statefulsets": _explain_stateful_set,
+    "daemonsets": _explain_daemon_set,
+    "jobs": _explain_job,
+    "cronjobs": _explain_cron_job,
 }

@@ -65,7 +65,7 @@ class Process:
     last_words: str = ""
 
 
-def _by_name(objects: Mapping[str, Sequence[Object]]) -> dict[str, dict[str, Object]]:
+def _objects_by_name(objects: Mapping[str, Sequence[Object]]) -> dict[str, dict[str, Object]]:
     return {
         resource: {meta.name_of(each): each for each in each_kind}
         for resource, each_kind in objects.items()
@@ -102,7 +102,7 @@ class World:
         self._objects = objects
         self._computed: dict[Hashable, Any] = {}  # bounded by the questions of one command
         self._of_cluster: dict[Hashable, Any] = {}  # likewise, and shared with narrowed views
-        self._by_name = _by_name(objects)
+        self._by_name = _objects_by_name(objects)
 
     def narrowed(self, namespace: str, objects: Mapping[str, Sequence[Object]]) -> World:
         """Return a copy of this view of the cluster for one namespace, in which `objects` replaces the objects of
@@ -110,21 +110,24 @@ class World:
         """
         other = copy.copy(self)
         other.namespace, other._computed = namespace, {}
-        other._objects, other._by_name = {**self._objects, **objects}, self._by_name | _by_name(objects)
+        other._objects, other._by_name = (
+            {**self._objects, **objects},
+            self._by_name | _objects_by_name(objects),
+        )
         return other
 
     def all(self, resource: str) -> Sequence[Object]:
         """List the fetched objects of a resource, such as "pods". Raises CannotSee if they could not be read."""
-        self._need(resource)
+        self._require_visible(resource)
         return self._objects.get(resource, ())
 
     def get(self, resource: str, name: str) -> Object | None:
         """Return the fetched object with this resource and name, or None if it does not exist. Raises
         CannotSee if the resource could not be read."""
-        self._need(resource)
+        self._require_visible(resource)
         return self._by_name.get(resource, {}).get(name)
 
-    def _need(self, resource: str) -> None:
+    def _require_visible(self, resource: str) -> None:
         if resource in self.unseen and resource not in OPTIONAL:
             raise CannotSee(self.unseen[resource])
 
@@ -154,34 +157,38 @@ class World:
         """List the objects of a resource for which `keys_of` gives `key`, from an index that is built once for each
         function. Raises CannotSee.
         """
-        return self.once((resource, keys_of), lambda: _index(self.all(resource), keys_of)).get(key, [])
+        return self.once((resource, keys_of), lambda: _build_index(self.all(resource), keys_of)).get(key, [])
 
     def in_cluster(
         self, resource: str, keys_of: Callable[[Object], Iterable[Hashable]], key: Hashable
     ) -> list[Object]:
         """List like `having`, for a resource that holds the objects of all namespaces, such as "allservices"."""
-        index = self.once_for_cluster((resource, keys_of), lambda: _index(self.all(resource), keys_of))
+        index = self.once_for_cluster((resource, keys_of), lambda: _build_index(self.all(resource), keys_of))
         return index.get(key, [])
 
     def anywhere(self, resource: str, namespace: str, name: str) -> Object | None:
-        return next(iter(self.in_cluster(resource, _place, (namespace, name))), None)
+        """Find an object in any namespace of the cluster."""
+        return next(iter(self.in_cluster(resource, _namespace_and_name_keys, (namespace, name))), None)
 
     def of_namespace(self, resource: str, namespace: str) -> list[Object]:
-        return self.in_cluster(resource, _namespace, namespace)
+        return self.in_cluster(resource, _namespace_keys, namespace)
 
     def owned(self, owner: Object, resource: str) -> list[Object]:
-        return list(self.having(resource, _controller, meta.uid_of(owner)))
+        return list(self.having(resource, _controller_uid_keys, meta.uid_of(owner)))
 
     def pods_on(self, node: str) -> list[Object]:
         """List the pods of all namespaces that are bound to a node and have not ended."""
-        on_node = self.having("allpods" if self.all("allpods") else "pods", _node, node)
+        on_node = self.having("allpods" if self.all("allpods") else "pods", _node_name_keys, node)
         return [each for each in on_node if not has_ended(each)]
 
     def selected(self, resource: str, label_selector: Object) -> list[Object]:
+        """List the objects that match a label selector."""
         selector = selectors.from_label_selector(label_selector)
         demanded = (each[0] for each in selector_entries("", selector) if len(each) == 1)
         narrowest = min(
-            (self.having(resource, _labels, each) for each in demanded), key=len, default=self.all(resource)
+            (self.having(resource, _label_keys, each) for each in demanded),
+            key=len,
+            default=self.all(resource),
         )
         return [each for each in narrowest if selector.matches(meta.labels(each))]
 
@@ -198,7 +205,7 @@ class World:
         return str(events[0].get("message", "")).strip() if events else ""
 
     def lease(self, name: str, namespace: str) -> Object | None:
-        return next(iter(self.having("leases", _place, (namespace, name))), None)
+        return next(iter(self.having("leases", _namespace_and_name_keys, (namespace, name))), None)
 
     def silence_s(self, name: str, namespace: str) -> float | None:
         """Return the seconds since a Lease was last renewed if it is clearly stale, or None if it is fresh or
@@ -211,7 +218,7 @@ class World:
         return age_s if age_s > STALE_LEASES * int(spec.get("leaseDurationSeconds") or 15) else None
 
 
-def _index(
+def _build_index(
     objects: Iterable[Object], keys_of: Callable[[Object], Iterable[Hashable]]
 ) -> dict[Hashable, list[Object]]:
     found: dict[Hashable, list[Object]] = {}
@@ -221,24 +228,24 @@ def _index(
     return found
 
 
-def _namespace(obj: Object) -> list[str]:
+def _namespace_keys(obj: Object) -> list[str]:
     return [meta.namespace_of(obj)]
 
 
-def _controller(obj: Object) -> list[str | None]:
+def _controller_uid_keys(obj: Object) -> list[str | None]:
     controller = meta.controller_of(obj)
     return [controller.get("uid")] if controller else []
 
 
-def _node(pod: Object) -> list[str | None]:
+def _node_name_keys(pod: Object) -> list[str | None]:
     return [pod["spec"].get("nodeName")]
 
 
-def _labels(obj: Object) -> list[str]:
+def _label_keys(obj: Object) -> list[str]:
     return label_entries("", meta.labels(obj))
 
 
-def _place(obj: Object) -> list[tuple[str, str]]:
+def _namespace_and_name_keys(obj: Object) -> list[tuple[str, str]]:
     return [(meta.namespace_of(obj), meta.name_of(obj))]
 
 

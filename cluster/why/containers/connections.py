@@ -37,9 +37,9 @@ def refused(container: Failing) -> Iterator[Finding]:
     named = [each for each in hosts.named(symptom.text) if _is_named_as_server(each, symptom.text)]
     for host in named or hosts.configured(container):
         if (
-            found := _of_loopback(container, host)
+            found := _diagnose_loopback_connection(container, host)
             if hosts.is_loopback(host.name)
-            else _of_service(container, host)
+            else _diagnose_service_connection(container, host)
         ):
             is_certain = (
                 found.is_certain and symptom.is_last and (bool(named) or _is_only_host(container, host))
@@ -61,11 +61,11 @@ def _is_only_host(container: Failing, host: Host) -> bool:
 def awaited(container: Failing) -> Iterator[Finding]:
     """Explain an init container whose loop waits for a port of a Service that it cannot reach."""
     for host, is_needed in names.awaited_hosts(container):
-        if host.port and (found := _of_service(container, host)):
+        if host.port and (found := _diagnose_service_connection(container, host)):
             yield found._replace(is_certain=is_needed)
 
 
-def _of_service(container: Failing, host: Host) -> Finding | None:
+def _diagnose_service_connection(container: Failing, host: Host) -> Finding | None:
     world = container.world
     service = directory.service_named(world, host.name)
     if service is None or service["spec"].get("type") == "ExternalName":
@@ -116,7 +116,7 @@ def _servers(
             yield from ((pod, each) for each in ([direct] if direct else ports) if each)
 
 
-def _of_loopback(container: Failing, host: Host) -> Finding | None:
+def _diagnose_loopback_connection(container: Failing, host: Host) -> Finding | None:
     spec = container.pod["spec"]
     sidecars = [each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always"]
     if spec.get("hostNetwork") or sidecars or len(spec["containers"]) > 1:

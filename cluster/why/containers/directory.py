@@ -12,7 +12,7 @@ from control_plane.api.meta import Object
 def service_named(world: World, name: str) -> Object | None:
     """Return the Service that a name or a cluster IP leads to from this namespace, also as a pod's name."""
     if hosts.is_address(name):
-        return next(iter(world.in_cluster("allservices", _addresses, name)), None)
+        return next(iter(world.in_cluster("allservices", _index_by_cluster_ip, name)), None)
     parts, is_full = hosts.labels(name)
     places = [(parts[-1], parts[-2])] if len(parts) in (2, 3) else []
     if not is_full and len(parts) <= 2:
@@ -28,7 +28,7 @@ def _may_be_named(service: Object, parts: list[str]) -> bool:
 
 def endpoints(world: World, service: Object) -> list[tuple[Object, Object]]:
     """List the ready endpoints of a Service of any namespace, each with its EndpointSlice."""
-    slices = world.in_cluster("allendpointslices", _service_of, meta.key_of(service))
+    slices = world.in_cluster("allendpointslices", _index_by_service, meta.key_of(service))
     found = ((one, each) for each in slices for one in each.get("endpoints") or ())
     return [each for each in found if meta.nested(each[0], "conditions", "ready") is not False]
 
@@ -39,17 +39,17 @@ def has_no_endpoints(world: World, service: Object) -> bool:
 
 
 def namespaces_with(world: World, service: str) -> list[str]:
-    return sorted(map(meta.namespace_of, world.in_cluster("allservices", _name, service)))
+    return sorted(map(meta.namespace_of, world.in_cluster("allservices", _index_by_name, service)))
 
 
-def _name(service: Object) -> list[str]:
+def _index_by_name(service: Object) -> list[str]:
     return [meta.name_of(service)]
 
 
-def _addresses(service: Object) -> list[str | None]:
+def _index_by_cluster_ip(service: Object) -> list[str | None]:
     return [service["spec"].get("clusterIP"), *(service["spec"].get("clusterIPs") or ())]
 
 
-def _service_of(endpoint_slice: Object) -> list[str]:
+def _index_by_service(endpoint_slice: Object) -> list[str]:
     name = meta.labels(endpoint_slice).get("kubernetes.io/service-name")
     return [f"{meta.namespace_of(endpoint_slice)}/{name}"]

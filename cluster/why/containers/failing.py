@@ -46,6 +46,7 @@ class Failing:
         self.is_init = is_listed_first and self.spec.get("restartPolicy") != "Always"
 
     def cause(self, finding: Finding) -> Cause:
+        """Turn a finding about this container into a cause."""
         says = finding.says if finding.is_certain else finding.says + _POSSIBLE
         return Cause(f"container {self.name}", says, do=(finding.step,))
 
@@ -61,14 +62,14 @@ class Failing:
         return lines if self.running is not None else lines + (self.ended.get("message") or "").splitlines()
 
     @cached_property
-    def _messages(self) -> list[str]:
+    def _log_messages(self) -> list[str]:
         return symptoms.messages(self.lines)
 
     def symptom(self, pattern: re.Pattern[str]) -> Symptom | None:
         """Find an error in the log. It counts as the last only if the container has failed or is held by it."""
         if self.running is None and self.ended.get("reason") == "OOMKilled":
             return None
-        found = symptoms.find(pattern, self._messages)
+        found = symptoms.find(pattern, self._log_messages)
         return found and found._replace(is_last=found.is_last and self._log_is_decisive())
 
     def _log_is_decisive(self) -> bool:
@@ -108,16 +109,16 @@ class Failing:
     # ---- facts
 
     @cached_property
-    def _variables(self) -> tuple[dict[str, Variable], bool]:
+    def _resolved_environment(self) -> tuple[dict[str, Variable], bool]:
         return given.variables(self.world, self.spec)
 
     @property
     def variables(self) -> dict[str, Variable]:
-        return self._variables[0]
+        return self._resolved_environment[0]
 
     @property
     def knows_all_variables(self) -> bool:
-        return self._variables[1]
+        return self._resolved_environment[1]
 
     @cached_property
     def mounts(self) -> list[Mount]:

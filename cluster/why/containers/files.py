@@ -111,7 +111,7 @@ def hidden(container: Failing) -> Iterator[Finding]:
     says = f"does not find {paths[0]}: {mount.source} is mounted over {mount.path}"
     step = "correct the path; if the file is the image's, mount the volume elsewhere, or single files with subPath"
     if mount.keys is not None and not mount.spec.get("subPath"):
-        yield Finding(f"{says}, and has only {_listed(mount.keys)}", step, symptom.is_last)
+        yield Finding(f"{says}, and has only {_join_first_keys(mount.keys)}", step, symptom.is_last)
     elif "emptyDir" in mount.volume and not _is_shared(container, mount):
         yield Finding(f"{says}, and begins empty", step, symptom.is_last and paths[0] in container.words)
 
@@ -126,7 +126,7 @@ def _is_shared(container: Failing, mount: Mount) -> bool:
     return any(one["name"] == mount.spec["name"] for each in others for one in each.get("volumeMounts") or ())
 
 
-def _listed(keys: tuple[str, ...]) -> str:
+def _join_first_keys(keys: tuple[str, ...]) -> str:
     return ", ".join(keys[:_MAX_KEYS]) + (", …" if keys[_MAX_KEYS:] else "") or "nothing"
 
 
@@ -140,10 +140,10 @@ def directory(container: Failing) -> Iterator[Finding]:
             continue
         says, key = f"finds a directory at {path}", mount.spec.get("subPath")
         if not key:
-            step = f"add subPath to the mount, with one of the keys {_listed(mount.keys)}"
+            step = f"add subPath to the mount, with one of the keys {_join_first_keys(mount.keys)}"
             yield Finding(f"{says}: all of {mount.source} is mounted there", step, symptom.is_last)
         elif not mount.files:
-            says += f": {mount.source} has no key {key!r}, only {_listed(mount.keys)}"
+            says += f": {mount.source} has no key {key!r}, only {_join_first_keys(mount.keys)}"
             yield Finding(says, "correct the subPath of the mount", symptom.is_last)
 
 

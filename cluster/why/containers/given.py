@@ -46,6 +46,7 @@ class Mount:
     files: Mapping[str, File]  # by their paths in the container
 
     def holds(self, path: str) -> bool:
+        """Tell whether a path lies in this mount."""
         return path == self.path or path.startswith(f"{self.path.rstrip('/')}/")
 
 
@@ -55,7 +56,7 @@ def references(pod: Object) -> Iterator[tuple[str, str]]:
     for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
         sources = [each.get("valueFrom") or {} for each in container.get("env") or ()]
         for source in (*sources, *(container.get("envFrom") or ())):
-            if found := _reference(source):
+            if found := _variable_source(source):
                 yield found[0], found[1].get("name", "")
     for volume in spec.get("volumes") or ():
         for field in _OF_VOLUMES.keys() & volume.keys():
@@ -63,11 +64,11 @@ def references(pod: Object) -> Iterator[tuple[str, str]]:
             yield resource, volume[field].get(key, "")
 
 
-def _reference(source: Object) -> tuple[str, Object] | None:
+def _variable_source(source: Object) -> tuple[str, Object] | None:
     return next(((resource, source[key]) for key, resource in _OF_VARIABLES.items() if key in source), None)
 
 
-def _data(world: World, resource: str, name: str) -> dict[str, str] | None:
+def _fetch_config_data(world: World, resource: str, name: str) -> dict[str, str] | None:
     found = world.anywhere(resource, world.namespace, name)
     if found is None:
         return None
@@ -79,8 +80,8 @@ def variables(world: World, container: Object) -> tuple[dict[str, Variable], boo
     found: dict[str, Variable] = {}
     is_complete = True
     for source in container.get("envFrom") or ():
-        resource, reference = _reference(source) or ("configmaps", {})
-        data = _data(world, resource, reference.get("name", ""))
+        resource, reference = _variable_source(source) or ("configmaps", {})
+        data = _fetch_config_data(world, resource, reference.get("name", ""))
         is_complete &= data is not None
         for key, value in (data or {}).items():
             found[(source.get("prefix") or "") + key] = Variable(
@@ -96,12 +97,12 @@ def _variable(world: World, spec: Object, earlier: Mapping[str, Variable]) -> Va
     """Return the value of one entry of `env`, or None if it refers to a key that is missing."""
     if not spec.get("valueFrom"):
         return Variable(expanded(spec.get("value") or "", earlier))
-    if (found := _reference(spec["valueFrom"])) is None:
+    if (found := _variable_source(spec["valueFrom"])) is None:
         return Variable(None)
     resource, reference = found
     source, data = (
         f"{resource[:-1]}/{reference.get('name')}",
-        _data(world, resource, reference.get("name", "")),
+        _fetch_config_data(world, resource, reference.get("name", "")),
     )
     if data is None:
         return Variable(None, source)
@@ -118,12 +119,13 @@ def mounts(world: World, pod: Object, container: Object) -> list[Mount]:
     """List a container's mounts, the innermost first."""
     volumes = {each.get("name"): each for each in pod["spec"].get("volumes") or ()}
     found = [
-        _mount(world, each, volumes.get(each["name"], {})) for each in container.get("volumeMounts") or ()
+        _describe_mount(world, each, volumes.get(each["name"], {}))
+        for each in container.get("volumeMounts") or ()
     ]
     return sorted(found, key=lambda each: -len(each.path))
 
 
-def _mount(world: World, spec: Object, volume: Object) -> Mount:
+def _describe_mount(world: World, spec: Object, volume: Object) -> Mount:
     path = normpath(join("/", spec["mountPath"]))
     field = next((each for each in _OF_VOLUMES if each in volume), None)
     if field is None:
@@ -132,10 +134,10 @@ def _mount(world: World, spec: Object, volume: Object) -> Mount:
         return Mount(path, source, spec, volume, None, {})
     resource, key = _OF_VOLUMES[field]
     name = volume[field].get(key, "")
-    data = _data(world, resource, name)
+    data = _fetch_config_data(world, resource, name)
     if data is None or spec.get("subPathExpr"):
         return Mount(path, f"{resource[:-1]}/{name}", spec, volume, None, {})
-    files = _projected(volume[field], data)
+    files = _projected_files(volume[field], data)
     root = join("/", spec.get("subPath") or "").rstrip("/")
     placed = {
         path + f"/{at}"[len(root) :]: it for at, it in files.items() if f"/{at}/".startswith(f"{root}/")
@@ -143,7 +145,7 @@ def _mount(world: World, spec: Object, volume: Object) -> Mount:
     return Mount(path, f"{resource[:-1]}/{name}", spec, volume, tuple(sorted(files)), placed)
 
 
-def _projected(source: Object, data: Mapping[str, str]) -> dict[str, File]:
+def _projected_files(source: Object, data: Mapping[str, str]) -> dict[str, File]:
     items = source.get("items") or [{"key": key, "path": key} for key in data]
     usual = source.get("defaultMode", _DEFAULT_MODE)
     return {

@@ -45,11 +45,11 @@ class Host(NamedTuple):
 def named(text: str) -> list[Host]:
     """List the hosts in an error, a command or a configuration file, each once."""
     matches = (match for each in (_URL, *_WITH_PORT, *_WITHOUT_PORT) for match in each.finditer(text))
-    found = (_host(each.groupdict()) for each in matches)
+    found = (_host_from_match(each.groupdict()) for each in matches)
     return list(dict.fromkeys(each for each in found if _is_host(each.name)))
 
 
-def _host(parts: dict[str, str | None]) -> Host:
+def _host_from_match(parts: dict[str, str | None]) -> Host:
     port = parts.get("port") or _DEFAULT_PORTS.get(parts.get("scheme") or "", 0)
     return Host(parts["host"] or "", int(port))
 
@@ -75,10 +75,10 @@ def configured(container: Failing) -> list[Host]:
     """List the hosts in a container's command, variables and mounted ConfigMaps."""
     files = [it.text for each in container.mounts if "configMap" in each.volume for it in each.files.values()]
     found = [host for text in (container.script, *files) for host in named(text)]
-    return list(dict.fromkeys([*found, *_in_variables(container)]))
+    return list(dict.fromkeys([*found, *_hosts_in_variables(container)]))
 
 
-def _in_variables(container: Failing) -> Iterator[Host]:
+def _hosts_in_variables(container: Failing) -> Iterator[Host]:
     for name, (value, _) in container.variables.items():
         if value and "://" in value:
             yield from named(value)

@@ -48,9 +48,9 @@ def unresolved(container: Failing) -> Iterator[Finding]:
     """Explain an error of name resolution in the log."""
     if (symptom := container.symptom(_UNRESOLVED)) is None:
         return
-    name = _name_in(container, symptom)
+    name = _unresolved_name(container, symptom)
     is_answered = re.search(_ANSWERED, symptom.text, re.IGNORECASE)
-    if not is_answered and (blocked := _blocked(container)):
+    if not is_answered and (blocked := _diagnose_blocked_dns(container)):
         yield blocked._replace(is_certain=symptom.is_last)
     elif name and (found := _missing(container, name)):
         yield Finding(
@@ -66,7 +66,7 @@ def awaited(container: Failing) -> Iterator[Finding]:
     for host, is_needed in awaited_hosts(container):
         if hosts.is_address(host.name) or hosts.is_loopback(host.name):
             continue
-        if blocked := _blocked(container):
+        if blocked := _diagnose_blocked_dns(container):
             yield blocked._replace(is_certain=is_needed)
         elif found := _missing(container, host.name):
             yield Finding(
@@ -92,7 +92,7 @@ def _with_variables(container: Failing) -> str:
     return re.sub(own_namespace, container.world.namespace, text).replace('"', "")
 
 
-def _name_in(container: Failing, symptom: Symptom) -> str:
+def _unresolved_name(container: Failing, symptom: Symptom) -> str:
     found = next((match[1] for each in _NAME_IN_ERROR if (match := each.search(symptom.text))), "").rstrip(
         "."
     )
@@ -123,7 +123,7 @@ def _uses_cluster_dns(pod: Object) -> bool:
     )
 
 
-def _blocked(container: Failing) -> Finding | None:
+def _diagnose_blocked_dns(container: Failing) -> Finding | None:
     if not _uses_cluster_dns(container.pod) or container.pod["spec"].get("hostAliases"):
         return None
     if not (names := policies.against_dns(container.world, container.pod)):
@@ -141,7 +141,7 @@ def _missing(container: Failing, name: str) -> Finding | None:
         return None
     service = directory.service_named(world, name)
     if service is None:
-        return _no_service(world, name)
+        return _diagnose_missing_service(world, name)
     about = f"service/{meta.name_of(service)}"
     if not _uses_cluster_dns(container.pod) and spec.get("dnsPolicy") != "None":
         field = "hostNetwork" if spec.get("hostNetwork") else "dnsPolicy Default"
@@ -149,7 +149,7 @@ def _missing(container: Failing, name: str) -> Finding | None:
         return Finding(f"with {field}, the pod does not ask the cluster's DNS", f"set dnsPolicy: {wanted}")
     step = f"balsa why {about} -n {meta.namespace_of(service)}"
     if service["spec"].get("type") == "ExternalName":
-        return _of_alias(world, service)
+        return _diagnose_external_name(world, service)
     if service["spec"].get("clusterIP") == service_names.HEADLESS and directory.has_no_endpoints(
         world, service
     ):
@@ -157,7 +157,7 @@ def _missing(container: Failing, name: str) -> Finding | None:
     return None
 
 
-def _of_alias(world: World, service: Object) -> Finding | None:
+def _diagnose_external_name(world: World, service: Object) -> Finding | None:
     target, about = str(service["spec"].get("externalName")), f"service/{meta.name_of(service)}"
     step = f"correct the externalName of {about}"
     if hosts.is_address(target):
@@ -171,31 +171,31 @@ def _of_alias(world: World, service: Object) -> Finding | None:
     return Finding(f"{about} is an alias of {target}, which does not resolve", step, hosts.labels(target)[1])
 
 
-def _no_service(world: World, name: str) -> Finding | None:
+def _diagnose_missing_service(world: World, name: str) -> Finding | None:
     parts, is_full = hosts.labels(name)
     if len(parts) == 1 and not is_full:
-        return _not_in(world, world.namespace, parts[0])
+        return _no_such_service_finding(world, world.namespace, parts[0])
     if len(parts) >= 2 and world.get("namespaces", parts[-1]) is not None and (is_full or len(parts) == 2):
-        found = _not_in(world, parts[-1], parts[-2])
+        found = _no_such_service_finding(world, parts[-1], parts[-2])
         return found if world.anywhere("allservices", parts[-1], parts[-2]) is None else None
     places = directory.namespaces_with(world, parts[0])
     if places and (is_full or name.rstrip(".").endswith(f".{CLUSTER_DOMAIN}")):
         is_lost = is_full and len(parts) == 2 and world.knows("namespaces")
         says = f"there is no namespace {parts[1]}" if is_lost else "that is not the form of a Service's name"
-        return Finding(f"{says}; {_is_in(parts[0], places)}", f"use the name {parts[0]}.{places[0]}")
+        return Finding(f"{says}; {_say_where(parts[0], places)}", f"use the name {parts[0]}.{places[0]}")
     if len(parts) == 2 and (near := get_close_matches(parts[1], places, 1, _SIMILAR)):
-        return Finding(_is_in(parts[0], near), f"use the name {parts[0]}.{near[0]}")
+        return Finding(_say_where(parts[0], near), f"use the name {parts[0]}.{near[0]}")
     return None
 
 
-def _not_in(world: World, namespace: str, name: str) -> Finding:
+def _no_such_service_finding(world: World, namespace: str, name: str) -> Finding:
     where = "" if namespace == world.namespace else f" in the namespace {namespace}"
     known = [meta.name_of(each) for each in world.of_namespace("allservices", namespace)]
     near = get_close_matches(name, known, 1, _SIMILAR) or [each for each in known if name in each.split("-")]
     similar = f"; there is service/{near[0]}" if near else ""
     if places := directory.namespaces_with(world, name):
         return Finding(
-            f"{_is_in(name, places)}, not in {namespace}{similar}", f"use the name {name}.{places[0]}"
+            f"{_say_where(name, places)}, not in {namespace}{similar}", f"use the name {name}.{places[0]}"
         )
     step = (
         f"use the name {near[0]}, or create service/{name}"
@@ -205,5 +205,5 @@ def _not_in(world: World, namespace: str, name: str) -> Finding:
     return Finding(f"there is no service/{name}{where}{similar}", step)
 
 
-def _is_in(name: str, namespaces: list[str]) -> str:
+def _say_where(name: str, namespaces: list[str]) -> str:
     return f"service/{name} is in the namespace {' and in '.join(namespaces[:_MAX_NAMED])}"

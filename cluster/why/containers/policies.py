@@ -26,7 +26,7 @@ def against_dns(world: World, pod: Object) -> str:
         servers = [each.address for each in table.selected(DNS_NAMESPACE, selectors.from_set(DNS_LABELS))]
         if not servers or any(_may_send(table, client, each, "UDP", names.PORT) for each in servers):
             return ""
-        return _selecting(world, client, EGRESS)
+        return _name_selecting_policies(world, client, EGRESS)
 
 
 def against(world: World, pod: Object, servers: Sequence[tuple[Object, int]]) -> tuple[str, str] | None:
@@ -41,8 +41,8 @@ def against(world: World, pod: Object, servers: Sequence[tuple[Object, int]]) ->
             return None
         peer, port = peers[0]
         if _may_send(table, client, peer.address, "TCP", port):
-            return INGRESS, _selecting(world, peer, INGRESS)
-        return EGRESS, _selecting(world, client, EGRESS)
+            return INGRESS, _name_selecting_policies(world, peer, INGRESS)
+        return EGRESS, _name_selecting_policies(world, client, EGRESS)
 
 
 def _may_send(table: Table, client: Pod, server: Address, protocol: str, port: int) -> bool:
@@ -61,7 +61,7 @@ def _as_client(world: World, pod: Object) -> Iterator[tuple[Table, Pod] | None]:
     ):
         yield None
         return
-    table = world.once_for_cluster(_table, lambda: _table(world))
+    table = world.once_for_cluster(_build_policy_table, lambda: _build_policy_table(world))
     table.put_pod(_CLIENT, client)
     try:
         yield table, client
@@ -69,7 +69,7 @@ def _as_client(world: World, pod: Object) -> Iterator[tuple[Table, Pod] | None]:
         table.put_pod(_CLIENT, None)
 
 
-def _table(world: World) -> Table:
+def _build_policy_table(world: World) -> Table:
     labels = {meta.name_of(each): meta.labels(each) for each in world.all("namespaces")}
     table = Table(world.all("allnetworkpolicies"), filter(None, map(Pod.of, world.all("peers"))), labels)
     address = meta.nested(world.anywhere("allservices", *names.SERVICE) or {}, "spec", "clusterIP")
@@ -78,7 +78,7 @@ def _table(world: World) -> Table:
     return table
 
 
-def _selecting(world: World, pod: Pod, direction: str) -> str:
+def _name_selecting_policies(world: World, pod: Pod, direction: str) -> str:
     found = [
         f"networkpolicy/{meta.name_of(each)}"
         for each in world.of_namespace("allnetworkpolicies", pod.namespace)

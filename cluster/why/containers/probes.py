@@ -26,12 +26,14 @@ def failed(container: Failing) -> Iterator[Finding]:
         kind, since = container.killing_probe, container.ended.get("startedAt")
     if (probe := container.spec.get(f"{kind}Probe")) and (message := container.probe_message(kind, since)):
         if refused := _REFUSED.search(message):
-            yield from _refused(container, kind, probe, int(refused[1] or refused[2]))
-        elif found := _misdirected(container, f"{kind} probe", probe, message):
+            yield from _diagnose_refused_probe(container, kind, probe, int(refused[1] or refused[2]))
+        elif found := _diagnose_wrong_probe_target(container, f"{kind} probe", probe, message):
             yield found
 
 
-def _misdirected(container: Failing, which: str, probe: Object, message: str) -> Finding | None:
+def _diagnose_wrong_probe_target(
+    container: Failing, which: str, probe: Object, message: str
+) -> Finding | None:
     if match := _NO_PROGRAM.search(message) or _NOT_IN_SHELL.search(message):
         if " " in match[1]:
             return Finding(
@@ -58,7 +60,7 @@ def _misdirected(container: Failing, which: str, probe: Object, message: str) ->
     return None
 
 
-def _refused(container: Failing, kind: str, probe: Object, port: int) -> Iterator[Finding]:
+def _diagnose_refused_probe(container: Failing, kind: str, probe: Object, port: int) -> Iterator[Finding]:
     host = (probe.get("httpGet") or probe.get("tcpSocket") or {}).get("host")
     if host in ("localhost", "127.0.0.1") and not container.pod["spec"].get("hostNetwork"):
         says = f"has a {kind} probe with the host {host}, which is the node and not the pod"
@@ -68,10 +70,10 @@ def _refused(container: Failing, kind: str, probe: Object, port: int) -> Iterato
     elif container.running is None:
         yield from _killed(container, kind, port)
     elif container.sockets is not None:
-        yield from _unheard(container, kind, port)
+        yield from _diagnose_missing_listener(container, kind, port)
 
 
-def _unheard(container: Failing, kind: str, port: int) -> Iterator[Finding]:
+def _diagnose_missing_listener(container: Failing, kind: str, port: int) -> Iterator[Finding]:
     sockets = container.sockets or ()
     there = [each.address for each in sockets if each.port == port]
     if there and all(ip_address(each).is_loopback for each in there):

@@ -48,7 +48,7 @@ def ends_by_itself(container: Failing) -> Iterator[Finding]:
         return
     if not container.status.get("restartCount"):  # One end may have been asked for.
         return
-    if (container.run_s or 0) <= _AT_ONCE_S and (found := _daemon(container)):
+    if (container.run_s or 0) <= _AT_ONCE_S and (found := _diagnose_daemonizing(container)):
         yield found
     elif len(container.words) == 1 and container.has_shell and not container.spec.get("stdin"):
         yield Finding(
@@ -59,7 +59,7 @@ def ends_by_itself(container: Failing) -> Iterator[Finding]:
         yield Finding(says, "keep a server in the foreground, or use a Job for work that ends")
 
 
-def _daemon(container: Failing) -> Finding | None:
+def _diagnose_daemonizing(container: Failing) -> Finding | None:
     files = (file.text for each in container.mounts for file in each.files.values())
     stays = any(re.search(r"daemon\s+off", each) for each in (container.script, *files))
     script = re.sub(r"(?m)^\s*#.*", "", container.script)
@@ -105,13 +105,15 @@ def port_taken(container: Failing) -> Iterator[Finding]:
     """Explain that another container of the pod has the port, since they share one network."""
     if (symptom := container.symptom(_IN_USE)) is None:
         return
-    wanted = _ports_in(symptom.text) or failing.declared_ports(container.spec) | _numbers(container.words)
+    wanted = _ports_in(symptom.text) or failing.declared_ports(container.spec) | _port_like_numbers(
+        container.words
+    )
     held = None if container.sockets is None else {each.port for each in container.sockets}
     for other in container.neighbours:
         ports = failing.declared_ports(other)
         if held is not None:
             is_only_holder = container.running is None and len(container.neighbours) == 1
-            ports = held if is_only_holder else held & (ports | _numbers(failing.words_of(other)))
+            ports = held if is_only_holder else held & (ports | _port_like_numbers(failing.words_of(other)))
         if shared := wanted & ports:
             says = f"cannot listen on port {min(shared)}, which container {other['name']} of the same pod has"
             yield Finding(says, "give each container of the pod a port of its own", symptom.is_last)
@@ -135,5 +137,5 @@ def _ports_in(error: str) -> set[int]:
     return {int(each) for each in _PORT.findall(re.sub(r"\w+\.(go|py|js|java|c):\d+", "", error))}
 
 
-def _numbers(words: list[str]) -> set[int]:
+def _port_like_numbers(words: list[str]) -> set[int]:
     return {int(each) for each in re.findall(r"\b\d{2,5}\b", " ".join(words))}

@@ -66,7 +66,7 @@ def find(pattern: re.Pattern[str], among: Sequence[str]) -> Symptom | None:
     later: list[str] = []
     for message in reversed(among):
         if match := pattern.search(message):
-            return _weighed(match, later)
+            return _symptom_if_fatal(match, later)
         if not _FILLER.match(message):
             later.append(message)
         if len(later) >= _MAX_MESSAGES:
@@ -74,7 +74,7 @@ def find(pattern: re.Pattern[str], among: Sequence[str]) -> Symptom | None:
     return None
 
 
-def _weighed(match: re.Match[str], later: Sequence[str]) -> Symptom | None:
+def _symptom_if_fatal(match: re.Match[str], later: Sequence[str]) -> Symptom | None:
     if _SURVIVED.search(match.string):
         return None
     if _WARNING.search(match.string):

@@ -124,13 +124,15 @@ def unexpanded(container: Failing) -> Iterator[Finding]:
     for place, text in texts.items():
         for match in _REFERENCE.finditer(text or ""):
             pattern = re.compile(rf"(?s)^(?=.*(?i:{_ERROR})).*?{re.escape(match[0])}")
-            if (symptom := container.symptom(pattern)) and (found := _not_replaced(container, place, match)):
+            if (symptom := container.symptom(pattern)) and (
+                found := _diagnose_unexpanded_variable(container, place, match)
+            ):
                 yield Finding(
                     f"gets {match[0]} as it is in {place}: {found.says}", found.step, symptom.is_last
                 )
 
 
-def _not_replaced(container: Failing, place: str, match: re.Match[str]) -> Finding | None:
+def _diagnose_unexpanded_variable(container: Failing, place: str, match: re.Match[str]) -> Finding | None:
     name = match[1] or match[2] or match[3]
     if place in container.variables and container.variables[place].source:
         return Finding(
