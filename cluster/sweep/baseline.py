@@ -79,26 +79,27 @@ _Field = tuple[Place, Path]
 class Baseline:
     def __init__(self, calm: Sequence[State], known: Names, scope: Scope) -> None:
         self._known, self._scope = known, scope
-        self._runs = [self._groups(each) for each in calm]
+        self._runs = [self._group_objects(each) for each in calm]
 
     def stuck(self) -> list[Difference]:
         """List, as differences, the objects whose deletion a finalizer blocks in every run without faults."""
         return [
-            _stuck(names.shown(group.kind, place), group)
+            _stuck_finalizer_difference(names.shown(group.kind, place), group)
             for place, group in self._runs[0].items()
             if all(place in run and run[place].finalizers for run in self._runs)
         ]
 
     def differences(self, state: State) -> list[Difference]:
-        groups = self._groups(state)
+        """List how a state differs from those of the baseline runs."""
+        groups = self._group_objects(state)
         found = [
             each
             for place in sorted({*groups, *self._runs[0]})
-            for each in self._of_group(place, groups.get(place), [run.get(place) for run in self._runs])
+            for each in self._compare_group(place, groups.get(place), [run.get(place) for run in self._runs])
         ]
         return found or list(self._uncoupled(groups))
 
-    def _groups(self, state: State) -> dict[Place, _Group]:
+    def _group_objects(self, state: State) -> dict[Place, _Group]:
         scope = self._scope
         uids = {
             obj["metadata"].get("uid", "-"): f"<the UID of {names.shown(obj['kind'], self._known.of(place))}>"
@@ -123,18 +124,18 @@ class Baseline:
     def _is_ignored(self, kind: str, name: str, path: Path = ()) -> bool:
         return any(each.covers(kind, name, path) for each in self._scope.ignored)
 
-    def _of_group(
+    def _compare_group(
         self, place: Place, group: _Group | None, runs: Sequence[_Group | None]
     ) -> Iterator[Difference]:
         there = [each for each in runs if each is not None]
         counts = {each.count if each else 0 for each in runs}
         subject = names.shown((group or there[0]).kind, place)
         if group is not None and group.finalizers and not any(each.finalizers for each in there):
-            yield _stuck(subject, group)
+            yield _stuck_finalizer_difference(subject, group)
         elif len(counts) > 1:  # the baseline runs disagree
             return
         elif (count := group.count if group else 0) != (usual := counts.pop()):
-            yield _miscounted(subject, count, usual)
+            yield _count_difference(subject, count, usual)
         elif group is not None and group.creations > max(each.creations for each in there):
             yield Difference(REMADE, subject, text=f"{subject} is deleted and made again")
         elif group is not None:
@@ -144,7 +145,7 @@ class Baseline:
         """Yield a difference for each pair of fields that hold the same random value in every baseline run,
         such as two copies of a password, but hold different values in `groups`.
         """
-        for coupled in self._coupled():
+        for coupled in self._fields_that_vary_together():
             present = [
                 (place, path) for place, path in coupled if place in groups and path in groups[place].values
             ]
@@ -156,7 +157,7 @@ class Baseline:
                     text = f"{subject} differs: {here} is not the same as {there} of {other}"
                     yield Difference(DIFFERENT, subject, here, text)
 
-    def _coupled(self) -> Iterable[list[_Field]]:
+    def _fields_that_vary_together(self) -> Iterable[list[_Field]]:
         by_values: defaultdict[tuple[str, ...], list[_Field]] = defaultdict(list)
         for place, group in self._runs[0].items():
             for path in group.values if group.count == 1 else ():
@@ -171,12 +172,12 @@ class Baseline:
         return (sorted(each) for each in by_values.values() if len(each) > 1)
 
 
-def _stuck(subject: str, group: _Group) -> Difference:
+def _stuck_finalizer_difference(subject: str, group: _Group) -> Difference:
     finalizers = ", ".join(sorted(set(group.finalizers)))
     return Difference(STUCK, subject, text=f"{subject} is never deleted: the finalizer {finalizers} stays")
 
 
-def _miscounted(subject: str, count: int, usual: int) -> Difference:
+def _count_difference(subject: str, count: int, usual: int) -> Difference:
     kind = MISSING if count < usual else LEFT_OVER
     if count and usual:
         return Difference(
@@ -193,7 +194,7 @@ def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[
     counts = Counter(path for each in runs for path in each.values)
     always = {path for path, count in counts.items() if count == len(runs)}
     above = {path[:end] for path in always for end in range(len(path))} | {()}
-    open_ended = {_last_known(path, above) for path in counts.keys() - always}
+    open_ended = {_longest_known_prefix(path, above) for path in counts.keys() - always}
     passed = _passed_conditions(group, runs[0])
     values = {**runs[0].values, **group.values}
     # Timestamps come last: the first difference is a finding's headline, and they say the least.
@@ -202,11 +203,11 @@ def _of_fields(subject: str, group: _Group, runs: Sequence[_Group]) -> Iterator[
             continue
         found, usual = group.values.get(path), runs[0].values.get(path)
         if path not in always:
-            is_fine = _last_known(path, above) in open_ended
+            is_fine = _longest_known_prefix(path, above) in open_ended
         else:
             is_fine = found == usual or (bool(found) and any(each.values[path] != usual for each in runs))
         if not is_fine:
-            both = f"{_shown(found, group.kind)}, and {_shown(usual, group.kind)} in the baseline run"
+            both = f"{_quote_values(found, group.kind)}, and {_quote_values(usual, group.kind)} in the baseline run"
             yield Difference(
                 DIFFERENT, subject, fields.dotted(path), f"{subject} differs: {fields.dotted(path)} is {both}"
             )
@@ -224,11 +225,11 @@ def _passed_conditions(one: _Group, other: _Group) -> set[Path]:
     }
 
 
-def _last_known(path: Path, above: set[Path]) -> Path:
+def _longest_known_prefix(path: Path, above: set[Path]) -> Path:
     return next(path[:end] for end in range(len(path) - 1, -1, -1) if path[:end] in above)
 
 
-def _shown(values: list[Any] | None, kind: str) -> str:
+def _quote_values(values: list[Any] | None, kind: str) -> str:
     if not values:
         return "missing"
     if kind == "Secret":  # reports are passed around

@@ -29,7 +29,7 @@ class BaselineRuns:
     def __init__(self, runs: Sequence[Result], ignored: Sequence[Ignored]) -> None:
         self._runs, self._ignored = runs, tuple(ignored)
         self.names = Names(
-            [{*(each.target.place for each in run.writes), *_places(run.states)} for run in runs]
+            [{*(each.target.place for each in run.writes), *_all_places(run.states)} for run in runs]
         )
         by_run = [writes.points(run.writes, self.names) for run in runs]
         self.common, self.is_in_order = writes.common(by_run)
@@ -55,17 +55,20 @@ class BaselineRuns:
         return {name: why for name, kind in KINDS.items() if (why := kind.ruled_out(habits))}
 
     def stuck(self) -> list[Difference]:
-        return self._baseline(-1, self._scope(())).stuck()
+        """List the objects that a finalizer keeps even at the end of a run without faults."""
+        return self._baseline(-1, self._comparison_scope(())).stuck()
 
     def compare(self, step: int, state: State, written: Sequence[Write]) -> list[Difference]:
-        return self._baseline(step, self._scope(written)).differences(state)
+        """List how the state after a step differs from the baseline's after the same step."""
+        return self._baseline(step, self._comparison_scope(written)).differences(state)
 
     def mistakes(self, result: Result, kinds: Mapping[Resource, str]) -> Mistakes:
+        """Return what compares a run's writes with those that the baseline runs had made by then."""
         due = [each for each in self.common if self.writes[each].change <= len(result.changes)]
         ever = {each for each, write in self.writes.items() if write.change <= len(result.changes)}
         return Mistakes(result.writes, due, ever, self.names, kinds)
 
-    def _scope(self, written: Sequence[Write]) -> Scope:
+    def _comparison_scope(self, written: Sequence[Write]) -> Scope:
         targets = {each.target for each in (*self._written, *written) if each.effective}
         statuses: frozenset[Resource] = frozenset(
             each.place.resource for each in targets if each.subresource == "status"
@@ -76,5 +79,5 @@ class BaselineRuns:
         return Baseline([run.states[step] for run in self._runs], self.names, scope)
 
 
-def _places(states: Sequence[State]) -> set[Place]:
+def _all_places(states: Sequence[State]) -> set[Place]:
     return {place for state in states for place in (*state.objects, *state.creations)}

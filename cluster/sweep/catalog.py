@@ -55,6 +55,7 @@ class Throttle(Fail):
 
     @classmethod
     def sort_of(cls, write: Write) -> object:
+        """Treat all writes with the same verb as alike."""
         return write.target.verb  # a client library repeats the request, or else it is an error like 500
 
 
@@ -67,6 +68,7 @@ class Conflict(FaultKind):
 
     @classmethod
     def fits(cls, write: Write, watched: frozenset[Resource], changes: int) -> bool:
+        """Apply only to a write that carries a resourceVersion."""
         return write.conditional
 
     async def before_write(self, write: Write, info: RequestInfo) -> None:
@@ -112,6 +114,7 @@ class Down(Kill):
 
     @classmethod
     def fits(cls, write: Write, watched: frozenset[Resource], changes: int) -> bool:
+        """Apply only to a write before the scenario's last change."""
         return write.change < changes
 
     def after_write(self, write: Write, revision: int) -> None:
@@ -130,6 +133,7 @@ class Hold(FaultKind):
 
     @classmethod
     def fits(cls, write: Write, watched: frozenset[Resource], changes: int) -> bool:
+        """Apply only to a write of a resource that the operator watches."""
         return write.target.place.resource in watched
 
     async def before_write(self, write: Write, info: RequestInfo) -> None:
@@ -178,6 +182,7 @@ class Stale(FaultKind):
 
     @classmethod
     def sort_of(cls, write: Write) -> object:
+        """Treat as alike the writes that follow the same watched changes."""
         return write.view  # only the objects that are watched get the older view
 
     def after_write(self, write: Write, revision: int) -> None:
@@ -199,6 +204,7 @@ class Stale(FaultKind):
 
     @property
     def precondition(self) -> str:
+        """Say what a real cluster needs for this fault to happen, if the operator streams its lists."""
         if self._view is None or not self._view.has_refused_a_stream:
             return ""
         return (
@@ -218,6 +224,7 @@ class AnotherWriter(FaultKind):
 
     @classmethod
     def fits(cls, write: Write, watched: frozenset[Resource], changes: int) -> bool:
+        """Apply only to an update or patch of an existing object, and not of a subresource."""
         has_existed = write.status != HTTPStatus.CREATED  # a server-side apply is a patch that may create
         return write.target.verb in ("update", "patch") and not write.target.subresource and has_existed
 
@@ -237,6 +244,7 @@ class AnotherWriter(FaultKind):
         return self._race is not None
 
     def inspect(self, write: Write, sent: Mapping[str, Any], after: Object) -> None:
+        """Report it if the operator's write has undone the other writer's change."""
         race = self._race
         if race is None or race.place != write.target.place or write.target.subresource:
             return
@@ -272,6 +280,8 @@ class Overlap(FaultKind):
             raise ConnectionResetError("the run has ended")
 
     async def beside(self, quiet: Quiet, settings: Settings) -> None:
+        """Once the fault has paused the leader, let its successor work, and then wake the old instance for a
+        while."""
         scene, operator = self.scene, self.scene.operator
         while not scene.has_struck:  # noqa: ASYNC110
             await asyncio.sleep(POLL_INTERVAL_S)

@@ -22,20 +22,29 @@ _WORD = re.compile(r"\d+(?:\.\d+){3}|pvc-[\da-f-]{36}|[\da-f]*(?::[\da-f]*){2,7}
 class Choices:
     def __init__(self, objects: Iterable[Object]) -> None:
         self._meanings = {
-            str(value): meaning for each in objects for value, meaning in _chosen(each) if value
+            str(value): meaning
+            for each in objects
+            for value, meaning in _values_chosen_by_cluster(each)
+            if value
         }
 
     def general(self, fields: dict[Path, Any]) -> dict[Path, Any]:
-        return {tuple(map(self._text, path)): self._value(value) for path, value in fields.items()}
+        """Replace what the cluster chose, such as addresses and node names, by placeholders in paths and values."""
+        return {
+            tuple(map(self._generalize_text, path)): self._generalize_value(value)
+            for path, value in fields.items()
+        }
 
-    def _value(self, value: Any) -> Any:
-        return self._text(value) if isinstance(value, str) else self._meanings.get(str(value), value)
+    def _generalize_value(self, value: Any) -> Any:
+        return (
+            self._generalize_text(value) if isinstance(value, str) else self._meanings.get(str(value), value)
+        )
 
-    def _text(self, text: str) -> str:
+    def _generalize_text(self, text: str) -> str:
         return _WORD.sub(lambda word: self._meanings.get(word[0], word[0]), _NODE_NAME.sub(_NODE, text))
 
 
-def _chosen(obj: Object) -> Iterator[tuple[object, str]]:
+def _values_chosen_by_cluster(obj: Object) -> Iterator[tuple[object, str]]:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     match obj.get("apiVersion"), obj["kind"]:
         case "v1", "Pod":

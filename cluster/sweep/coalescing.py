@@ -40,6 +40,7 @@ class Coalescing(FaultKind):
             await self.scene.watches.released()
 
     async def beside(self, quiet: Quiet, settings: Settings) -> None:
+        """Hold the operator's watch events during some changes, and then deliver them merged."""
         try:
             await self._is_due.wait()
             with suppress(Ended):

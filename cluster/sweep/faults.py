@@ -79,10 +79,10 @@ def plan(
     at_changes = [
         Fault(name, number) for number in heard for name, kind in KINDS.items() if kind.is_at_a_change
     ]
-    return sorted([*at_changes, *at_writes], key=_rank)
+    return sorted([*at_changes, *at_writes], key=_fault_priority)
 
 
-def _rank(fault: Fault) -> int:
+def _fault_priority(fault: Fault) -> int:
     verb = fault.point.target.verb if fault.point else ""
     return fault.kind_class.ranks_by_verb.get(verb, fault.kind_class.rank)
 
@@ -95,11 +95,11 @@ def one_of_each_sort(
     """
     first: dict[object, Fault] = {}
     for each in faults:
-        first.setdefault(_sort(each, writes), each)
-    return [each for each in faults if each in named or first[_sort(each, writes)] is each]
+        first.setdefault(_similarity_key(each, writes), each)
+    return [each for each in faults if each in named or first[_similarity_key(each, writes)] is each]
 
 
-def _sort(fault: Fault, writes: Mapping[Point, Write]) -> tuple[object, ...]:
+def _similarity_key(fault: Fault, writes: Mapping[Point, Write]) -> tuple[object, ...]:
     if fault.point is None:
         return fault.kind, fault.number
     write, target = writes[fault.point], fault.point.target

@@ -53,14 +53,15 @@ class Ignored:
         return cls(kind.lower(), name or "*", path.lstrip("."))
 
     def covers(self, kind: str, name: str, path: Path = ()) -> bool:
+        """Tell whether this pattern matches a field of an object, or a field above it."""
         if not (fnmatchcase(kind.lower(), self.kind) and fnmatchcase(name, self.name)):
             return False
         return not self.path or any(
-            _matches(dotted(path[:end]), self.path) for end in range(1, len(path) + 1)
+            _path_matches_glob(dotted(path[:end]), self.path) for end in range(1, len(path) + 1)
         )
 
 
-def _matches(path: str, pattern: str) -> bool:
+def _path_matches_glob(path: str, pattern: str) -> bool:
     return fnmatchcase(path, pattern.replace("[", "[[]"))  # brackets are list indexes, not wildcards
 
 
@@ -87,7 +88,7 @@ def of(obj: Object, owners_of_uids: Mapping[str, str], with_status: bool) -> dic
             for key, each in obj.get("data", {}).items()
         }
     found = {}
-    for path, value in _leaves(kept, ()):
+    for path, value in _leaf_fields(kept, ()):
         if path[-1] == "observedGeneration":
             value = "<current>" if value == metadata.get("generation") else "<behind>"
         elif isinstance(value, str):
@@ -104,13 +105,13 @@ def changed(before: Object, after: Object) -> tuple[str, ...]:
     return tuple(sorted({re.sub(r"\d+", "", dotted(each)) for each in paths}))
 
 
-def _leaves(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
+def _leaf_fields(value: Any, path: Path) -> Iterator[tuple[Path, Any]]:
     if isinstance(value, dict):
         for key, inner in value.items():
-            yield from _leaves(inner, (*path, key))
+            yield from _leaf_fields(inner, (*path, key))
     elif isinstance(value, list):
         for key, inner in zip(_keys(value), value, strict=True):
-            yield from _leaves(inner, (*path, f"[{key}]"))
+            yield from _leaf_fields(inner, (*path, f"[{key}]"))
     elif value is not None:
         yield path, value
 

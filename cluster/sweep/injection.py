@@ -62,7 +62,8 @@ class Injection(Scene):
     # ---- the scenario
 
     async def of_scenario(self, request: Request) -> Response:
-        info, body = await _parsed(request)
+        """Forward a request of the scenario to the API, and record it if it is a change."""
+        info, body = await _read_request(request)
         if info.is_long_running:
             return self._proxy.tunnel(request, body)
         if not writes.is_write(info, request.query):
@@ -77,21 +78,22 @@ class Injection(Scene):
     # ---- the operator
 
     async def of_operator(self, request: Request) -> Response:
-        info, body = await _parsed(request)
+        """Forward a request of the operator to the API, unless the fault holds or refuses it."""
+        info, body = await _read_request(request)
         await self.operator.hold_if_paused(request)
         await self.kind.before_request(info)
         if self.is_over or not self.operator.admits(request):
             raise ConnectionResetError("this operator is as good as dead")
         self.under_way += 1
         try:
-            return await self._pass_on(request, info, body)
+            return await self._forward_operator_request(request, info, body)
         finally:
             self.under_way -= 1
 
-    async def _pass_on(self, request: Request, info: RequestInfo, body: bytes) -> Response:
+    async def _forward_operator_request(self, request: Request, info: RequestInfo, body: bytes) -> Response:
         if writes.is_write(info, request.query):
             # The write is shielded, so that it is recorded even if the operator dies.
-            return await asyncio.shield(self._write(request, info, body))
+            return await asyncio.shield(self._forward_and_record_write(request, info, body))
         resource = (info.group, info.resource)
         if resource == writes.LEASES and info.verb in writes.VERBS:
             self.leases.add(writes.target_of(info, writes.metadata_of(body)).place)
@@ -134,7 +136,7 @@ class Injection(Scene):
             return replace(head_of(answer), body=await answer.read())
         return self.watches.relay(resource, answer, first_events)
 
-    async def _write(self, request: Request, info: RequestInfo, body: bytes) -> Response:
+    async def _forward_and_record_write(self, request: Request, info: RequestInfo, body: bytes) -> Response:
         metadata = writes.metadata_of(body)
         target = writes.target_of(info, metadata)
         is_conditional = bool(metadata.get("resourceVersion")) and info.verb != "create"
@@ -144,7 +146,10 @@ class Injection(Scene):
         if self._is_due(target) and self._last.get(target) != (body, self.observer.version_of(target.place)):
             await self.kind.before_write(write, info)
             revision = await self.observer.caught_up()
-        before, write = self.observer.object_at(target.place), replace(write, view=self._view())
+        before, write = (
+            self.observer.object_at(target.place),
+            replace(write, view=self._count_watched_changes()),
+        )
         response = await self._proxy.forward(request, body)
         stored = writes.metadata_of(response.body)
         version = str(stored.get("resourceVersion") or "")
@@ -164,7 +169,7 @@ class Injection(Scene):
         self.note_write(write)
         return response
 
-    def _view(self) -> int:
+    def _count_watched_changes(self) -> int:
         watched = self.watches.watched
         return sum(count for place, count in self.observer.changes.items() if place.resource in watched)
 
@@ -186,7 +191,7 @@ class Injection(Scene):
         return self._effective[point.target] == point.occurrence - 1
 
 
-async def _parsed(request: Request) -> tuple[RequestInfo, bytes]:
+async def _read_request(request: Request) -> tuple[RequestInfo, bytes]:
     return request_info(request.method, request.path, request.query), await request.read(
         2 * MAX_BODY_SIZE_BYTES
     )

@@ -48,7 +48,7 @@ class Invariant:
         change = (
             f"{names.shown(kind, place)} is {'created' if old is None else 'changed' if new else 'deleted'}"
         )
-        values = {"object": new, "oldObject": old, "objects": cel.Lazy(lambda: _by_kind(everything))}
+        values = {"object": new, "oldObject": old, "objects": cel.Lazy(lambda: _group_by_kind(everything))}
         try:
             holds = self._program.evaluate(values)
         except cel.CELError as error:
@@ -60,7 +60,7 @@ class Invariant:
         )
 
 
-def _by_kind(everything: Iterable[Object]) -> dict[str, list[Object]]:
+def _group_by_kind(everything: Iterable[Object]) -> dict[str, list[Object]]:
     found = defaultdict(list)
     for each in everything:
         found[each["kind"]].append(each)

@@ -27,7 +27,7 @@ def merged(frames: Iterable[bytes], is_protobuf: bool) -> Iterator[bytes]:
         event = protobuf.decode_message(_EVENT, frame[LENGTH_BYTES:]) if is_protobuf else orjson.loads(frame)
         obj = event["object"]
         if name := meta.nested(obj, "metadata", "name"):
-            _add(changes[f"{obj['metadata'].get('namespace', '')}/{name}"], event["type"], obj)
+            _merge_event(changes[f"{obj['metadata'].get('namespace', '')}/{name}"], event["type"], obj)
         else:
             others.append(frame)
     for key in sorted(changes):
@@ -42,7 +42,7 @@ def frame_of(kind: str, obj: Object, as_protobuf: bool) -> bytes:
     return encode_frame(kind, orjson.dumps(obj))
 
 
-def _add(earlier: list[tuple[str, Object]], kind: str, obj: Object) -> None:
+def _merge_event(earlier: list[tuple[str, Object]], kind: str, obj: Object) -> None:
     replaced = earlier.pop()[0] if earlier and earlier[-1][0] != "DELETED" else ""
     if replaced != "ADDED":
         earlier.append((kind, obj))

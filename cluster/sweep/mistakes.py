@@ -35,7 +35,7 @@ class Mistakes:
         """Return a run's differences from the baseline, sorted so that the most informative come first. A
         stuck finalizer on an object that the operator wrongly deleted is reported as that deletion.
         """
-        deleted = {self._subject(each) for each in self._added if each.target.verb == "delete"}
+        deleted = {self._describe_target(each) for each in self._added if each.target.verb == "delete"}
         found = [
             replace(each, text=f"{each.subject} is deleted, though it is still in use")
             if each.kind == baseline.STUCK and each.subject in deleted
@@ -54,11 +54,11 @@ class Mistakes:
         deletions_first = sorted(self._added, key=lambda each: each.target.verb != "delete")
         for subject in dict.fromkeys(each.subject for each in differences):
             added = deletions_first if subject in lost else self._added
-            for point in (each for each in added if self._subject(each) == subject):
+            for point in (each for each in added if self._describe_target(each) == subject):
                 return (
                     f"the operator makes a write that no baseline run has: {point.target.shown(self._kinds)}"
                 )
-            for point in (each for each in self._left_out if self._subject(each) == subject):
+            for point in (each for each in self._left_out if self._describe_target(each) == subject):
                 how = (
                     "gives up on a write that was refused"
                     if point.target in self._refused
@@ -67,5 +67,5 @@ class Mistakes:
                 return f"the operator {how}: {point.target.shown(self._kinds)}"
         return ""
 
-    def _subject(self, point: Point) -> str:
+    def _describe_target(self, point: Point) -> str:
         return names.shown(self._kinds.get(point.target.place.resource, ""), point.target.place)

@@ -26,23 +26,24 @@ class Names:
         self._stable: set[Place] = set()
         self._patterns: set[Place] = set()
         seen = [set(run) for run in runs]
-        self._learn([{each for each in run if each.resource == NAMESPACES} for run in seen])
-        self._learn([{self._in_namespace(each) for each in run} for run in seen])
+        self._learn_name_patterns([{each for each in run if each.resource == NAMESPACES} for run in seen])
+        self._learn_name_patterns([{self._generalize_namespace(each) for each in run} for run in seen])
 
     def of(self, place: Place) -> Place:
-        return self._own(self._in_namespace(place))
+        """Replace the random parts of an object's name and namespace by patterns."""
+        return self._generalize_name(self._generalize_namespace(place))
 
-    def _in_namespace(self, place: Place) -> Place:
+    def _generalize_namespace(self, place: Place) -> Place:
         if not place.namespace:
             return place
-        return place._replace(namespace=self._own(Place(NAMESPACES, "", place.namespace)).name)
+        return place._replace(namespace=self._generalize_name(Place(NAMESPACES, "", place.namespace)).name)
 
-    def _own(self, place: Place) -> Place:
+    def _generalize_name(self, place: Place) -> Place:
         if place in self._stable:
             return place
         return next((each for each in _patterns(place) if each in self._patterns), place)
 
-    def _learn(self, runs: Sequence[set[Place]]) -> None:
+    def _learn_name_patterns(self, runs: Sequence[set[Place]]) -> None:
         if not runs:
             return
         self._stable |= set.intersection(*runs)

@@ -48,12 +48,12 @@ class Observer:
         async for page in pages.read(self._store, EVERYTHING, EVERYTHING):
             revision = revision or page.revision
             for each in page.kvs:
-                self._take(each, is_deleted=False)
-        self._advance(revision)
+                self._apply_store_event(each, is_deleted=False)
+        self._advance_to_revision(revision)
         async for response in self._store.watch(EVERYTHING, EVERYTHING, start_revision=revision + 1):
             for event in response.events:
-                self._take(event.kv, event.type == "DELETE")
-                self._advance(event.kv.mod_revision)
+                self._apply_store_event(event.kv, event.type == "DELETE")
+                self._advance_to_revision(event.kv.mod_revision)
 
     async def caught_up(self) -> int:
         """Wait until the observer has seen every change that the store has now, and return the store's
@@ -83,19 +83,19 @@ class Observer:
 
     async def touch(self, place: Place) -> None:
         """Give an object a new resourceVersion, as another writer would, and nothing else."""
-        for each in (await self._store.range(_key(place))).kvs:
+        for each in (await self._store.range(_store_key(place))).kvs:
             await self._store.txn(
                 [Compare.mod_revision(each.key, "=", each.mod_revision)], [Op.put(each.key, each.value)]
             )
 
     async def remove(self, place: Place) -> None:
-        await self._store.delete_range(_key(place))
+        await self._store.delete_range(_store_key(place))
 
-    def _advance(self, revision: int) -> None:
+    def _advance_to_revision(self, revision: int) -> None:
         self._revision = revision
         self._advanced.set()
 
-    def _take(self, kv: KeyValue, is_deleted: bool) -> None:
+    def _apply_store_event(self, kv: KeyValue, is_deleted: bool) -> None:
         split = keys.split(kv.key)
         # The cluster's own controllers make their accounts at their first write.
         if split is None or plan.is_kept(kv.key) or kv.key.startswith(plan.SYSTEM_ACCOUNTS):
@@ -128,5 +128,5 @@ class Observer:
         )
 
 
-def _key(place: Place) -> bytes:
+def _store_key(place: Place) -> bytes:
     return keys.collection(*place.resource) + keys.item(place.namespace, place.name).encode()

@@ -58,12 +58,12 @@ class Operator(ABC):
             self.lives, self.is_up = self.lives + 1, False
             self._killed.clear()
             self._paused.clear()
-            await self._live()
+            await self._run_one_instance()
             await after_each_life()
             if self._paused.is_set():
-                self._say("the operator is paused, and a second instance starts")
+                self._note_in_log("the operator is paused, and a second instance starts")
             elif self._killed.is_set():
-                self._say("the operator is killed, and starts again")
+                self._note_in_log("the operator is killed, and starts again")
             else:
                 await asyncio.sleep(min(FIRST_RESTART_S * 2 ** min(self.exits, 10), LONGEST_RESTART_S))
 
@@ -78,7 +78,7 @@ class Operator(ABC):
         self._paused.set()
 
     def wake(self) -> None:
-        self._say("the paused instance goes on")
+        self._note_in_log("the paused instance goes on")
 
     async def end_paused(self) -> None:  # noqa: B027 - one that never pauses has nothing to end
         """End the instance of the operator that `pause` has suspended, as the loss of its lease would."""
@@ -87,6 +87,7 @@ class Operator(ABC):
         """Use this command from the operator's next start on; "" stands for the original one."""
 
     def admits(self, request: Request) -> bool:
+        """Tell whether a request may pass, which those of a killed instance may not."""
         return not self._killed.is_set()
 
     async def hold_if_paused(self, request: Request) -> None:  # noqa: B027 - a stopped process sends none
@@ -105,10 +106,10 @@ class Operator(ABC):
         return programs.tail(self._log)
 
     @abstractmethod
-    async def _live(self) -> None:
+    async def _run_one_instance(self) -> None:
         """Start the operator once, and return when it has ended."""
 
-    def _say(self, text: str) -> None:
+    def _note_in_log(self, text: str) -> None:
         with self._log.open("a") as log:
             log.write(f"{_OWN_LINE}{text}\n")
 
@@ -148,7 +149,7 @@ class Command(Operator):
     def _find_pids(self) -> list[int]:
         return self._program.pids() if self._program is not None else []
 
-    async def _live(self) -> None:
+    async def _run_one_instance(self) -> None:
         async def until_it_ends() -> None:
             self.status = await program.wait()
 
@@ -162,7 +163,7 @@ class Command(Operator):
         if not (self._killed.is_set() or self._paused.is_set()):
             self.exits += 1
             self.crash = self.crash or f"status {self.status}, {_reason_in(programs.tail(self._log))}"
-            self._say(f"the operator has ended with status {self.status}")
+            self._note_in_log(f"the operator has ended with status {self.status}")
 
 
 def _reason_in(log: str) -> str:
@@ -217,9 +218,10 @@ class Deployment(Operator):
     async def end_paused(self) -> None:
         pods, self._paused_life, self._paused_pods = self._paused_pods, 0, []
         self._awake.set()
-        await self._delete(pods)
+        await self._force_delete_pods(pods)
 
     def admits(self, request: Request) -> bool:
+        """Let only requests pass whose token belongs to the present or the paused instance."""
         if not super().admits(request):
             return False
         token = request.headers.get("Authorization", "")
@@ -243,7 +245,7 @@ class Deployment(Operator):
         await self._keep_logs()
         return await super().log()
 
-    async def _live(self) -> None:
+    async def _run_one_instance(self) -> None:
         await self._scale(1)
         await first_of(self._killed.wait(), self._paused.wait())
         pods = await self._keep_logs()
@@ -256,12 +258,12 @@ class Deployment(Operator):
             return
         if not self.may_start.is_set():
             await self._scale(0)
-        await self._delete(pods)
+        await self._force_delete_pods(pods)
 
     async def _scale(self, replicas: int) -> None:
         await self._client.patch(DEPLOYMENTS, self.name, {"spec": {"replicas": replicas}}, self.namespace)
 
-    async def _delete(self, pods: list[str]) -> None:
+    async def _force_delete_pods(self, pods: list[str]) -> None:
         for pod in pods:
             with missing_is_fine():
                 await self._client.delete(PODS, pod, self.namespace, grace_period_s=0)

@@ -94,10 +94,11 @@ class Outcome:
 
     @property
     def runs(self) -> int:
+        """Count the faults that were injected."""
         return len(self.trials) - self.count(NOT_RUN, NOT_REACHED)
 
     def is_accepted(self, finding: Finding) -> bool:
-        return all(any(_accepts(line, each) for line in self.accepted) for each in finding.signatures)
+        return all(any(_glob_match(line, each) for line in self.accepted) for each in finding.signatures)
 
     def by_cause(self) -> list[list[Finding]]:
         """Group the findings that the user has not accepted by their cause: the write that the operator added or
@@ -113,6 +114,7 @@ class Outcome:
 
     @property
     def status(self) -> int:
+        """Return the command's exit status."""
         return EXIT_VIOLATED if self.by_cause() else EXIT_UNPROVEN if self.doubt else EXIT_HELD
 
     @property
@@ -138,6 +140,7 @@ class Outcome:
         return f"{counted(len(self.writes), 'write')}, {self.runs} of {counted(len(self.trials), 'run')}: {message}"
 
     def remarks(self) -> list[str]:
+        """List what the summary adds about runs that were late, unconfirmed or not made."""
         late = f"reached the baseline state only after up to {self.slowest_recovery_s:.0f} s"
         cut = "the interruption" if self.is_interrupted else "the budget"
         remarks = {
@@ -165,7 +168,7 @@ class Outcome:
         if known := sum(map(self.is_accepted, self.findings)):
             found.append(f"{counted(known, 'run')} had only accepted findings")
         signatures = [each for finding in self.findings for each in finding.signatures]
-        unused = (line for line in self.accepted if not any(_accepts(line, each) for each in signatures))
+        unused = (line for line in self.accepted if not any(_glob_match(line, each) for each in signatures))
         return found + [f"accepted, but not found: {line}" for line in unused if not self.count(NOT_RUN)]
 
     def notes(self) -> list[str]:
@@ -179,7 +182,7 @@ class Outcome:
         return [*([alike] if self.alike else []), *ruled_out, *([missed] if coalesced else [])]
 
 
-def _accepts(line: str, signature: str) -> bool:
+def _glob_match(line: str, signature: str) -> bool:
     return re.fullmatch(".*".join(map(re.escape, line.split("*"))), signature) is not None
 
 

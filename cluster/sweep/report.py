@@ -37,7 +37,9 @@ def page(outcome: Outcome) -> str:
     findings = [printable(each[0].headline) for each in outcome.by_cause()]
     verdict = parts.Verdict(TONES.get(outcome.status, parts.WARNING), outcome.headline, summary, findings)
     writes = parts.table(("Write", "Request"), enumerate(outcome.writes, 1), (1,))
-    trials = parts.table(("Fault", "What happened", "Result", "Time"), map(_trial, outcome.trials), (0, 1, 2))
+    trials = parts.table(
+        ("Fault", "What happened", "Result", "Time"), map(_trial_row, outcome.trials), (0, 1, 2)
+    )
     tables = [parts.card("Writes of the baseline run", writes), parts.card("Runs", trials)]
     if outcome.unused_rights:
         unused = tag("ul", *(tag("li", each) for each in outcome.unused_rights))
@@ -47,12 +49,12 @@ def page(outcome: Outcome) -> str:
         outcome.began,
         [outcome.operator],
         verdict,
-        *(_finding(*each) for each in outcome.by_cause()),
+        *(_finding_card(*each) for each in outcome.by_cause()),
         *(tables if outcome.trials else []),
     )
 
 
-def _finding(finding: Finding, *others: Finding) -> Markup:
+def _finding_card(finding: Finding, *others: Finding) -> Markup:
     also = f"Also with {', '.join(each.fault for each in others)}. " if others else ""
     found = filter(
         None, (finding.mistake, *(each.text for each in finding.differences), finding.precondition)
@@ -79,7 +81,7 @@ def _finding(finding: Finding, *others: Finding) -> Markup:
     )
 
 
-def _trial(trial: Trial) -> list[object]:
+def _trial_row(trial: Trial) -> list[object]:
     verdict = tag("span", printable(trial.summary), class_=_CLASSES.get(trial.verdict, "warning"))
     return [trial.fault, trial.cause, verdict, f"{trial.seconds:.1f} s"]
 

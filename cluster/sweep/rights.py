@@ -26,6 +26,7 @@ class _Account(NamedTuple):
 
 
 def needed(info: RequestInfo, content_type: str) -> Iterator[Right]:
+    """Yield the RBAC rights that a request needs."""
     if info.is_resource:
         resource = f"{info.resource}/{info.subresource}".rstrip("/")
         yield Right(info.group, resource, info.verb)
@@ -44,19 +45,19 @@ def granted(setup: Sequence[Object], deployment: str, used: Collection[Right] = 
     if deployment:
         (own,) = (each for each in setup if (each["kind"], name_of(each)) == ("Deployment", deployment))
         name = own["spec"]["template"]["spec"].get("serviceAccountName") or "default"
-        return _rights_of(_Account(_namespace(own), name), setup)
+        return _granted_rights(_Account(_namespace_or_default(own), name), setup)
     written = [each for each in used if each.verb in VERBS and each[:2] not in NOISE]
-    accounts = {account for each in setup for account in _accounts(each)}
+    accounts = {account for each in setup for account in _bound_service_accounts(each)}
     fitting = [
         rights
-        for rights in (_rights_of(each, setup) for each in accounts)
-        if all(any(_covers(right, use) for right in rights) for use in written)
+        for rights in (_granted_rights(each, setup) for each in accounts)
+        if all(any(_right_permits(right, use) for right in rights) for use in written)
     ]
     return fitting[0] if len(fitting) == 1 else set()
 
 
-def _rights_of(account: _Account, setup: Sequence[Object]) -> set[Right]:
-    bindings = [each for each in setup if _binds(each, account)]
+def _granted_rights(account: _Account, setup: Sequence[Object]) -> set[Right]:
+    bindings = [each for each in setup if _binding_includes(each, account)]
     return {
         Right(*each)
         for role in setup
@@ -66,37 +67,37 @@ def _rights_of(account: _Account, setup: Sequence[Object]) -> set[Right]:
     }
 
 
-def _binds(binding: Object, account: _Account) -> bool:
+def _binding_includes(binding: Object, account: _Account) -> bool:
     other_names = {
         ("User", f"system:serviceaccount:{account.namespace}:{account.name}"),
         ("Group", f"system:serviceaccounts:{account.namespace}"),
         ("Group", "system:serviceaccounts"),
         ("Group", "system:authenticated"),
     }
-    return account in _accounts(binding) or any(
-        (each["kind"], each["name"]) in other_names for each in _subjects(binding)
+    return account in _bound_service_accounts(binding) or any(
+        (each["kind"], each["name"]) in other_names for each in _binding_subjects(binding)
     )
 
 
 def _refers_to(binding: Object, role: Object) -> bool:
     if (binding["roleRef"]["kind"], binding["roleRef"]["name"]) != (role["kind"], name_of(role)):
         return False
-    return role["kind"] == "ClusterRole" or _namespace(role) == _namespace(binding)
+    return role["kind"] == "ClusterRole" or _namespace_or_default(role) == _namespace_or_default(binding)
 
 
-def _accounts(binding: Object) -> list[_Account]:
+def _bound_service_accounts(binding: Object) -> list[_Account]:
     return [
-        _Account(each.get("namespace") or _namespace(binding), each["name"])
-        for each in _subjects(binding)
+        _Account(each.get("namespace") or _namespace_or_default(binding), each["name"])
+        for each in _binding_subjects(binding)
         if each["kind"] == "ServiceAccount"
     ]
 
 
-def _subjects(obj: Object) -> Sequence[Object]:
+def _binding_subjects(obj: Object) -> Sequence[Object]:
     return obj.get("subjects") or () if obj["kind"] in ("RoleBinding", "ClusterRoleBinding") else ()
 
 
-def _namespace(obj: Object) -> str:
+def _namespace_or_default(obj: Object) -> str:
     return obj["metadata"].get("namespace") or "default"
 
 
@@ -106,7 +107,7 @@ def unused(rights: Iterable[Right], used: Collection[Right]) -> list[str]:
     """
     verbs = defaultdict(list)
     for right in sorted(rights):
-        uses = sorted({each.verb for each in used if _covers(right, each)})
+        uses = sorted({each.verb for each in used if _right_permits(right, each)})
         if not uses or right.verb == _ALL:
             resource, slash, subresource = right.resource.partition("/")
             name = f"{resource}.{right.group}".rstrip(".") + slash + subresource
@@ -114,6 +115,6 @@ def unused(rights: Iterable[Right], used: Collection[Right]) -> list[str]:
     return [f"{name}: {', '.join(each)}" for name, each in verbs.items()]
 
 
-def _covers(right: Right, use: Right) -> bool:
+def _right_permits(right: Right, use: Right) -> bool:
     resources = (use.resource, _ALL, f"*/{use.resource.partition('/')[2]}")
     return right.group in (use.group, _ALL) and right.verb in (use.verb, _ALL) and right.resource in resources

@@ -89,10 +89,10 @@ class Run:
         operator.change_command("")
         operator.is_up = False
         self.observer.listener = (
-            self._check_invariants if self.invariants and self._kind.is_compared else None
+            self._check_invariants if self.invariants and self._fault_kind.is_compared else None
         )
         try:
-            await self._beside_the_operator(result)
+            await self._run_with_operator(result)
         finally:
             self.observer.listener, injection.is_over = None, True
             injection.may_wake.set()
@@ -103,54 +103,54 @@ class Run:
         await self._free_leases()
         if wrong := next((each for each in self._broken if isinstance(each, BadPlan)), None):
             raise wrong
-        result.has_struck = injection.has_struck and self._was_felt and self._kind.was_felt
+        result.has_struck = injection.has_struck and self._was_felt and self._fault_kind.was_felt
         result.writes, result.changes = injection.writes, injection.changes
-        result.missed, result.precondition = injection.missed, self._kind.precondition
+        result.missed, result.precondition = injection.missed, self._fault_kind.precondition
         result.crash = operator.crash
         result.watched = frozenset(injection.watches.watched)
         return result
 
     @property
-    def _kind(self) -> FaultKind:
+    def _fault_kind(self) -> FaultKind:
         return self.injection.kind
 
-    async def _beside_the_operator(self, result: Result) -> None:
+    async def _run_with_operator(self, result: Result) -> None:
         async with asyncio.TaskGroup() as group:
             works = (
                 self.operator.keep_running(self._free_leases),
                 self._clock.count(),
                 self._end_hold(),
-                self._kind.beside(self._quiet, self.settings),
+                self._fault_kind.beside(self._quiet, self.settings),
             )
             tasks = [group.create_task(each) for each in works]
             await asyncio.sleep(0)  # this lets the operator's first instance start
             try:
-                await self._go_through(result)
+                await self._run_scenario_steps(result)
             except Ended as ended:
                 result.differences, result.log = list(ended.differences), await self.operator.log()
             self.injection.is_over = True
             for task in tasks:
                 task.cancel()
 
-    async def _go_through(self, result: Result) -> None:
+    async def _run_scenario_steps(self, result: Result) -> None:
         await self._quiet(self.settings.pause_s / (4 if self.first_watched else 1))
         result.first_watched = self.injection.watching
         for number, step in enumerate(self.steps):
             result.step, is_last = step.name, number == len(self.steps) - 1
             await self._take(step, number)
             # The next version may rightly treat a change differently if this one never saw it.
-            if is_last or (self._kind.changes_missed and self.steps[number + 1].upgrades):
+            if is_last or (self._fault_kind.changes_missed and self.steps[number + 1].upgrades):
                 await self._last_faults(number, result)
             is_same = await self._settle(number, result, is_final=is_last)
             result.states.append(self.observer.state())
             self.injection.note_settled()
-            if self.injection.has_struck and not self._kind.is_compared:
+            if self.injection.has_struck and not self._fault_kind.is_compared:
                 raise Ended(*self.injection.lost)
             is_over = (
                 self.injection.has_struck
                 and is_same
                 and not self.injection.is_deaf
-                and not self._kind.comes_last
+                and not self._fault_kind.comes_last
             )
             if self.ends_early and is_over:
                 await self._settle(number, result, is_final=True)
@@ -177,7 +177,7 @@ class Run:
         if how:
             # A change that the operator's webhook has to admit cannot come while it is down.
             self._was_felt = not was_down and not (
-                self._kind.stops_webhooks and "failed calling webhook" in how
+                self._fault_kind.stops_webhooks and "failed calling webhook" in how
             )
             raise Ended(Difference(FAILED, step.name, text=f"the scenario {how}"), *self._differences(number))
         self.injection.note_activity()
@@ -186,13 +186,13 @@ class Run:
         """Release the held watch events, or run the fault's final action, after the scenario's last step or before
         the operator is upgraded.
         """
-        if self._kind.changes_missed:
+        if self._fault_kind.changes_missed:
             await self._quiet(self.settings.pause_s)
-            self._kind.release()
-        elif self._kind.comes_last:
+            self._fault_kind.release()
+        elif self._fault_kind.comes_last:
             await self._settle(number, result, is_final=False)
             if self.injection.has_struck:
-                await self._kind.at_the_end(self._quiet, self.settings)
+                await self._fault_kind.at_the_end(self._quiet, self.settings)
 
     async def _end_hold(self) -> None:
         """Release the held watch events once the operator is quiet. An operator that gets no events may never
@@ -200,16 +200,16 @@ class Run:
         """
         injection, settings, seen, since_s = self.injection, self.settings, -1, 0.0
         before: Counter[Place] = Counter()
-        while self._kind.changes_missed:
+        while self._fault_kind.changes_missed:
             await asyncio.sleep(POLL_INTERVAL_S)
             if not self.injection.is_deaf or seen != len(injection.changes):
                 seen, since_s = len(injection.changes), self._clock.total_s
                 before = self.observer.deletions.copy()
-            has_missed = injection.changes_since_strike >= self._kind.changes_missed
+            has_missed = injection.changes_since_strike >= self._fault_kind.changes_missed
             is_quiet = self._clock.quiet_s >= (settings.pause_s / 2 if has_missed else settings.settle_s)
             is_looping = max((self.observer.deletions - before).values(), default=0) >= _LOOP_DELETIONS
             if is_quiet or is_looping or self._clock.total_s - since_s >= 2 * settings.settle_s:
-                self._kind.release()
+                self._fault_kind.release()
 
     async def _settle(self, number: int, result: Result, *, is_final: bool) -> bool:
         """Wait until the operator stops writing after step `number`, and then for a limited time until the
@@ -221,7 +221,9 @@ class Run:
             await self._settle_without_fault()
             return True
         # What an operator still does after an early step shows after the next one.
-        await self._alone_and_quiet(settings.pause_s / (1 if is_final or self.injection.is_deaf else 2))
+        await self._await_one_quiet_instance(
+            settings.pause_s / (1 if is_final or self.injection.is_deaf else 2)
+        )
         began_s, held_s = time.monotonic(), settings.settle_s if self.injection.is_deaf else 0.0
         end_s = self._clock.total_s + held_s + max(self.patience_s, stretched(2 * settings.settle_s))
         while (differences := self._differences(number)) and not self._may_go_on(differences):
@@ -231,7 +233,7 @@ class Run:
             seen = (self.observer.changed_at_s, self.operator.lives)
             while seen == (self.observer.changed_at_s, self.operator.lives) and self._clock.total_s < end_s:  # noqa: ASYNC110
                 await asyncio.sleep(POLL_INTERVAL_S)
-            await self._alone_and_quiet(settings.pause_s)
+            await self._await_one_quiet_instance(settings.pause_s)
         result.waited_s = max(result.waited_s, time.monotonic() - began_s)
         return not differences
 
@@ -243,8 +245,8 @@ class Run:
         injection = self.injection
         if injection.is_deaf:
             await self._quiet(self.settings.pause_s)
-            if injection.changes_since_strike >= self._kind.changes_missed:
-                self._kind.release()
+            if injection.changes_since_strike >= self._fault_kind.changes_missed:
+                self._fault_kind.release()
         if not injection.is_deaf:
             await self._quiet(self.settings.settle_s)
 
@@ -258,11 +260,11 @@ class Run:
         """Return how the cluster's state after step `number` differs from the baseline runs; nothing if the
         injected kind of fault is exempt from the comparison.
         """
-        if self.compare is None or (self.injection.has_struck and not self._kind.is_compared):
+        if self.compare is None or (self.injection.has_struck and not self._fault_kind.is_compared):
             return []
         found = self.compare(number, self.observer.state(), self.injection.writes)
         # Annotations often note what an operator saw first, and this one may have missed a step.
-        has_missed = self._kind.changes_missed > 0 and self.injection.changes_since_strike > 0
+        has_missed = self._fault_kind.changes_missed > 0 and self.injection.changes_since_strike > 0
         return [each for each in found if not (has_missed and is_of_annotation(each))]
 
     def _check_invariants(
@@ -274,7 +276,7 @@ class Run:
             except BadPlan as error:
                 self._broken.append(error)
 
-    async def _alone_and_quiet(self, quiet_s: float) -> None:
+    async def _await_one_quiet_instance(self, quiet_s: float) -> None:
         while True:
             await self.injection.has_one_instance.wait()
             try:

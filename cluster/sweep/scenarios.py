@@ -85,7 +85,7 @@ def read(words: Sequence[str]) -> tuple[list[Manifest], list[Step]]:
     steps = []
     for word in words:
         if word.startswith(UPGRADE):
-            steps.append(_upgrade(word, word.removeprefix(UPGRADE).strip()))
+            steps.append(_parse_upgrade_step(word, word.removeprefix(UPGRADE).strip()))
             continue
         if word.startswith(_SKIP):
             steps.append(_skip_step(word))
@@ -111,7 +111,7 @@ def _skip_step(word: str) -> Step:
         raise BadPlan(f"{word}: {error}") from error
 
 
-def _upgrade(word: str, version: str) -> Step:
+def _parse_upgrade_step(word: str, version: str) -> Step:
     if not version:
         raise BadPlan(f"{UPGRADE} needs the command of the operator's next version, or its manifests")
     if _is_manifest(version, Path(version)):

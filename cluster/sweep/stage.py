@@ -75,12 +75,14 @@ class Stage:
         begins with. Raises ClusterError.
         """
         self._stack.callback(asyncio.create_task(self.observer.follow()).cancel)
-        port = await self._proxy.listen(self._of_scenario)
+        port = await self._proxy.listen(self._handle_scenario_request)
         replace(self._proxy.admin, server=f"https://{LOOPBACK}:{port}").write(self._home.kubeconfig)
         through_proxy = replace(self._cluster.spec, ports={**self._cluster.spec.ports, "apiserver": port})
         client = ClusterClient(self._home, through_proxy)
         self._tools = Tools(client, environment, self._home.log_of("scenario"), self._settings.timeout_s)
-        self.operator = await self._operator(await self._proxy.listen(self._of_operator), environment, setup)
+        self.operator = await self._make_operator(
+            await self._proxy.listen(self._handle_operator_request), environment, setup
+        )
         self._setup = [each.content for each in setup]
         for _ in range(MOST_PAUSES):
             seen_s = self.observer.changed_at_s
@@ -125,7 +127,7 @@ class Stage:
             self.invariants,
         ).result()
 
-    async def _operator(
+    async def _make_operator(
         self, port: int, environment: Mapping[str, str], setup: Sequence[Manifest]
     ) -> Operator:
         log, name = self._home.log_of("operator"), self._settings.deployment
@@ -168,16 +170,16 @@ class Stage:
         await self._admin.patch(NODES, _FIRST_NODE, {"spec": {"taints": [*kept, operators.OWN_NODE]}})
         return _FIRST_NODE
 
-    async def _of_scenario(self, request: Request) -> Response:
-        return await self._current().of_scenario(request)
+    async def _handle_scenario_request(self, request: Request) -> Response:
+        return await self._current_injection().of_scenario(request)
 
-    async def _of_operator(self, request: Request) -> Response:
+    async def _handle_operator_request(self, request: Request) -> Response:
         if len(self.used_rights) < _MAX_RIGHTS:
             info = request_info(request.method, request.path, request.query)
             self.used_rights.update(rights.needed(info, request.headers.get("Content-Type", "")))
-        return await self._current().of_operator(request)
+        return await self._current_injection().of_operator(request)
 
-    def _current(self) -> Injection:
+    def _current_injection(self) -> Injection:
         if self._injection is None:
             raise ConnectionResetError("no run has begun")
         return self._injection

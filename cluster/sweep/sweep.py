@@ -65,14 +65,14 @@ class Sweep:
             return
         baseline = self._baseline = BaselineRuns(runs, ignored)
         self._coalesced = CoalescedRuns(baseline, ignored)
-        self._check(baseline)
+        self._require_usable_baseline(baseline)
         self._found.writes = [point.target.shown(self._kinds) for point in baseline.writes]
         if stuck := baseline.stuck():
             runs[0].differences, runs[0].log = stuck, await self._stages[0].operator.log()
-            self._keep(runs[0], "")
+            self._record_finding(runs[0], "")
         self._trials = {
-            each: Trial(self._name(each), self._cause(each), lasting_name=each.lasting_name())
-            for each in self._plan(baseline)
+            each: Trial(self._fault_name(each), self._describe_fault(each), lasting_name=each.lasting_name())
+            for each in self._plan_faults(baseline)
         }
         self._found.trials = list(self._trials.values())
         self._waiting.extend((each, None) for each in self._trials)
@@ -82,14 +82,14 @@ class Sweep:
         used = {right for each in self._stages for right in each.used_rights}
         self._found.unused_rights = rights.unused(self._stages[0].granted_rights, used)
 
-    def _check(self, baseline: BaselineRuns) -> None:
+    def _require_usable_baseline(self, baseline: BaselineRuns) -> None:
         if not baseline.common:
             raise Unproven("the operator writes nothing in this scenario, or never the same twice")
         for each in self._stages[0].invariants:
             if not each.was_evaluated:
                 raise BadPlan(f"--invariant {each}: no such object changes in this scenario")
 
-    def _plan(self, baseline: BaselineRuns) -> list[Fault]:
+    def _plan_faults(self, baseline: BaselineRuns) -> list[Fault]:
         settings, ruled_out = self._settings, baseline.ruled_out()
         requested = {each.partition("@")[0] for each in settings.only}
         possible = [
@@ -135,22 +135,24 @@ class Sweep:
         await self._on_all_stages(work)
         if len(failed) < 2:
             return runs
-        self._keep(failed[-1], "")
+        self._record_finding(failed[-1], "")
         return []
 
     async def _try_faults(self, stage: Stage) -> None:
         while self._waiting and time.monotonic() < self._began_s + self._settings.budget_s:
             fault, suspect = self._waiting.popleft()
             began_s, trial = time.monotonic(), self._trials[fault]
-            self._tell(f"{fault} again" if suspect else self._progress(fault))
+            self._tell(f"{fault} again" if suspect else self._progress_line(fault))
             trial.verdict = await (
-                self._repeat(stage, fault, suspect) if suspect else self._try(stage, fault)
+                self._confirm_by_repeating(stage, fault, suspect)
+                if suspect
+                else self._try_fault(stage, fault)
             )
             if suspect and trial.verdict not in (outcome.UNCONFIRMED, outcome.UNREPEATED):
                 trial.unconfirmed = []
             trial.seconds = round(trial.seconds + time.monotonic() - began_s, 2)
 
-    def _progress(self, fault: Fault) -> str:
+    def _progress_line(self, fault: Fault) -> str:
         total, taken_s = len(self._trials), time.monotonic() - self._began_s
         done = total - self._found.count(outcome.NOT_RUN)
         line = f"{done} of {counted(total, 'run')} made, now {fault}"
@@ -159,7 +161,7 @@ class Sweep:
         left_s = min(taken_s / done * (total - done), self._settings.budget_s - taken_s)
         return f"{line}, about {f'{left_s / 60:.0f} min' if left_s > 90 else f'{left_s:.0f} s'} left"
 
-    async def _try(self, stage: Stage, fault: Fault) -> str:
+    async def _try_fault(self, stage: Stage, fault: Fault) -> str:
         result = await self._run(stage, fault, self._settings.settle_s)
         if not _is_valid(result):
             if fault not in self._missed:
@@ -174,7 +176,7 @@ class Sweep:
         )
         return outcome.UNCONFIRMED
 
-    async def _repeat(self, stage: Stage, fault: Fault, first: Result) -> str:
+    async def _confirm_by_repeating(self, stage: Stage, fault: Fault, first: Result) -> str:
         is_known = any(set(first.differences) <= set(each.differences) for each in self._found.findings)
         may_heal = any(each.kind != REMADE for each in first.differences)
         waits = may_heal and (fault.family in self._recovers_late or not is_known)
@@ -194,7 +196,7 @@ class Sweep:
             return outcome.UNCONFIRMED
         again.differences = [each for each in again.differences if each in first.differences]
         if again.differences and is_valid:
-            self._keep(again, self._name(fault))
+            self._record_finding(again, self._fault_name(fault))
             return outcome.DIFFERS
         if again.log or not is_valid or again.waited_s < 2 * self._settings.settle_s:
             return outcome.UNREPEATED
@@ -224,11 +226,11 @@ class Sweep:
             if not (_is_valid(result) and await self._coalesced.explain(stage, fault, result)):
                 return result
 
-    def _keep(self, result: Result, name: str) -> None:
+    def _record_finding(self, result: Result, name: str) -> None:
         cause, differences, mistake = "without any fault", result.differences, ""
         if result.fault:
             mistakes = self._baseline.mistakes(result, self._kinds)
-            cause, differences = self._cause(result.fault), mistakes.worded(differences)
+            cause, differences = self._describe_fault(result.fault), mistakes.worded(differences)
             mistake = mistakes.behind(differences) if result.fault.kind_class.is_compared else ""
         lines = list(writes.lines(result.writes, self._kinds))
         if len(lines) > 2 * SHOWN_WRITES:
@@ -246,10 +248,10 @@ class Sweep:
         )
         self._found.findings.append(finding)
 
-    def _name(self, fault: Fault) -> str:
+    def _fault_name(self, fault: Fault) -> str:
         return str(fault) if self._baseline.is_in_order else fault.lasting_name()
 
-    def _cause(self, fault: Fault) -> str:
+    def _describe_fault(self, fault: Fault) -> str:
         return fault.shown(self._kinds)
 
 

@@ -33,6 +33,7 @@ def lines(outcome: Outcome) -> Iterator[str]:
 
 
 def details(finding: Finding, most_writes: int = 0, most_log_lines: int = 0) -> str:
+    """Return the lines below a finding's headline: further differences, the operator's writes and its log."""
     more = [f"and {each.text}" for each in finding.differences[1:]]
     if len(more) > SHOWN_DIFFERENCES:
         more[SHOWN_DIFFERENCES:] = [f"and {len(more) - SHOWN_DIFFERENCES} more"]

@@ -94,10 +94,12 @@ def metadata_of(body: bytes) -> Mapping[str, Any]:
 
 
 def general(target: Target, known: Names) -> Target:
+    """Replace the random parts of a write's target by patterns."""
     return replace(target, place=known.of(target.place))
 
 
 def points(writes: Iterable[Write], known: Names) -> dict[Point, Write]:
+    """Key the effective writes by their target and by how often that was written so far."""
     counts: Counter[Target] = Counter()
     found = {}
     for write in writes:
