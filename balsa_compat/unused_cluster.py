@@ -58,8 +58,8 @@ async def prepared(
 
 
 def of_published_ports(self: urls.Urls) -> list[str]:
-    return list(urls._for_browsers(self.published_endpoints()))
+    return list(urls._browser_urls(self.published_endpoints()))
 
 
 def of_ingress(self: urls.Urls, ingress: Object) -> Iterator[str]:
-    return urls._for_browsers(self.ingress_endpoints(ingress))
+    return urls._browser_urls(self.ingress_endpoints(ingress))

@@ -26,7 +26,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         surroundings.settle()
         sys.excepthook = _print_traceback
     try:
-        return _run(list(sys.argv[1:] if argv is None else argv))
+        return _dispatch_command_line(list(sys.argv[1:] if argv is None else argv))
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except ClusterError as error:
@@ -43,7 +43,7 @@ def _print_traceback(_kind: object, error: BaseException, _traceback: object) ->
     print(redacted("".join(traceback.format_exception(error))), end="", file=sys.stderr)
 
 
-def _run(words: list[str]) -> int:
+def _dispatch_command_line(words: list[str]) -> int:
     from cluster.commands import selection
 
     if not words and "_ARGCOMPLETE" in os.environ:

@@ -182,6 +182,7 @@ class ClusterSpec:
         return self.node_shapes[number - 1] if number <= len(self.node_shapes) else NodeShape()
 
     def bounds(self, setting: str) -> Bounds:
+        """Return the least and the greatest number of processes that a count allows."""
         fewest = self.counts.get(setting, 0)
         return Bounds(fewest, max(fewest, self.at_most.get(setting, 0)))
 
@@ -218,16 +219,18 @@ class ClusterSpec:
         return [] if releases.MINORS.get(release) == releases.NEWEST else [f"{releases.FLAG}={release}"]
 
     def with_flags(self, component: str, flags: Iterable[str]) -> ClusterSpec:
-        return self._with_only(component, [*self.flags.get(component, []), *flags])
+        return self._with_replaced_flags(component, [*self.flags.get(component, []), *flags])
 
     def without_flags(self, component: str, flags: Iterable[str]) -> ClusterSpec:
         """Return the specification without a component's stored flags of these names, whatever their values
         are."""
         names = {flag.partition("=")[0] for flag in flags}
         stored = self.flags.get(component, [])
-        return self._with_only(component, [each for each in stored if each.partition("=")[0] not in names])
+        return self._with_replaced_flags(
+            component, [each for each in stored if each.partition("=")[0] not in names]
+        )
 
-    def _with_only(self, component: str, flags: list[str]) -> ClusterSpec:
+    def _with_replaced_flags(self, component: str, flags: list[str]) -> ClusterSpec:
         changed = {**self.flags, component: flags}
         return replace(self, flags={name: given for name, given in changed.items() if given})
 

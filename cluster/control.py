@@ -305,7 +305,7 @@ def serve_one(listener: socket.socket, handle: _Handler) -> None:
     with connection:
         timeout_s = stretched(REQUEST_TIMEOUT_S)
         try:
-            answer = _answer(handle, _read_line(connection, REQUEST_SIZE_LIMIT_BYTES, timeout_s))
+            answer = _answer_request_line(handle, _read_line(connection, REQUEST_SIZE_LIMIT_BYTES, timeout_s))
             line = json.dumps(answer).encode() + b"\n"
             connection.settimeout(timeout_s)
             if descriptors := answer.get("descriptors"):
@@ -316,7 +316,7 @@ def serve_one(listener: socket.socket, handle: _Handler) -> None:
             return
 
 
-def _answer(handle: _Handler, line: bytes) -> Mapping[str, Any]:
+def _answer_request_line(handle: _Handler, line: bytes) -> Mapping[str, Any]:
     try:
         request = json.loads(line)
     except (ValueError, RecursionError):

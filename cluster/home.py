@@ -171,14 +171,14 @@ class Home:
         """Create the state directory and its subdirectories, closed to other users. Raises ClusterError."""
         if len(os.fsencode(self.control)) > UNIX_PATH_LIMIT_BYTES:
             raise ClusterError(
-                f"the path {self.control} is too long for a socket; set ${self._variable()} to a shorter one"
+                f"the path {self.control} is too long for a socket; set ${self._home_variable()} to a shorter one"
             )
         try:
             for path in (self.root, self.pki, self.stores, self.nodes, self.logs):
                 path.mkdir(mode=0o700, parents=True, exist_ok=True)
                 stop_inheritance(path)
         except OSError as error:
-            raise self._unusable(error) from error
+            raise self._unusable_directory_error(error) from error
 
     def take_lock(self, timeout_s: float = LOCK_TIMEOUT_S) -> int:
         """Take the state directory's lock, which marks the cluster as running, and return its file descriptor. The
@@ -187,7 +187,7 @@ class Home:
         try:
             descriptor = os.open(self.lock, os.O_RDWR | os.O_CREAT, 0o600)
         except OSError as error:
-            raise self._unusable(error) from error
+            raise self._unusable_directory_error(error) from error
         for _ in Polls(timeout_s, LOCK_INTERVAL_S, stretch=False):
             with suppress(BlockingIOError):
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -198,15 +198,15 @@ class Home:
             "`balsa status` shows it, `balsa down` stops it"
         )
 
-    def _unusable(self, error: OSError) -> WrongDirectory:
+    def _unusable_directory_error(self, error: OSError) -> WrongDirectory:
         text = f"cannot use {self.root} as the state directory: {error.strerror}"
         if error.errno == errno.EACCES and os.path.lexists(self.lock):
             text += f" for {error.filename}"
         if error.errno in (errno.EROFS, errno.EACCES) and not os.path.lexists(self.root):
-            text += f"; set ${self._variable()} to a directory that you can write"
+            text += f"; set ${self._home_variable()} to a directory that you can write"
         return WrongDirectory(text)
 
-    def _variable(self) -> str:
+    def _home_variable(self) -> str:
         return CLUSTERS_VARIABLE if self.name else HOME_VARIABLE
 
     def is_still(self, lock: int) -> bool:
@@ -226,7 +226,7 @@ class Home:
         except (FileNotFoundError, NotADirectoryError):
             return False
         except OSError as error:
-            raise self._unusable(error) from error
+            raise self._unusable_directory_error(error) from error
         try:
             fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -43,7 +43,7 @@ def identify(root: Path = ROOT) -> Identity:
         str(root),
     )
     needs = {each: os.path.realpath(each) for each in needed if Path(each).exists()}
-    return {"stamp": _stamp(root), "digest": _digest(root), "needs": needs}
+    return {"stamp": _hash_sizes_and_mtimes(root), "digest": _hash_contents(root), "needs": needs}
 
 
 def is_same(known: Identity | None, root: Path = ROOT) -> bool:
@@ -51,7 +51,7 @@ def is_same(known: Identity | None, root: Path = ROOT) -> bool:
     release that recorded no identity, which counts as different."""
     if known is None or any(_is_gone(*each) for each in known.get("needs", {}).items()):
         return False
-    return known["stamp"] == _stamp(root) or known["digest"] == _digest(root)
+    return known["stamp"] == _hash_sizes_and_mtimes(root) or known["digest"] == _hash_contents(root)
 
 
 def _is_gone(path: str, real: str) -> bool:
@@ -61,24 +61,24 @@ def _is_gone(path: str, real: str) -> bool:
         return isinstance(error, FileNotFoundError)
 
 
-def _stamp(root: Path) -> str:
+def _hash_sizes_and_mtimes(root: Path) -> str:
     found = hashlib.blake2b(digest_size=_DIGEST_BYTES)
-    for path in _files(root):
+    for path in _source_files(root):
         with suppress(OSError):  # the file is being replaced
             status = os.stat(path)  # noqa: PTH116 - every command does this for 1,700 files
             found.update(os.fsencode(f"{path} {status.st_size} {status.st_mtime_ns}"))
     return found.hexdigest()
 
 
-def _digest(root: Path) -> str:
+def _hash_contents(root: Path) -> str:
     found = hashlib.blake2b(digest_size=_DIGEST_BYTES)
-    for path in _files(root):
+    for path in _source_files(root):
         with suppress(OSError), io.FileIO(path) as file:
             found.update(os.fsencode(path.removeprefix(str(root))) + b"\0" + file.readall())
     return found.hexdigest()
 
 
-def _files(root: Path) -> Iterator[str]:
+def _source_files(root: Path) -> Iterator[str]:
     for package in _PACKAGES:
         for directory, folders, names in os.walk(root / package):
             folders[:] = sorted(each for each in folders if not each.startswith("_"))  # skip __pycache__

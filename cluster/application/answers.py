@@ -44,20 +44,24 @@ def offers(client: ClusterClient, objects: Sequence[Object]) -> list[Offer]:
     """List the URLs, each with its object, at which these Ingresses and Services should answer, or else those
     of the cluster's published ports. Raises ClusterError."""
     known = known_urls(client)
-    found = _offers(client, known, _live(client, objects, _INGRESS), _live(client, objects, _SERVICE))
+    found = _list_offered_endpoints(
+        client, known, _get_live(client, objects, _INGRESS), _get_live(client, objects, _SERVICE)
+    )
     return found or [Offer(None, each) for each in known.published_endpoints()]
 
 
-def _live(client: ClusterClient, objects: Sequence[Object], kind: tuple[str, str]) -> list[Object]:
+def _get_live(client: ClusterClient, objects: Sequence[Object], kind: tuple[str, str]) -> list[Object]:
     api = Objects(client, lambda _: None)
     return list(filter(None, (api.find(each) for each in objects if Key.of(each)[:2] == kind)))
 
 
-def _offers(
+def _list_offered_endpoints(
     client: ClusterClient, known: Urls, ingresses: Sequence[Object], services: Sequence[Object]
 ) -> list[Offer]:
-    rivals = _items(client, "/apis/networking.k8s.io/v1/ingresses") if ingresses else []
-    routing = Routing(rivals or ingresses, ingress_classes(client), _of_gateways(client) if ingresses else {})
+    rivals = _get_items(client, "/apis/networking.k8s.io/v1/ingresses") if ingresses else []
+    routing = Routing(
+        rivals or ingresses, ingress_classes(client), _fetch_gateway_objects(client) if ingresses else {}
+    )
     found = [
         Offer(Key.of(live), each, routing.verdict(live, each, known.holder(each)))
         for live in ingresses
@@ -67,12 +71,12 @@ def _offers(
     return list(dict.fromkeys(found))
 
 
-def _of_gateways(client: ClusterClient) -> gateway_routes.Listed:
+def _fetch_gateway_objects(client: ClusterClient) -> gateway_routes.Listed:
     found = {
-        name: _items(client, f"/apis/{it.api_version}/{name}")
+        name: _get_items(client, f"/apis/{it.api_version}/{name}")
         for name, it in gateway_routes.RESOURCES.items()
     }
-    return found | {"namespaces": _items(client, "/api/v1/namespaces")} if found["gateways"] else {}
+    return found | {"namespaces": _get_items(client, "/api/v1/namespaces")} if found["gateways"] else {}
 
 
 def known_urls(client: ClusterClient) -> Urls:
@@ -82,16 +86,18 @@ def known_urls(client: ClusterClient) -> Urls:
         spec.node_of(it.node) for it in settings.PORTS.of(spec) if it.node_port in DEFAULT_PORTS.values()
     }
     pods = [
-        pod for each in nodes for pod in _items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{each}")
+        pod
+        for each in nodes
+        for pod in _get_items(client, f"/api/v1/pods?fieldSelector=spec.nodeName%3D{each}")
     ]
     return Urls(spec, ingress_classes(client), pods)
 
 
 def ingress_classes(client: ClusterClient) -> list[Object]:
-    return _items(client, "/apis/networking.k8s.io/v1/ingressclasses")
+    return _get_items(client, "/apis/networking.k8s.io/v1/ingressclasses")
 
 
-def _items(client: ClusterClient, path: str) -> list[Object]:
+def _get_items(client: ClusterClient, path: str) -> list[Object]:
     return list((client.api(path)[0] or {}).get("items", ()))
 
 
@@ -99,12 +105,14 @@ def lines(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> It
     """Probe the URLs of these Ingresses and Services for at most `wait_s`, and yield lines that report the results
     and explain the failures. Raises ClusterError.
     """
-    known, ingresses = known_urls(client), _live(client, objects, _INGRESS)
-    offered = _offers(client, known, ingresses, _live(client, objects, _SERVICE))
-    outcomes = _try_all(
+    known, ingresses = known_urls(client), _get_live(client, objects, _INGRESS)
+    offered = _list_offered_endpoints(client, known, ingresses, _get_live(client, objects, _SERVICE))
+    outcomes = _probe_all_offers(
         client, offered or [Offer(None, each) for each in known.published_endpoints()], wait_s
     )
-    yield from dict.fromkeys(_sentence(it.key, each, it.verdict.doubt) for it, each in outcomes.items())
+    yield from dict.fromkeys(
+        _describe_probe_outcome(it.key, each, it.verdict.doubt) for it, each in outcomes.items()
+    )
     yield from urls.untried(len(offered))
     yield from (f"{Key.of(live)} {each}" for live in ingresses for each in known.diversions(live))
     yield from _dead_ports(known, offered) if offered else ()
@@ -132,7 +140,7 @@ def _dead_ports(known: Urls, offered: Sequence[Offer]) -> Iterator[str]:
             )
 
 
-def _try_all(client: ClusterClient, offered: Sequence[Offer], wait_s: float) -> dict[Offer, Outcome]:
+def _probe_all_offers(client: ClusterClient, offered: Sequence[Offer], wait_s: float) -> dict[Offer, Outcome]:
     began, outcomes = time.monotonic(), dict[Offer, Outcome]()
 
     def is_due(offer: Offer) -> bool:
@@ -174,7 +182,7 @@ def _obstacle(client: ClusterClient, offer: Offer) -> str:
     )
 
 
-def _sentence(key: Key | None, outcome: Outcome, doubt: str = "") -> str:
+def _describe_probe_outcome(key: Key | None, outcome: Outcome, doubt: str = "") -> str:
     if key is None and (urls.fails(outcome) or outcome.status == _NOT_FOUND):
         return f"port {outcome.endpoint.port} is published, but no application answers there yet"
     return f"{key.name if key else 'the cluster'} {urls.described(outcome, doubt).says}"

@@ -42,10 +42,10 @@ def apply(run: Run, manifests: Sequence[Manifest]) -> list[Object]:
         else:
             run.inventory.put(each.content, "", is_own=True)
     run.inventory.save()
-    return [_apply(run, each, live) for each, live in zip(manifests, present, strict=True)]
+    return [_apply_and_record(run, each, live) for each, live in zip(manifests, present, strict=True)]
 
 
-def _apply(run: Run, manifest: Manifest, live: Object | None) -> Object:
+def _apply_and_record(run: Run, manifest: Manifest, live: Object | None) -> Object:
     wanted, entry = manifest.content, run.inventory.objects[Key.of(manifest.content)]
     if live and meta.is_deleting(live):
         run.objects.await_gone(live)

@@ -22,7 +22,7 @@ def collides(objects: Objects, live: Object, wanted: Object) -> bool:
     cannot share. Raises ClusterError."""
     if Key.of(live)[:2] == _INGRESS:
         return Key.of(wanted)[:2] == _INGRESS and _is_refused_for(objects, wanted, live)
-    if not _exclusive(live).isdisjoint(_exclusive(wanted)):
+    if not _exclusive_ports_and_addresses(live).isdisjoint(_exclusive_ports_and_addresses(wanted)):
         return True
     # Workloads that have shared a claim so far can go on doing so.
     shared = _written_claims(live) & _written_claims(wanted)
@@ -32,7 +32,9 @@ def collides(objects: Objects, live: Object, wanted: Object) -> bool:
 def without_node_ports(live: Object, rivals: Iterable[Object]) -> Object | None:
     """Return a Service as it can stay beside its rivals, so that old pods still reach it by its name. Return None
     for another kind, or if a rival needs its cluster IP."""
-    if Key.of(live)[:2] != _SERVICE or any(_addresses(live) & _addresses(each) for each in rivals):
+    if Key.of(live)[:2] != _SERVICE or any(
+        _fixed_cluster_ip(live) & _fixed_cluster_ip(each) for each in rivals
+    ):
         return None
     # The API server drops the node ports, and the other fields that belong to the earlier type.
     return live | {"spec": live["spec"] | {"type": "ClusterIP", "loadBalancerSourceRanges": None}}
@@ -51,33 +53,33 @@ def restricts(live: Object, wanted: Iterable[Object]) -> bool:
     )
 
 
-def _exclusive(obj: Object) -> set[tuple[str, object]]:
-    containers = _items(uses.pod_spec(obj), "containers")
+def _exclusive_ports_and_addresses(obj: Object) -> set[tuple[str, object]]:
+    containers = _mappings_under(uses.pod_spec(obj), "containers")
     host_ports = (
         (f"host port {port.get('protocol', 'TCP')}", number)
         for each in containers
-        for port in _items(each, "ports")
-        if (number := _number(port, "hostPort") or _on_host_network(obj, port))
+        for port in _mappings_under(each, "ports")
+        if (number := _integer_or_zero(port, "hostPort") or _host_network_port(obj, port))
     )
-    return {*host_ports, *(("node port", each) for each in _node_ports(obj)), *_addresses(obj)}
+    return {*host_ports, *(("node port", each) for each in _node_ports(obj)), *_fixed_cluster_ip(obj)}
 
 
-def _on_host_network(obj: Object, port: Object) -> int:
-    return _number(port, "containerPort") if uses.pod_spec(obj).get("hostNetwork") else 0
+def _host_network_port(obj: Object, port: Object) -> int:
+    return _integer_or_zero(port, "containerPort") if uses.pod_spec(obj).get("hostNetwork") else 0
 
 
 def _node_ports(obj: Object) -> Iterator[int]:
-    ports = _items(obj.get("spec"), "ports") if Key.of(obj)[:2] == _SERVICE else ()
-    return filter(None, (_number(each, "nodePort") for each in ports))
+    ports = _mappings_under(obj.get("spec"), "ports") if Key.of(obj)[:2] == _SERVICE else ()
+    return filter(None, (_integer_or_zero(each, "nodePort") for each in ports))
 
 
-def _addresses(obj: Object) -> set[tuple[str, object]]:
+def _fixed_cluster_ip(obj: Object) -> set[tuple[str, object]]:
     address = str(meta.nested(obj, "spec", "clusterIP") or None)
     return set() if address == "None" else {("address", address)}
 
 
 def _written_claims(obj: Object) -> set[tuple[str, str]]:
-    sources = (each.get("persistentVolumeClaim") for each in _items(uses.pod_spec(obj), "volumes"))
+    sources = (each.get("persistentVolumeClaim") for each in _mappings_under(uses.pod_spec(obj), "volumes"))
     written = (each for each in sources if isinstance(each, dict) and not each.get("readOnly"))
     return {(Key.of(obj).namespace, str(each.get("claimName"))) for each in written}
 
@@ -91,7 +93,7 @@ def _is_for_one(objects: Objects, claim: tuple[str, str]) -> bool:
 def _is_refused_for(objects: Objects, wanted: Object, live: Object) -> bool:
     """Tell whether a webhook, such as that of ingress-nginx, refuses an Ingress because another has its host and
     path. Balsa's controller admits both, and serves the older one until that is pruned."""
-    if _hosts(live).isdisjoint(_hosts(wanted)):
+    if _ingress_hosts(live).isdisjoint(_ingress_hosts(wanted)):
         return False
     try:
         objects.apply(wanted, dry_run=True)
@@ -100,14 +102,14 @@ def _is_refused_for(objects: Objects, wanted: Object, live: Object) -> bool:
     return False
 
 
-def _hosts(ingress: Object) -> set[str]:
-    return {str(each.get("host")) for each in _items(ingress.get("spec"), "rules")}
+def _ingress_hosts(ingress: Object) -> set[str]:
+    return {str(each.get("host")) for each in _mappings_under(ingress.get("spec"), "rules")}
 
 
-def _items(parent: Any, key: str) -> list[Object]:
+def _mappings_under(parent: Any, key: str) -> list[Object]:
     found = parent.get(key) if isinstance(parent, dict) else None
     return [each for each in found if isinstance(each, dict)] if isinstance(found, list) else []
 
 
-def _number(parent: Object, key: str) -> int:
+def _integer_or_zero(parent: Object, key: str) -> int:
     return found if isinstance(found := parent.get(key), int) else 0

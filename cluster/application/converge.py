@@ -32,10 +32,10 @@ def previews(charts: Sequence[Chart]) -> Previews:
     """Render each Helm chart without a cluster, and map it to its objects, or to None if it needs a cluster to
     render. Raises ClusterError.
     """
-    return {each: _preview(each) for each in charts}
+    return {each: _try_render_chart(each) for each in charts}
 
 
-def _preview(chart: Chart) -> list[Object] | None:
+def _try_render_chart(chart: Chart) -> list[Object] | None:
     asks_cluster = tools.asks_cluster(chart)
     try:
         return [each.content for each in manifests.of_chart(chart)]
@@ -74,7 +74,7 @@ def converge(
 
 def _with_release_names(run: Run, charts: Previews) -> Previews:
     named = release_names.resolve(run.inventory, list(charts), lambda name: bool(helm.status(run.home, name)))
-    return {each: charts[each] if each in charts else _preview(each) for each in named}
+    return {each: charts[each] if each in charts else _try_render_chart(each) for each in named}
 
 
 def _add(
@@ -93,7 +93,7 @@ def _add(
     _remove_stand_ins(run, wanted, previewed)
     # A chart may need the manifests' namespaces and definitions, unless it brings them itself.
     brought = {(each["kind"], meta.name_of(each)) for each in previewed}
-    first = [each for each in listed if charts and each.is_first and _name(each) not in brought]
+    first = [each for each in listed if charts and each.is_first and _kind_and_name(each) not in brought]
     made = applying.apply(run, first)
     _await_definitions(run, made)
     installed: list[Object] = []
@@ -123,7 +123,7 @@ def _remove_stand_ins(run: Run, listed: Sequence[Object], of_charts: Sequence[Ob
             run.objects.delete(live, "Background")
 
 
-def _name(manifest: Manifest) -> tuple[str, str]:
+def _kind_and_name(manifest: Manifest) -> tuple[str, str]:
     return manifest.content["kind"], meta.name_of(manifest.content)
 
 

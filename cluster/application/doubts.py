@@ -40,12 +40,14 @@ class Doubts:
     def about(self, key: Key) -> str:
         """Say why an object may still be wanted although it was not read, or return "". Raises ClusterError."""
         files = (
-            file for file, names in self._unread.items() if key in names or {key.kind, key.name} <= names
+            file
+            for file, names in self._names_in_unread_files.items()
+            if key in names or {key.kind, key.name} <= names
         )
         return next((f"{each} has it, and is not read; list that file, or remove it" for each in files), "")
 
     @cached_property
-    def _unread(self) -> dict[Path, set[Key | str]]:
+    def _names_in_unread_files(self) -> dict[Path, set[Key | str]]:
         return {each: _names_in(each) for each in sources.unread(self.described)}
 
 

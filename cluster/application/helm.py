@@ -71,7 +71,9 @@ def status(home: Home, name: str, revision: int = 0) -> Release | None:
     """Return a revision of a Helm release, by default the last, or None if there is none. Raises
     ClusterError."""
     try:
-        return _release(_run(home, name, "status", "--output=json", f"--revision={revision}"), name)
+        return _parse_release(
+            _run_helm_on_release(home, name, "status", "--output=json", f"--revision={revision}"), name
+        )
     except ClusterError as error:
         if str(error).endswith("release: not found"):
             return None
@@ -83,7 +85,7 @@ def owned(home: Home, name: str, last: Release) -> list[Object]:
     good revision are among them. Raises ClusterError."""
     if last.status == "deployed":
         return last.objects
-    history = orjson.loads(_run(home, name, "history", "--output=json"))
+    history = orjson.loads(_run_helm_on_release(home, name, "history", "--output=json"))
     good = [status(home, name, each["revision"]) for each in history if each["status"] == "deployed"]
     return [*(each for release in good if release for each in release.objects), *last.objects]
 
@@ -91,37 +93,37 @@ def owned(home: Home, name: str, last: Release) -> list[Object]:
 def plan(home: Home, chart: Chart) -> Release:
     """Do a dry run of installing or upgrading a chart in this cluster, and return the Helm release that would
     result. Raises ClusterError."""
-    flag = "--dry-run=server" if _version() >= _SERVER_DRY_RUN_SINCE else "--dry-run"
-    return _release(tools.install(home, chart, [flag]), name_of(chart))
+    flag = "--dry-run=server" if _helm_version() >= _SERVER_DRY_RUN_SINCE else "--dry-run"
+    return _parse_release(tools.install(home, chart, [flag]), name_of(chart))
 
 
 def upgrade(home: Home, chart: Chart, last: Release | None, description: str, lock: int) -> None:
     """Install or upgrade a Helm release, overwriting the fields that others have changed. Raises
     ClusterError."""
     flags = [f"--description={description}"]
-    if _version() >= _SERVER_SIDE_SINCE and (last is None or last.is_server_side):
+    if _helm_version() >= _SERVER_SIDE_SINCE and (last is None or last.is_server_side):
         flags.append("--force-conflicts")
     tools.install(home, chart, flags, [lock])
 
 
 def uninstall(home: Home, name: str, lock: int) -> None:
     """Uninstall a Helm release, which deletes its objects. Raises ClusterError."""
-    _run(home, name, "uninstall", inherited=[lock])
+    _run_helm_on_release(home, name, "uninstall", inherited=[lock])
 
 
-def _run(home: Home, name: str, *words: str, inherited: Iterable[int] = ()) -> bytes:
+def _run_helm_on_release(home: Home, name: str, *words: str, inherited: Iterable[int] = ()) -> bytes:
     namespace, _, release = name.partition("/")
     place = (f"--kubeconfig={home.admin}", f"--namespace={namespace}", "--", release)
     return tools.run(f"chart {release}", "helm", *words, *place, inherited=inherited)
 
 
 @cache
-def _version() -> tuple[int, ...]:
+def _helm_version() -> tuple[int, ...]:
     printed = tools.run("a chart", "helm", "version", "--short").decode(errors="replace")
     return tuple(map(int, re.findall(r"\d+", printed)[:2]))
 
 
-def _release(printed: bytes, name: str) -> Release:
+def _parse_release(printed: bytes, name: str) -> Release:
     def objects(text: str) -> list[Object]:
         return [
             each.content for each in manifests.of_release(Path(name), text.encode(), name.partition("/")[0])

@@ -34,13 +34,13 @@ class Watch:
         unready = [(each, _unready_pods(self._client, each)) for each in workloads]
         is_first, self._looked_at = self._looked_at is None, now
         if is_first:
-            self._delete([pod for _, pods in unready for pod in pods if _is_hindered(pod)])
+            self._delete_pods([pod for _, pods in unready for pod in pods if _is_hindered(pod)])
             return []
         earlier = self._suspects
         self._suspects = [each for each, pods in unready if pods and all(map(_is_hindered, pods))]
         return [each for each in self._suspects if each in earlier]
 
-    def _delete(self, pods: Sequence[Object]) -> None:
+    def _delete_pods(self, pods: Sequence[Object]) -> None:
         for each in pods:
             path = f"{_pods_path(each)}/{quote(meta.name_of(each))}"
             with suppress(*FAILURES):  # one that stays is explained later

@@ -91,13 +91,13 @@ class Inventory:
         self.lock = lock
         self._home, self._anchor = home, project_link.anchor(home)
         self._name = _NO_FILE if file is None else self.name_of(file)
-        self._load()
+        self._load_own_entries()
         self._runs += 1
         self._is_unlocked = False
         self.may_delete = file is not None
 
-    def _load(self) -> None:
-        self._files = _read(self._home)
+    def _load_own_entries(self) -> None:
+        self._files = _read_inventory_file(self._home)
         own = self._files.pop(self._name, _OfFile())
         self.objects = {Key.of(each.stub()): each for each in own.objects}
         self.releases, self.images, self.outlines = own.releases, own.images, own.outlines
@@ -116,11 +116,12 @@ class Inventory:
         fcntl.flock(self.lock, fcntl.LOCK_UN)
         yield
         _acquire(self.lock, progress)
-        self._load()
+        self._load_own_entries()
         self._is_unlocked = False
         self.may_delete &= self._runs == runs
 
     def put(self, obj: Object, uid: str, *, is_own: bool) -> None:
+        """Record that an object was applied. One with an unchanged UID keeps its release."""
         key = Key.of(obj)
         entry = Entry(obj["apiVersion"], key.kind, key.namespace, key.name, uid, is_own)
         if (before := self.objects.get(key)) and before.uid == uid:
@@ -226,7 +227,7 @@ def _acquire(lock: int, progress: Progress) -> None:
     raise ClusterError("another `balsa up`, or the helm that it has started, is still applying manifests")
 
 
-def _read(home: Home) -> dict[str, _OfFile]:
+def _read_inventory_file(home: Home) -> dict[str, _OfFile]:
     try:
         data = home.applied.read_bytes()
         if format_number.read(data) > _FORMAT:

@@ -81,19 +81,19 @@ class Losses:
         uids = {meta.uid_of(each) for each in doomed}
         lost = [each for each in doomed if holds_data(each) or self._has_unique_values(each)]
         near = (each for it in sorted(set(map(meta.namespace_of, doomed))) for each in self._unique_in(it))
-        lost += [each for each in (*self._with_data, *near) if not uids.isdisjoint(self._ancestors(each))]
+        lost += [each for each in (*self._list_storage, *near) if not uids.isdisjoint(self._ancestors(each))]
         for each in doomed:
-            if _policy(each, "whenDeleted") == "Delete":
-                lost += [claim for claim, _ in self._claims_of(each)]
+            if _claim_retention_policy(each, "whenDeleted") == "Delete":
+                lost += [claim for claim, _ in self._claims_with_ordinals(each)]
         return list({meta.uid_of(each): each for each in lost}.values())
 
     def of_scaling(self, live: Object, changed: Object) -> list[Object]:
         """List the PersistentVolumeClaims that the StatefulSet `live` would delete if it were scaled down to
         `changed`."""
-        if _policy(changed, "whenScaled") != "Delete":
+        if _claim_retention_policy(changed, "whenScaled") != "Delete":
             return []
-        removed = set(_ordinals(live)) - set(_ordinals(changed))
-        return [claim for claim, ordinal in self._claims_of(live) if ordinal in removed]
+        removed = set(_pod_ordinals(live)) - set(_pod_ordinals(changed))
+        return [claim for claim, ordinal in self._claims_with_ordinals(live) if ordinal in removed]
 
     def _has_unique_values(self, live: Object) -> bool:
         return bool(keys_of_others(live) or self._is_generated(live))
@@ -110,18 +110,18 @@ class Losses:
         return self._with_values[namespace]
 
     @cached_property
-    def _with_data(self) -> list[Object]:
+    def _list_storage(self) -> list[Object]:
         return [
             each
             for (group, kind), resource in _RESOURCES.items()
             for each in self._objects.list(f"{group}/v1".lstrip("/"), kind, resource)
         ]
 
-    def _claims_of(self, stateful_set: Object) -> Iterator[tuple[Object, int]]:
+    def _claims_with_ordinals(self, stateful_set: Object) -> Iterator[tuple[Object, int]]:
         key = Key.of(stateful_set)
         for template in stateful_set["spec"].get("volumeClaimTemplates") or ():
             pattern = re.compile(rf"{re.escape(f'{meta.name_of(template)}-{key.name}')}-(\d+)")
-            for each in self._with_data:
+            for each in self._list_storage:
                 if Key.of(each)[:3] == (*_CLAIM, key.namespace) and (
                     found := pattern.fullmatch(meta.name_of(each))
                 ):
@@ -142,12 +142,12 @@ class Losses:
         return found
 
 
-def _policy(obj: Object, event: str) -> str:
+def _claim_retention_policy(obj: Object, event: str) -> str:
     if Key.of(obj)[:2] != STATEFUL_SET:
         return ""
     return str((obj["spec"].get("persistentVolumeClaimRetentionPolicy") or {}).get(event))
 
 
-def _ordinals(stateful_set: Object) -> range:
+def _pod_ordinals(stateful_set: Object) -> range:
     start = (stateful_set["spec"].get("ordinals") or {}).get("start", 0)
     return range(start, start + stateful_set["spec"]["replicas"])

@@ -29,12 +29,15 @@ class Outline(msgspec.Struct):
 
 
 def of(raw: bytes) -> Outline:
+    """Summarize a file of manifests as checksums of its lines and the line spans of its documents."""
     text = yaml_text.decode(raw)
     lines, checksum, sums = text.removesuffix("\n").split("\n"), 0, bytearray()
     for each in lines:
         checksum = zlib.crc32(f"{each.rstrip()}\n".encode(), checksum)
         sums += checksum.to_bytes(_SUM_BYTES)
-    return Outline(bytes(sums), list(_spans(lines)), text.endswith("\n") or _is_comment(lines[-1]))
+    return Outline(
+        bytes(sums), list(_document_line_spans(lines)), text.endswith("\n") or _is_comment(lines[-1])
+    )
 
 
 def following(before: Outline, now: Outline) -> Outline:
@@ -59,7 +62,7 @@ def is_cut(before: Outline, now: Outline) -> bool:
     return any(count < (last if before.is_ended else first) for first, last in before.spans)
 
 
-def _spans(lines: list[str]) -> Iterator[tuple[int, int]]:
+def _document_line_spans(lines: list[str]) -> Iterator[tuple[int, int]]:
     numbers: list[int] = []
     for number, line in enumerate([*lines, "---"], 1):
         if line.startswith("---"):

@@ -89,7 +89,7 @@ def prune(run: Run, listed: Sequence[Object], charts: Sequence[Chart], of_charts
 def postpone(run: Run, listed: Sequence[Object], charts: Sequence[Chart]) -> None:
     """Say what is not deleted because the file's workloads are not ready."""
     keys, names = stale(run.inventory, listed, charts)
-    if left := [*map(helm.shown, names), *map(str, sorted(keys, key=_rank))]:
+    if left := [*map(helm.shown, names), *map(str, sorted(keys, key=_deletion_rank))]:
         run.progress.warn(
             f"left for a `balsa up` that finds all workloads ready: {some(left)}; delete one that is in their way"
         )
@@ -106,7 +106,7 @@ def _check_valid(run: Run, wanted: Object) -> None:
             raise ClusterError(f"the cluster runs, but refuses {Key.of(wanted)}: {error}") from error
 
 
-def _rank(key: Key) -> int:
+def _deletion_rank(key: Key) -> int:
     return _LAST.index(key[:2]) + 1 if key[:2] in _LAST else 0
 
 
@@ -139,14 +139,15 @@ class _Pruner:
         self._for_undo = 0
 
     def prune(self) -> None:
-        keys = sorted(self._keys, key=_rank)
+        """Delete the objects and Helm releases that have left the cluster file."""
+        keys = sorted(self._keys, key=_deletion_rank)
         for key in keys:
-            if not _rank(key):
+            if not _deletion_rank(key):
                 self._prune_object(key)
         for name in self._names:
             if (doomed := self._objects_of(name)) is not None:
                 self._uninstall(name, doomed)
-        for key in filter(_rank, keys):
+        for key in filter(_deletion_rank, keys):
             self._prune_object(key)
         if self._for_undo:
             self._run.progress.done(f"{counted(self._for_undo, 'object')} kept for rollbacks")
@@ -157,30 +158,30 @@ class _Pruner:
             live = self._run.objects.find(self._run.inventory.objects[key].stub())
             if not live or not self._is_own(key, live):
                 continue
-            if not _among(live, [*self._listed, *self._of_others]):
+            if not _matching_objects(live, [*self._listed, *self._of_others]):
                 yield key, live
 
     def in_the_way(self, newcomers: Sequence[Object]) -> Iterator[_Blocker]:
         for key, live in self.own_objects():
-            if not _among(live, self._of_charts):
-                yield from self._collision(live, newcomers, key)
-            elif helm.release_of(live) not in self._charts and (rivals := _among(live, newcomers)):
+            if not _matching_objects(live, self._of_charts):
+                yield from self._find_rivals(live, newcomers, key)
+            elif helm.release_of(live) not in self._charts and (rivals := _matching_objects(live, newcomers)):
                 yield _Blocker(rivals, partial(self._clear, live, rivals, key))  # Helm would not adopt it
         for name in self._names:
             doomed = self._objects_of(name, is_quiet=True) or []
-            if rivals := [each for live in doomed for each in _among(live, newcomers)]:
+            if rivals := [each for live in doomed for each in _matching_objects(live, newcomers)]:
                 yield _Blocker(rivals, partial(self._uninstall, name, doomed, rivals))
             else:
-                yield from (each for live in doomed for each in self._collision(live, newcomers, None))
+                yield from (each for live in doomed for each in self._find_rivals(live, newcomers, None))
 
-    def _collision(self, live: Object, newcomers: Sequence[Object], key: Key | None) -> Iterator[_Blocker]:
+    def _find_rivals(self, live: Object, newcomers: Sequence[Object], key: Key | None) -> Iterator[_Blocker]:
         rivals = [each for each in newcomers if collisions.collides(self._run.objects, live, each)]
-        if rivals and not _among(live, self._of_others):
+        if rivals and not _matching_objects(live, self._of_others):
             yield _Blocker(rivals, partial(self._clear, live, rivals, key))
 
     def _clear(self, live: Object, rivals: Sequence[Object], key: Key | None) -> None:
         """Get one object out of the way. Without a `key` it is part of a release, which stays for now."""
-        is_replaced = bool(_among(live, rivals))
+        is_replaced = bool(_matching_objects(live, rivals))
         if not is_replaced and (smaller := collisions.without_node_ports(live, rivals)):
             if not self._run.doubts.about(Key.of(live)):
                 self._run.objects.update(smaller)
@@ -193,7 +194,7 @@ class _Pruner:
         live = self._run.objects.find(entries[key].stub())
         if live is None or meta.is_deleting(live):
             del entries[key]
-        elif _among(live, self._wanted()):
+        elif _matching_objects(live, self._all_declared_objects()):
             del entries[key]  # the same object is still wanted, under another key
         elif not self._is_own(key, live):
             self._run.progress.warn(
@@ -240,17 +241,21 @@ class _Pruner:
             doomed = list(filter(None, map(run.objects.find, deleted)))
             other = next((each for each in doomed if helm.release_of(each) != name), None)
             if other and not is_quiet:
-                self._stays(name, f"helm would delete {Key.of(other)}, which somebody else has made")
+                self._warn_release_stays(
+                    name, f"helm would delete {Key.of(other)}, which somebody else has made"
+                )
             return None if other else doomed
         if not is_quiet:
             del run.inventory.releases[name]
             if last:
-                self._stays(name, "it was installed by hand or by an older Balsa")
+                self._warn_release_stays(name, "it was installed by hand or by an older Balsa")
         return None
 
     def _uninstall(self, name: str, doomed: Sequence[Object], rivals: Sequence[Object] = ()) -> None:
         """Uninstall a release, unless there is a reason against it. `rivals` make some of its objects again."""
-        replaced = [each for each in doomed if rivals and _among(each, [*self._listed, *self._of_charts])]
+        replaced = [
+            each for each in doomed if rivals and _matching_objects(each, [*self._listed, *self._of_charts])
+        ]
         going = self._deleted | set(map(meta.uid_of, doomed))
         if used := next((each for each in doomed if self._is_needed(each, going, replaced)), None):
             why = f"helm would delete {Key.of(used)}, which is still in use"
@@ -263,7 +268,7 @@ class _Pruner:
             self._deleted = going
             self._run.progress.done(f"{helm.shown(name)} uninstalled")
         elif not rivals:
-            self._stays(name, why)
+            self._warn_release_stays(name, why)
         elif any(each in self._of_charts for each in rivals):
             raise ClusterError(
                 f"{helm.shown(name)} is no longer in the file, and has {Key.of(rivals[0])}, which another chart "
@@ -271,12 +276,12 @@ class _Pruner:
                 f"uninstalled, {why}"
             )
 
-    def _stays(self, name: str, why: str) -> None:
+    def _warn_release_stays(self, name: str, why: str) -> None:
         self._run.progress.warn(f"{helm.shown(name)} is no longer in the file, but stays: {why}")
 
     def _is_needed(self, live: Object, going: set[str], replaced: Sequence[Object]) -> bool:
         if live in replaced:
-            return bool(_among(live, self._of_others))
+            return bool(_matching_objects(live, self._of_others))
         return self._is_wanted(live) or self._uses.user_of(live, going) is not None
 
     def _obstacle(self, doomed: Sequence[Object], replaced: Sequence[Object]) -> str:
@@ -291,13 +296,13 @@ class _Pruner:
             return f"{losses.named(lost)} would be lost; {TO_AGREE}"
         return ""
 
-    def _wanted(self) -> list[Object]:
+    def _all_declared_objects(self) -> list[Object]:
         return [*self._listed, *self._of_charts, *self._of_others]
 
     def _is_wanted(self, live: Object) -> bool:
         """Tell whether this cluster file or another lists an object, or something in that namespace or of the kind
         that it defines."""
-        key, keys = Key.of(live), list(map(Key.of, self._wanted()))
+        key, keys = Key.of(live), list(map(Key.of, self._all_declared_objects()))
         if key[:2] == losses.DEFINITION and (live["spec"]["group"], live["spec"]["names"]["kind"]) in (
             each[:2] for each in keys
         ):
@@ -305,9 +310,11 @@ class _Pruner:
         places = {each.namespace for each in keys} | {
             each.partition("/")[0] for each in self._releases_of_others
         }
-        return (key[:2] == losses.NAMESPACE and key.name in places) or bool(_among(live, self._wanted()))
+        return (key[:2] == losses.NAMESPACE and key.name in places) or bool(
+            _matching_objects(live, self._all_declared_objects())
+        )
 
 
-def _among(live: Object, objects: Iterable[Object]) -> list[Object]:
+def _matching_objects(live: Object, objects: Iterable[Object]) -> list[Object]:
     name = meta.name_of(live)
     return [each for each in objects if meta.name_of(each) == name and _is_same(live, each)]

@@ -37,7 +37,7 @@ def resolve(
             taken.add(name)
     for chart in charts:
         if chart not in found:
-            found[chart] = _unrecorded(chart, taken, exists)
+            found[chart] = _name_unrecorded_chart(chart, taken, exists)
             taken.add(helm.name_of(found[chart]))
     return [found[each] for each in charts]
 
@@ -47,14 +47,14 @@ def _likeness(inventory: Inventory, chart: Chart, name: str, entry: ReleaseEntry
     signs = (
         entry.title == chart.title,
         entry.source == inventory.name_of(Path(chart.source)),
-        not entry.source and name == helm.name_of(_by_folder(chart)),
+        not entry.source and name == helm.name_of(_named_after_folder(chart)),
     )
     # A release that the file had named counts only if the chart has no other.
     return any(signs) and not entry.is_named, *signs, name == helm.name_of(chart)
 
 
-def _unrecorded(chart: Chart, taken: set[str], exists: Callable[[str], bool]) -> Chart:
-    earlier = _by_folder(chart)
+def _name_unrecorded_chart(chart: Chart, taken: set[str], exists: Callable[[str], bool]) -> Chart:
+    earlier = _named_after_folder(chart)
     is_free = helm.name_of(earlier) not in taken and not names.dns_label(earlier.release)
     if is_free and earlier != chart and exists(helm.name_of(earlier)):
         return earlier
@@ -63,5 +63,5 @@ def _unrecorded(chart: Chart, taken: set[str], exists: Callable[[str], bool]) ->
     return chart
 
 
-def _by_folder(chart: Chart) -> Chart:
+def _named_after_folder(chart: Chart) -> Chart:
     return replace(chart, release=Path(chart.source).name)

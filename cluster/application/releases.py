@@ -45,7 +45,7 @@ def install(
     name, description = helm.name_of(chart), f"{helm.MARK} {tools.digest(chart)}"
     with run.progress.during(str(chart)):
         last = _last_revision(run, name)
-        planned = _plan(run, chart, last, preview)
+        planned = _plan_release(run, chart, last, preview)
     vet([*planned.objects, *planned.hooks])
     entry = _enter_in_inventory(run, chart, last)
     jobs = (each for each in (*planned.objects, *planned.hooks) if each["kind"] == "Job")
@@ -86,12 +86,12 @@ def _installed(run: Run, name: str, release: Release, preview: list[Object] | No
     for each in release.objects:
         if (entry := run.inventory.objects.get(Key.of(each))) and entry.release == name:
             if live := run.objects.find(each):
-                _annotate(run, live, {})
+                _apply_annotations(run, live, {})
             del run.inventory.objects[Key.of(each)]
     return release.objects
 
 
-def _annotate(run: Run, live: Object, annotations: dict[str, str]) -> None:
+def _apply_annotations(run: Run, live: Object, annotations: dict[str, str]) -> None:
     metadata = {key: value for key, value in live["metadata"].items() if key in ("namespace", "name", "uid")}
     typed = {key: live[key] for key in ("apiVersion", "kind")}
     run.objects.apply(typed | {"metadata": metadata | {"annotations": annotations}}, _KEEPER)
@@ -136,7 +136,7 @@ def _last_revision(run: Run, name: str) -> Release | None:
     return helm.status(run.home, name)
 
 
-def _plan(run: Run, chart: Chart, last: Release | None, preview: list[Object] | None) -> Release:
+def _plan_release(run: Run, chart: Chart, last: Release | None, preview: list[Object] | None) -> Release:
     try:
         return helm.plan(run.home, chart)
     except ClusterError:
@@ -165,7 +165,7 @@ def _restore(run: Run, name: str, release: Release) -> bool:
         wanted = losses.without_placeholders(live, rendered) if live else rendered
         if live and meta.is_deleting(live):
             run.objects.await_gone(live)
-        elif live and _has(live, wanted):
+        elif live and _matches_manifest(live, wanted):
             continue
         try:
             if live:
@@ -173,12 +173,12 @@ def _restore(run: Run, name: str, release: Release) -> bool:
             made, is_new = run.objects.apply(helm.marked(wanted, name), _MANAGER)
         except Refusal:
             return False
-        if is_new or _has(made, wanted):  # or else the server only spells a value in another way
+        if is_new or _matches_manifest(made, wanted):  # or else the server only spells a value in another way
             run.progress.done(f"{Key.of(wanted)} restored")
     return True
 
 
-def _has(live: Object, wanted: Object) -> bool:
+def _matches_manifest(live: Object, wanted: Object) -> bool:
     metadata = {key: wanted["metadata"].get(key) for key in ("labels", "annotations")}
     return _contains(live, {**wanted, "metadata": metadata, "status": None})
 
@@ -231,7 +231,7 @@ def _keep_dropped(run: Run, chart: Chart, dropped: Sequence[Object]) -> None:
             raise ClusterError(f"upgrading {chart} would delete {key}, which {whose}; first: {keep}")
     _note_dropped(run, name, doomed)
     for _, live in doomed:
-        _annotate(run, live, {"helm.sh/resource-policy": "keep"})
+        _apply_annotations(run, live, {"helm.sh/resource-policy": "keep"})
 
 
 def _note_dropped(run: Run, name: str, dropped: Sequence[tuple[Object, Object]]) -> None:

@@ -28,11 +28,11 @@ _KEYS_WITH_PATHS = (
 
 def read(described: Description) -> dict[Path, Outline]:
     """Return the outlines of the YAML files that the cluster file's objects come from. Raises ClusterError."""
-    found = [each for it in described.manifests for each in _of_manifests(it)]
+    found = [each for it in described.manifests for each in _files_read_for_manifests(it)]
     for chart in described.charts:
         found += (each for each in chart.values if isinstance(each, Path))
         if chart.title:
-            found += (Path(chart.source, "values.yaml"), *_below(Path(chart.source, "templates")))
+            found += (Path(chart.source, "values.yaml"), *_walk_manifests(Path(chart.source, "templates")))
     found += [described.file] if described.file else []
     # A pipe can be read only once.
     return {each: outlines.of(bounded.read(each)) for each in found if each.is_file()}
@@ -48,7 +48,7 @@ def unread(described: Description) -> Iterator[Path]:
     """Yield the files into which a manifest may have strayed: those in skipped subdirectories, and those with
     another suffix that are no backups of one that is read. Raises ClusterError."""
     for each in skipped(described):
-        yield from _below(each)
+        yield from _walk_manifests(each)
     for directory in described.manifests:
         if directory.is_dir() and not manifests.is_kustomization(directory):
             stems = set(map(_stem, manifests.files_of(directory)))
@@ -59,12 +59,12 @@ def _stem(path: Path) -> str:
     return path.name.partition(".")[0]
 
 
-def _below(directory: Path) -> list[Path]:
+def _walk_manifests(directory: Path) -> list[Path]:
     found = (Path(inner, name) for inner, _, names in os.walk(directory) for name in names)
     return sorted(each for each in found if each.suffix in manifests.SUFFIXES)
 
 
-def _of_manifests(path: Path) -> list[Path]:
+def _files_read_for_manifests(path: Path) -> list[Path]:
     if not manifests.is_kustomization(path):
         return manifests.files_of(path)
     found, rest, seen = [], [path], set()

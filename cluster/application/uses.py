@@ -71,7 +71,7 @@ class Uses:
             return next((user for each, user in self._kept if _is_right_of(live, each)), None)
         if key[:2] not in KINDS:
             return None
-        users = self._users_in(meta.namespace_of(live))
+        users = self._referring_objects_in(meta.namespace_of(live))
         found = (
             User(Key.of(each), _is_revision(each))
             for each in reversed(users.values())
@@ -84,7 +84,7 @@ class Uses:
         roles. One that the file still has does not, since the user then means to revoke a right."""
         self._kept.append((live, user))
 
-    def _users_in(self, namespace: str) -> dict[str, Object]:
+    def _referring_objects_in(self, namespace: str) -> dict[str, Object]:
         if namespace not in self._users:
             found = (each for kind in _USERS for each in self._objects.list(*kind, namespace))
             self._users[namespace] = {meta.uid_of(each): each for each in found}
@@ -135,38 +135,38 @@ def _references(user: Object) -> set[tuple[str, object]]:
     """Return the kind and name of each object that a user refers to."""
     match user["kind"]:
         case "ServiceAccount":
-            found = _of("Secret", (each.get("name") for each in user.get("imagePullSecrets") or ()))
+            found = _refs("Secret", (each.get("name") for each in user.get("imagePullSecrets") or ()))
         case "PersistentVolumeClaim":
-            found = _of("PersistentVolume", [user["spec"].get("volumeName")])
-            found |= _of("StorageClass", [user["spec"].get("storageClassName")])
+            found = _refs("PersistentVolume", [user["spec"].get("volumeName")])
+            found |= _refs("StorageClass", [user["spec"].get("storageClassName")])
         case "Ingress":
-            found = _of("Secret", (each.get("secretName") for each in user["spec"].get("tls") or ()))
-            found |= _of("Service", _backends(user["spec"]))
+            found = _refs("Secret", (each.get("secretName") for each in user["spec"].get("tls") or ()))
+            found |= _refs("Service", _backend_service_names(user["spec"]))
         case _:
-            found = _of_pod({"metadata": user["metadata"], "spec": pod_spec(user)})
+            found = _references_of_pod({"metadata": user["metadata"], "spec": pod_spec(user)})
     return found
 
 
-def _of_pod(pod: Object) -> set[tuple[str, object]]:
+def _references_of_pod(pod: Object) -> set[tuple[str, object]]:
     spec = pod["spec"]
     templates = (each.get("resourceClaimTemplateName") for each in spec.get("resourceClaims") or ())
     return {
-        *_of("ConfigMap", pod_references.config_maps(spec)),
-        *_of("Secret", pod_references.secrets(spec)),
-        *_of("PersistentVolumeClaim", pod_references.claims(pod)),
-        *_of("ResourceClaim", pod_references.resource_claims(pod)),
-        *_of("ResourceClaimTemplate", templates),
-        *_of("ServiceAccount", [spec.get("serviceAccountName")]),
-        *_of("PriorityClass", [spec.get("priorityClassName")]),
-        *_of("RuntimeClass", [spec.get("runtimeClassName")]),
+        *_refs("ConfigMap", pod_references.config_maps(spec)),
+        *_refs("Secret", pod_references.secrets(spec)),
+        *_refs("PersistentVolumeClaim", pod_references.claims(pod)),
+        *_refs("ResourceClaim", pod_references.resource_claims(pod)),
+        *_refs("ResourceClaimTemplate", templates),
+        *_refs("ServiceAccount", [spec.get("serviceAccountName")]),
+        *_refs("PriorityClass", [spec.get("priorityClassName")]),
+        *_refs("RuntimeClass", [spec.get("runtimeClassName")]),
     }
 
 
-def _of(kind: str, names: Iterable[object]) -> set[tuple[str, object]]:
+def _refs(kind: str, names: Iterable[object]) -> set[tuple[str, object]]:
     return {(kind, each) for each in names}
 
 
-def _backends(spec: Object) -> Iterator[object]:
+def _backend_service_names(spec: Object) -> Iterator[object]:
     yield meta.nested(spec, "defaultBackend", "service", "name")
     for rule in spec.get("rules") or ():
         for path in meta.nested(rule, "http", "paths", default=()):

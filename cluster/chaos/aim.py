@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import product
 
-from cluster.chaos.calls import directory
 from cluster.chaos.words import BadPlan
 from cluster.client import ClusterClient
 from cluster.errors import ClusterError
@@ -121,13 +120,9 @@ def budgets(client: ClusterClient, pod: Object) -> list[Object]:
 
 def leads_to(service: Object, workload: Object) -> bool:
     """Tell whether a Service selects the pods of a workload."""
-    pod = {
-        "metadata": {
-            "namespace": meta.namespace_of(workload),
-            "labels": meta.labels(workload["spec"]["template"]),
-        }
-    }
-    return directory.selects(service, pod)
+    wanted, labels = service["spec"].get("selector"), meta.labels(workload["spec"]["template"])
+    is_beside = meta.namespace_of(service) == meta.namespace_of(workload)
+    return is_beside and bool(wanted) and wanted.items() <= labels.items()
 
 
 def checks(workload: Object, services: list[Object], is_strict: bool = True) -> list[str]:
@@ -137,7 +132,10 @@ def checks(workload: Object, services: list[Object], is_strict: bool = True) -> 
     """
     name = f"{workload['kind'].lower()}/{meta.name_of(workload)}"
     containers = workload["spec"]["template"]["spec"]["containers"]
-    found = [_check(each, containers, is_strict) for each in for_users(workload, services)[:_MAX_SERVICES]]
+    found = [
+        _check_words_for_service(each, containers, is_strict)
+        for each in for_users(workload, services)[:_MAX_SERVICES]
+    ]
     if not found:
         # Nothing can take over from a single worker before Kubernetes gives up its node.
         tolerated = ["tolerate=1h" if workload["spec"].get("replicas") == 1 else "tolerate=2m"]
@@ -163,7 +161,7 @@ def _ports_for_users(service: Object) -> list[Object]:
     ]
 
 
-def _check(service: Object, containers: list[Object], is_strict: bool) -> list[str]:
+def _check_words_for_service(service: Object, containers: list[Object], is_strict: bool) -> list[str]:
     name = meta.name_of(service)
     if ports := [each for each in _ports_for_users(service) if each.get("protocol", "TCP") == "TCP"]:
         port = next(_probed(ports, containers), ports[0]["port"])

@@ -18,8 +18,8 @@ def drawn(calls: Sequence[Call]) -> Markup:
     width, height = (max(each[axis] for each in places.values()) for axis in (0, 1))
     return tag(
         "svg",
-        *(_arrow(each, places) for each in calls),
-        *(_box(name, *place) for name, place in places.items()),
+        *(_draw_call_arrow(each, places) for each in calls),
+        *(_draw_workload_box(name, *place) for name, place in places.items()),
         class_="calls",
         role="img",
         aria_label=", ".join(map(str, calls)),
@@ -42,13 +42,13 @@ def _places(calls: Sequence[Call]) -> dict[str, tuple[int, int]]:
     return places
 
 
-def _box(name: str, x: int, y: int) -> Markup:
+def _draw_workload_box(name: str, x: int, y: int) -> Markup:
     shown = name if len(name) <= _MAX_NAME_CHARS else f"{name[: _MAX_NAME_CHARS - 1]}…"
     text = tag("text", shown, x=x + _WIDTH // 2, y=y + _HEIGHT // 2)
     return tag("g", tag("title", name), tag("rect", x=x, y=y, width=_WIDTH, height=_HEIGHT, rx=6), text)
 
 
-def _arrow(call: Call, places: Mapping[str, tuple[int, int]]) -> Markup:
+def _draw_call_arrow(call: Call, places: Mapping[str, tuple[int, int]]) -> Markup:
     (x0, y0), (x1, y1) = places[call.caller], places[call.callee]
     x0, y0, y1 = x0 + _WIDTH, y0 + _HEIGHT // 2, y1 + _HEIGHT // 2
     line = tag("path", d=f"M{x0} {y0}C{x0 + 60} {y0} {x1 - 60} {y1} {x1} {y1}m-7 -4l7 4l-7 4")

@@ -23,7 +23,11 @@ def marks(home: Home, began: float) -> list[Mark]:
     with suppress(BadJournal, NoKey, ClusterError, OSError):
         for change in journals.of_cluster(home).changes(Moment(time_ms=int(began * 1000))):
             resource = change.object.resource
-            if not change.object.group and resource in ("pods", "nodes") and (what := _what(change)):
+            if (
+                not change.object.group
+                and resource in ("pods", "nodes")
+                and (what := _describe_change(change))
+            ):
                 text = f"{resource[:-1]}/{change.object.name} {what}"
                 at_s = change.time_ms / 1000 - began
                 found.append(Mark(at_s, resource, text, what in ("was created", "is ready")))
@@ -32,7 +36,7 @@ def marks(home: Home, began: float) -> list[Mark]:
     return found
 
 
-def _what(change: Change) -> str:
+def _describe_change(change: Change) -> str:
     before, after = change.before(), change.after()
     if not before or not after:
         return "was created" if after else "was deleted"

@@ -65,7 +65,7 @@ def parse(text: str, tolerate_s: float) -> Check:
         each.startswith(("path=", "port=")) for each in rest
     )
     counts_pods = any(each.startswith("ready-pods=") for each in rest)
-    kind = SERVICE if is_request else WORKLOAD if counts_pods else _kind(subject)
+    kind = SERVICE if is_request else WORKLOAD if counts_pods else _classify_subject(subject)
     given = words.options(subject, rest, (*OPTIONS[kind], *COMMON))
     if "status" in given:
         words.number("status", given["status"], 100, 599)
@@ -114,7 +114,7 @@ def of_command(command: str, tolerate_s: float, graceful_tolerate_s: float | Non
     )
 
 
-def _kind(subject: str) -> str:
+def _classify_subject(subject: str) -> str:
     if subject.startswith(("http://", "https://")) and _has_host(subject):
         return HTTP
     if re.fullmatch(r".+\.py:\w+", subject):

@@ -46,7 +46,7 @@ class _Command:
         with tempfile.TemporaryFile() as output:
             try:
                 async with asyncio.timeout(self._timeout_s):
-                    status = await self._run(output)
+                    status = await self._run_in_own_session(output)
             except TimeoutError:
                 return f"it did not end within {self._timeout_s:.0f} s"
             if status:
@@ -55,7 +55,7 @@ class _Command:
         self._timeout_s = self._timeout_s or max(_LEAST_TIMEOUT_S, _TIMEOUT_FACTOR * (clock() - began_s))
         return ""
 
-    async def _run(self, output: IO[bytes]) -> int:
+    async def _run_in_own_session(self, output: IO[bytes]) -> int:
         process = await asyncio.create_subprocess_exec(
             *self._argv,
             stdin=subprocess.DEVNULL,

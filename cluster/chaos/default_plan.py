@@ -48,8 +48,10 @@ class Target:
         self.is_default = not given.repeated.get("faults")
         self.stores: list[str] = []  # the workloads that get no fault of their availability
         self._services = aim.listed(client, SERVICES, self.namespace)
-        self._named = {name: self._guessed(each, True) for name, each in workloads.items() if self.is_default}
-        self.settings = self._filled(None)
+        self._named = {
+            name: self._guess_callees(each, True) for name, each in workloads.items() if self.is_default
+        }
+        self.settings = self._settings_with_defaults(None)
 
     def expects_more(self, scene: Scene) -> bool:
         """Tell whether a dependency that is named has not been called yet, or it is not known yet how often one is.
@@ -62,11 +64,11 @@ class Target:
             each for each in scene.observer.graph.links(pods) if each.moments_s or scene.is_worker(each.pod)
         ]
         is_idle = any(each.key != directory.API and not each.is_regular(scene.clock()) for each in links)
-        return is_idle or any(self._unseen(scene))
+        return is_idle or any(self._configured_but_unseen_callees(scene))
 
     def plan(self, scene: Scene) -> tuple[Plan, Schedule]:
         """Make the plan again, from what a run has observed."""
-        self.settings = self._filled(scene)
+        self.settings = self._settings_with_defaults(scene)
         plan = plans.of(self.settings)
         return plan, Schedule(plan, strikes.all_victims(self._client))
 
@@ -80,10 +82,10 @@ class Target:
                 f"{callee.name} cut off",
                 name,
             )
-            for name, callee in self._unseen(scene)
+            for name, callee in self._configured_but_unseen_callees(scene)
         ]
 
-    def _filled(self, scene: Scene | None) -> Settings:
+    def _settings_with_defaults(self, scene: Scene | None) -> Settings:
         settings = deepcopy(self._given)
         if self.is_default:
             self._add_faults(settings, scene)
@@ -97,14 +99,15 @@ class Target:
 
     def _add_faults(self, settings: Settings, scene: Scene | None) -> None:
         pods = {name: strikes.running(self._client, name, self.namespace) for name in self.workloads}
-        callees = {name: self._callees(name, scene) for name in self.workloads}
+        callees = {name: self._callees_of(name, scene) for name in self.workloads}
         called = {each.key for own in callees.values() for each in own}
         self.stores = [name for name in self.workloads if self._is_store(name, pods[name], called, scene)]
         has_invariant = bool(settings.repeated.get("invariants"))
         traits = {
-            name: self._traits(name, pods[name], callees[name], has_invariant) for name in self.workloads
+            name: self._gather_traits(name, pods[name], callees[name], has_invariant)
+            for name in self.workloads
         }
-        settings.repeated["faults"] = _in_order(traits, self.namespace)
+        settings.repeated["faults"] = _default_faults_in_order(traits, self.namespace)
         defaults = {"rest": "1s", "store-clients": "0"}  # none of these faults touches the store
         if "minutes" not in settings.single:
             defaults |= {"rounds": str(len(settings.repeated["faults"])), "order": "listed"}
@@ -112,7 +115,7 @@ class Target:
             defaults["recover"] = f"{_RECOVER_S + 2 * min(start_s, _MAX_START_S):.0f}s"
         settings.single = defaults | settings.single
 
-    def _traits(
+    def _gather_traits(
         self, name: str, pods: list[meta.Object], callees: list[Callee], has_invariant: bool
     ) -> aim.Traits:
         workload = self.workloads[name]
@@ -151,18 +154,18 @@ class Target:
         before = remedies.Placement(workload, [], False, bool(empty_dirs.filled(self._client, pods)))
         return remedies.is_stateful(before, scene.traffic_of(name) if scene else Traffic())
 
-    def _callees(self, name: str, scene: Scene | None) -> list[Callee]:
+    def _callees_of(self, name: str, scene: Scene | None) -> list[Callee]:
         if scene is None or scene.observer is None:
-            return self._guessed(self.workloads[name], False)
+            return self._guess_callees(self.workloads[name], False)
         return [each.callee for each in scene.observer.graph.edges() if each.workload == name]
 
-    def _guessed(self, workload: meta.Object, only_likely: bool) -> list[Callee]:
+    def _guess_callees(self, workload: meta.Object, only_likely: bool) -> list[Callee]:
         found = map(directory.of_service, dependencies.of(self._client, workload, only_likely))
         return list({each.key: each for each in found}.values())
 
-    def _unseen(self, scene: Scene) -> Iterator[tuple[str, Callee]]:
+    def _configured_but_unseen_callees(self, scene: Scene) -> Iterator[tuple[str, Callee]]:
         for name, named in self._named.items() if scene.observer is not None else ():
-            seen = {each.key for each in self._callees(name, scene)}
+            seen = {each.key for each in self._callees_of(name, scene)}
             yield from ((name, each) for each in named if each.key not in seen)
 
 
@@ -176,10 +179,10 @@ def fill(settings: Settings, client: ClusterClient, name: str, workload: meta.Ob
 
 def faults(workload: str, namespace: str, traits: aim.Traits | None = None) -> list[str]:
     """List the default faults for a workload, in their order."""
-    return _in_order({workload: traits or aim.Traits()}, namespace)
+    return _default_faults_in_order({workload: traits or aim.Traits()}, namespace)
 
 
-def _in_order(workloads: Mapping[str, aim.Traits], namespace: str) -> list[str]:
+def _default_faults_in_order(workloads: Mapping[str, aim.Traits], namespace: str) -> list[str]:
     kinds = list(catalog.KINDS.items())
     if any(each.calls_api for each in workloads.values()):  # pauses fill the grace period of `token-renew`
         names = list(catalog.KINDS)

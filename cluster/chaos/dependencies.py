@@ -34,7 +34,9 @@ def of(client: ClusterClient, workload: meta.Object, only_likely: bool = False) 
         if each["spec"].get("selector") and not aim.leads_to(each, workload)
     ]
     return (
-        named(_texts(client, template["spec"], namespace), others, namespace, only_likely) if others else []
+        named(_configuration_texts(client, template["spec"], namespace), others, namespace, only_likely)
+        if others
+        else []
     )
 
 
@@ -58,20 +60,21 @@ def named(
             for each in (host, _MEMBER.sub("", host)):
                 hosts[each] = hosts.get(each) or bool(found["port"]) or found[0] == text
     matches = (
-        (each, [hosts[name] for name in _names(each, namespace) if name in hosts]) for each in services
+        (each, [hosts[name] for name in _names_for_service(each, namespace) if name in hosts])
+        for each in services
     )
     ordered = sorted(matches, key=lambda match: not any(match[1]))
     return [each for each, found in ordered if (any(found) if only_likely else found)]
 
 
-def _names(service: meta.Object, namespace: str) -> list[str]:
+def _names_for_service(service: meta.Object, namespace: str) -> list[str]:
     name = meta.name_of(service)
     everywhere = [f"{name}.{meta.namespace_of(service)}", *(service["spec"].get("clusterIPs") or ())]
     nearby = [name, f"{name.replace('-', '_')}_service_host"]
     return [*everywhere, *nearby] if meta.namespace_of(service) == namespace else everywhere
 
 
-def _texts(client: ClusterClient, spec: meta.Object, namespace: str) -> Iterator[str]:
+def _configuration_texts(client: ClusterClient, spec: meta.Object, namespace: str) -> Iterator[str]:
     sources = list(spec.get("volumes") or ())
     sources += [one for each in sources for one in meta.nested(each, "projected", "sources", default=())]
     for container in (*spec["containers"], *(spec.get("initContainers") or ())):

@@ -45,9 +45,9 @@ class Drain:
         entry = strike.entry
         self._namespace = entry.namespace if entry.hosting else ""
         self._selector = aim.selector(client, entry.hosting, entry.namespace) if entry.hosting else ""
-        if entry.hosting and sum(not each["spec"].get("unschedulable") for each in self._nodes()) < 2:
+        if entry.hosting and sum(not each["spec"].get("unschedulable") for each in self._list_nodes()) < 2:
             raise ClusterError("there is no other node for its pods")
-        self._ready = _ready_by_owner(self._pods())
+        self._ready = _ready_by_owner(self._list_pods())
         self._owners: set[tuple[str, str]] = set()  # of the evicted pods
 
     def steps(self) -> Iterator[bool]:
@@ -55,10 +55,10 @@ class Drain:
         should wait for `STEP_INTERVAL_S`.
         """
         if not self._strike.entry.hosting:
-            yield from self._drain(self.processes, self._strike.for_s)
+            yield from self._drain_in_steps(self.processes, self._strike.for_s)
             return
         for process in self.processes:
-            yield from self._drain([process], _MAX_EVICTING_S + _MAX_TERMINATING_S)
+            yield from self._drain_in_steps([process], _MAX_EVICTING_S + _MAX_TERMINATING_S)
             self.end()
             if self.left:
                 return
@@ -71,13 +71,13 @@ class Drain:
 
     def unrecovered(self) -> str:
         """Describe a node that is still cordoned or a controller whose pods are not replaced yet, or return ""."""
-        for node in self._nodes():
+        for node in self._list_nodes():
             if CORDON_ANNOTATION in meta.annotations(node):
                 return f"{meta.name_of(node)} is cordoned"
-        missing = (self._ready - _ready_by_owner(self._pods())).keys() & self._owners
+        missing = (self._ready - _ready_by_owner(self._list_pods())).keys() & self._owners
         return next((f"the evicted pods of {name} are not replaced" for _, name in sorted(missing)), "")
 
-    def _drain(self, processes: list[str], for_s: float) -> Iterator[bool]:
+    def _drain_in_steps(self, processes: list[str], for_s: float) -> Iterator[bool]:
         request: control.Inject = {
             "op": "inject",
             "fault": dataclasses.asdict(self._strike.fault),
@@ -87,32 +87,40 @@ class Drain:
         }
         self.lease = control.call(self._client.home, request)["id"]
         nodes = [
-            each for each in self._nodes() if self._client.spec.process_of(meta.name_of(each)) in processes
+            each
+            for each in self._list_nodes()
+            if self._client.spec.process_of(meta.name_of(each)) in processes
         ]
         for node in nodes:
             self._cordon(node)
         names = set(map(meta.name_of, nodes))
-        pods = [each for each in self._pods() if each["spec"].get("nodeName") in names and _is_movable(each)]
-        yield from self._evict(pods)
+        pods = [
+            each for each in self._list_pods() if each["spec"].get("nodeName") in names and _is_movable(each)
+        ]
+        yield from self._evict_in_steps(pods)
         uids, end_s = set(map(meta.uid_of, pods)), time.monotonic() + _MAX_TERMINATING_S
-        while not self.left and self._goes_on(end_s) and uids.intersection(map(meta.uid_of, self._pods())):
+        while (
+            not self.left
+            and self._is_still_in_force(end_s)
+            and uids.intersection(map(meta.uid_of, self._list_pods()))
+        ):
             yield True
 
     def _cordon(self, node: meta.Object) -> None:
         if node["spec"].get("unschedulable"):  # somebody else's cordon must outlast the fault
             return
         patch = {"metadata": {"annotations": {CORDON_ANNOTATION: "true"}}, "spec": {"unschedulable": True}}
-        if why := self._change("PATCH", gvr.NODES.path("", meta.name_of(node)), patch)[1]:
+        if why := self._try_api_write("PATCH", gvr.NODES.path("", meta.name_of(node)), patch)[1]:
             raise ClusterError(f"{meta.name_of(node)} cannot be cordoned: {why}")
 
-    def _evict(self, pods: list[meta.Object]) -> Iterator[bool]:
+    def _evict_in_steps(self, pods: list[meta.Object]) -> Iterator[bool]:
         end_s, open_s = time.monotonic() + _MAX_EVICTING_S, time.monotonic()
         while pods := [each for each in pods if not self._try_eviction(each)]:
-            if not (budget := self._closed_budget(pods)):
+            if not (budget := self._blocking_disruption_budget(pods)):
                 open_s = time.monotonic()
             elif time.monotonic() - open_s >= _BLOCKED_AFTER_S:
                 self.blocking_budget = budget
-            if self.blocking_budget or not self._goes_on(end_s):
+            if self.blocking_budget or not self._is_still_in_force(end_s):
                 self.left = [f"pod/{meta.name_of(each)}" for each in pods]
                 return
             yield True
@@ -126,13 +134,13 @@ class Drain:
             "metadata": {"name": name, "namespace": namespace},
             "deleteOptions": {"preconditions": {"uid": meta.uid_of(pod)}},
         }
-        status, why = self._change("POST", gvr.PODS.path(namespace, name, "eviction"), eviction)
+        status, why = self._try_api_write("POST", gvr.PODS.path(namespace, name, "eviction"), eviction)
         if not why:
             self.evicted.append(f"pod/{name} in {namespace}")
-            self._owners.add(_owner(pod))
+            self._owners.add(_namespace_and_owner(pod))
         return not why or status in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
 
-    def _closed_budget(self, pods: list[meta.Object]) -> str:
+    def _blocking_disruption_budget(self, pods: list[meta.Object]) -> str:
         for budget in (each for pod in pods for each in aim.budgets(self._client, pod)):
             status = budget.get("status") or {}
             healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
@@ -140,20 +148,20 @@ class Drain:
                 return meta.name_of(budget)
         return ""
 
-    def _goes_on(self, end_s: float) -> bool:
+    def _is_still_in_force(self, end_s: float) -> bool:
         held = control.call(self._client.home, {"op": "faults", "ids": [self.lease]})["faults"]
         return bool(held) and time.monotonic() < end_s
 
-    def _change(self, method: str, path: str, body: meta.Object) -> tuple[int, str]:
+    def _try_api_write(self, method: str, path: str, body: meta.Object) -> tuple[int, str]:
         try:
             return self._client.change(method, path, body)
         except FAILURES as error:
             return 0, repr(error)
 
-    def _nodes(self) -> list[meta.Object]:
+    def _list_nodes(self) -> list[meta.Object]:
         return aim.listed(self._client, gvr.NODES, "", "balsa.dev/hollow!=true")
 
-    def _pods(self) -> list[meta.Object]:
+    def _list_pods(self) -> list[meta.Object]:
         return aim.listed(self._client, gvr.PODS, self._namespace, self._selector)
 
 
@@ -165,7 +173,7 @@ def _is_movable(pod: meta.Object) -> bool:
     return is_active and owner is not None and owner.get("kind") not in ("DaemonSet", "Node")
 
 
-def _owner(pod: meta.Object) -> tuple[str, str]:
+def _namespace_and_owner(pod: meta.Object) -> tuple[str, str]:
     owner = meta.controller_of(pod) or {}
     return meta.namespace_of(pod), f"{owner.get('kind', '').lower()}/{owner.get('name')}"
 
@@ -173,4 +181,4 @@ def _owner(pod: meta.Object) -> tuple[str, str]:
 def _ready_by_owner(pods: list[meta.Object]) -> Counter[tuple[str, str]]:
     """Count the ready pods of each controller, but not of Jobs, whose pods may have finished since."""
     ready = (each for each in pods if meta.condition_is_true(each, "Ready") and not meta.is_deleting(each))
-    return Counter(owner for owner in map(_owner, ready) if not owner[1].startswith("job/"))
+    return Counter(owner for owner in map(_namespace_and_owner, ready) if not owner[1].startswith("job/"))

@@ -25,7 +25,7 @@ class Endings:
         self.pods = {meta.uid_of(each): each for each in pods}
         self.ended: dict[str, meta.Object] = {}
         self._changed = asyncio.Event()
-        self._watching = asyncio.create_task(self._watch(client, namespace, version))
+        self._watching = asyncio.create_task(self._record_pod_deletions(client, namespace, version))
         self._watching.add_done_callback(lambda _: self._changed.set())
 
     async def wait(self, uids: Collection[str], slack_s: float) -> Finding | None:
@@ -34,7 +34,7 @@ class Endings:
         """
         try:
             async with asyncio.timeout(max((grace_s(self.pods[each]) for each in uids), default=0) + slack_s):
-                while not (found := self._killed(uids)) and set(uids) - self.ended.keys():
+                while not (found := self._find_killed_pod(uids)) and set(uids) - self.ended.keys():
                     if self._watching.done():
                         return Finding("the end of its pods could not be watched", is_violation=False)
                     self._changed.clear()
@@ -50,10 +50,10 @@ class Endings:
         """Stop watching."""
         self._watching.cancel()
 
-    def _killed(self, uids: Collection[str]) -> Finding | None:
+    def _find_killed_pod(self, uids: Collection[str]) -> Finding | None:
         return next(filter(None, (_killed(pod) for uid, pod in self.ended.items() if uid in uids)), None)
 
-    async def _watch(self, client: Client, namespace: str, version: str) -> None:
+    async def _record_pod_deletions(self, client: Client, namespace: str, version: str) -> None:
         events = client.watch(PODS, namespace, resource_version=version, bookmarks=False)
         with suppress(StatusError, ClientError):
             async with aclosing(events):

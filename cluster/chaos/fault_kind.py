@@ -155,7 +155,7 @@ class FaultKind:
 
     async def begin(self) -> list[str]:
         """Begin the fault in a run, and return the names of its targets."""
-        return await self._land(self.strike)
+        return await self._inject_in_thread(self.strike)
 
     def ruled_out(self) -> str:
         """Say why this fault would only break again what an earlier one has, or return ""."""
@@ -169,7 +169,7 @@ class FaultKind:
     async def finish(self) -> Finding | None:
         """Wait until the fault is over, and return what went wrong with it."""
         await asyncio.sleep(self.strike.for_s)
-        self._end_silence()
+        self._stop_avoiding_silenced()
         return None
 
     def unrecovered(self) -> str:
@@ -222,7 +222,7 @@ class FaultKind:
 
     # ---- for subclasses
 
-    async def _land(self, strike: Strike) -> list[str]:
+    async def _inject_in_thread(self, strike: Strike) -> list[str]:
         def begins() -> None:
             self.began_s = self.scene.clock()
 
@@ -235,5 +235,5 @@ class FaultKind:
         self._silenced += names
         self.scene.traffic.silence(names)
 
-    def _end_silence(self) -> None:
+    def _stop_avoiding_silenced(self) -> None:
         self.scene.traffic.avoided.difference_update(self._silenced)

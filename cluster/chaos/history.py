@@ -65,8 +65,8 @@ class History:
         self._stop.set()
         await asyncio.gather(*self._working)
         revision = await self._last_write()
-        await self._hashes_agree(members, revision)
-        shown = await self._watched(revision)
+        await self._require_equal_hashes(members, revision)
+        shown = await self._await_watched_changes(revision)
         return await asyncio.to_thread(
             verify_history, [each for worker in self.workers for each in worker.history], shown
         )
@@ -88,7 +88,7 @@ class History:
                     await asyncio.sleep(SETTLE_INTERVAL_S)
         raise Undecided(f"the store took no write within {SETTLE_TIMEOUT_S:g} s")
 
-    async def _hashes_agree(self, members: Sequence[str], revision: int) -> None:
+    async def _require_equal_hashes(self, members: Sequence[str], revision: int) -> None:
         found: set[tuple[int, int]] = set()
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTLE_TIMEOUT_S):
@@ -101,7 +101,7 @@ class History:
         if len(found) > 1:
             raise Violation(f"its members have different data at revision {revision}: {found}")
 
-    async def _watched(self, revision: int) -> list[list[Change]]:
+    async def _await_watched_changes(self, revision: int) -> list[list[Change]]:
         deadline = asyncio.get_running_loop().time() + SETTLE_TIMEOUT_S
         for watcher, task in zip(self._watchers, self._watching, strict=True):
             while not watcher.events or watcher.events[-1].kv.mod_revision < revision:
@@ -122,7 +122,7 @@ def verify_history(history: Sequence[Operation], shown: Sequence[Sequence[Change
     """Check that the history is linearizable and that the watchers agree with it. `shown` holds the changes that
     each watcher saw. The check does no I/O. Raises Violation, Undecided.
     """
-    changes = _agreed(shown)
+    changes = _require_same_ordered_events(shown)
     give_hints(history, shown[0])
     verdict = check(history)
     if verdict.unknown:
@@ -139,7 +139,7 @@ def verify_history(history: Sequence[Operation], shown: Sequence[Sequence[Change
     return Verification(history, len(changes), verdict.steps)
 
 
-def _agreed(shown: Sequence[Sequence[Change]]) -> set[tuple[float, bytes, bytes]]:
+def _require_same_ordered_events(shown: Sequence[Sequence[Change]]) -> set[tuple[float, bytes, bytes]]:
     first, *others = ([(kv.mod_revision, kv.key, kv.value) for kv in each] for each in shown)
     if any(each != first for each in others):
         raise Violation(f"watchers were shown different changes: {[len(each) for each in shown]}")

@@ -42,7 +42,7 @@ class Leadership:
         self.has_passed |= self._is_with_another()
 
     def _is_with_another(self) -> bool:
-        return bool(_holder(self.lease)) and not _holds(self.pod, self.lease)
+        return bool(_lease_holder(self.lease)) and not _holds(self.pod, self.lease)
 
 
 def find(client: ClusterClient, pods: Sequence[meta.Object]) -> Leadership | None:
@@ -67,10 +67,10 @@ async def follow(client: Client, leadership: Leadership) -> None:
                 leadership.note(event.object, asyncio.get_running_loop().time())
 
 
-def _holder(lease: meta.Object) -> str:
+def _lease_holder(lease: meta.Object) -> str:
     return str(meta.nested(lease, "spec", "holderIdentity", default=""))
 
 
 def _holds(pod: meta.Object, lease: meta.Object) -> bool:
     """Tell whether the Lease's holder has the pod's name in its identity. Libraries add a suffix such as _UUID."""
-    return bool(re.search(rf"(?<![a-z0-9-]){re.escape(meta.name_of(pod))}(?![a-z0-9])", _holder(lease)))
+    return bool(re.search(rf"(?<![a-z0-9-]){re.escape(meta.name_of(pod))}(?![a-z0-9])", _lease_holder(lease)))

@@ -86,8 +86,9 @@ class Verdict:
 
 
 def check(history: Sequence[Operation], max_steps: int = MAX_STEPS) -> Verdict:
+    """Check that a history is linearizable, separately for each group of operations that share keys."""
     steps = 0
-    for group in _groups(history):
+    for group in _group_by_shared_keys(history):
         verdict = _Search(group, max_steps).run()
         steps += verdict.steps
         if not verdict.linearizable:
@@ -129,10 +130,12 @@ def give_hints(history: Sequence[Operation], changes: Sequence[Change]) -> None:
             deleted[change.key].append(change.mod_revision)
     for operation in sorted(history, key=lambda each: each.called):
         if operation.succeeded is None:
-            operation.hint = _hint(operation, written, deleted)
+            operation.hint = _revision_hint(operation, written, deleted)
 
 
-def _hint(operation: Operation, written: dict[bytes, int], deleted: dict[bytes, deque[int]]) -> float:
+def _revision_hint(
+    operation: Operation, written: dict[bytes, int], deleted: dict[bytes, deque[int]]
+) -> float:
     for do in operation.success:
         if do.kind == "put" and do.value in written:
             return written[do.value]
@@ -141,7 +144,7 @@ def _hint(operation: Operation, written: dict[bytes, int], deleted: dict[bytes, 
     return math.inf
 
 
-def _groups(history: Sequence[Operation]) -> list[list[Operation]]:
+def _group_by_shared_keys(history: Sequence[Operation]) -> list[list[Operation]]:
     parent: dict[bytes, bytes] = {}
 
     def root(key: bytes) -> bytes:
@@ -196,14 +199,14 @@ class _Search:
             if node[0] == len(self._known):
                 return Verdict(True, steps=steps)
             if steps > self._max_steps:
-                return Verdict(False, True, steps, self._around())
+                return Verdict(False, True, steps, self._operations_near_failure())
             seen.add(node)
             self._furthest = max(self._furthest, node[0])
             stack.append(self._next(*node))
         done = not self._known
-        return Verdict(done, steps=steps, operations=[] if done else self._around())
+        return Verdict(done, steps=steps, operations=[] if done else self._operations_near_failure())
 
-    def _around(self) -> list[Operation]:
+    def _operations_near_failure(self) -> list[Operation]:
         return self._known[max(0, self._furthest - 6) : self._furthest + 6] + self._open[-6:]
 
     def _next(

@@ -48,11 +48,11 @@ class Worker:
     async def run(self, stop: asyncio.Event) -> None:
         loop = asyncio.get_running_loop()
         while not stop.is_set():
-            operation = self._chooser.choose(self._keys(loop.time()), loop.time())
+            operation = self._chooser.choose(self._pick_key_group(loop.time()), loop.time())
             self.history.append(operation)
             began = loop.time()
             try:
-                response = await self._send(operation)
+                response = await self._send_operation(operation)
             except OutcomeUnknown:
                 if not operation.is_write:
                     self.history.pop()
@@ -66,7 +66,7 @@ class Worker:
             if pause_s := self._load.pause_s:  # all clients wake together, so that their operations overlap
                 await asyncio.sleep(pause_s - loop.time() % pause_s)
 
-    def _keys(self, now: float) -> list[bytes]:
+    def _pick_key_group(self, now: float) -> list[bytes]:
         group = b"%s%06d/%d/" % (
             self._load.prefix,
             int(now / GROUP_S) % 1_000_000,
@@ -74,7 +74,7 @@ class Worker:
         )
         return [group + b"%d" % number for number in range(GROUP_KEYS)]
 
-    async def _send(self, operation: Operation) -> Any:
+    async def _send_operation(self, operation: Operation) -> Any:
         client, lease = self._client, self._load.lease
         if not operation.compares and len(operation.success) == 1:
             do = operation.success[0]
@@ -84,19 +84,19 @@ class Worker:
                 return await client.put(do.key, do.value, lease=lease, prev_kv=True)
             return await client.delete_range(do.key, prev_kv=True)
         return await client.txn(
-            [_compare(each) for each in operation.compares],
-            [_op(each, lease) for each in operation.success],
-            [_op(each, lease) for each in operation.failure],
+            [_to_store_compare(each) for each in operation.compares],
+            [_to_store_operation(each, lease) for each in operation.success],
+            [_to_store_operation(each, lease) for each in operation.failure],
         )
 
 
-def _compare(compare: Compare) -> C:
+def _to_store_compare(compare: Compare) -> C:
     if compare.value is None:
         return C.create_revision(compare.key, "=", 0)
     return C.value(compare.key, "=", compare.value)
 
 
-def _op(do: Do, lease: int) -> Any:
+def _to_store_operation(do: Do, lease: int) -> Any:
     if do.kind == "get":
         return Op.range(do.key)
     if do.kind == "put":

@@ -22,7 +22,7 @@ def kill(client: ClusterClient, pod: meta.Object, container: str) -> None:
     logs` would choose. Raises ClusterError.
     """
     name = container or meta.annotations(pod).get(_DEFAULT_CONTAINER) or pod["spec"]["containers"][0]["name"]
-    if not (killed := _running_id(pod, name)):
+    if not (killed := _running_container_id(pod, name)):
         raise ClusterError(f"pod/{meta.name_of(pod)} has no running container {name}")
     node_root = client.home.nodes / client.spec.process_of(pod["spec"]["nodeName"])
     try:
@@ -37,11 +37,11 @@ def kill(client: ClusterClient, pod: meta.Object, container: str) -> None:
         gvr.PODS.path(meta.namespace_of(pod), meta.name_of(pod)),
         time.monotonic() + _STATUS_TIMEOUT_S,
     )
-    while _running_id(client.api(path)[0] or {}, name) == killed and time.monotonic() < end_s:
+    while _running_container_id(client.api(path)[0] or {}, name) == killed and time.monotonic() < end_s:
         time.sleep(_POLL_INTERVAL_S)
 
 
-def _running_id(pod: meta.Object, container: str) -> str:
+def _running_container_id(pod: meta.Object, container: str) -> str:
     for field in ("containerStatuses", "initContainerStatuses"):
         for each in meta.nested(pod, "status", field, default=()):
             if each["name"] == container and "running" in (each.get("state") or {}):

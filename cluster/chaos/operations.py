@@ -24,6 +24,7 @@ class OperationChooser:
         self._seen: dict[bytes, bytes | None] = {}
 
     def choose(self, keys: Sequence[bytes], now: float) -> Operation:
+        """Draw a random read, write or transaction on these keys."""
         rng = self._rng
         kind = rng.random()
         key, other = rng.sample(keys, 2)
@@ -31,22 +32,22 @@ class OperationChooser:
         if kind < 0.32:
             operation.success = (Do("get", key),)
         elif kind < 0.58:
-            operation.success = (Do("put", key, self._value()),)
+            operation.success = (Do("put", key, self._new_value()),)
         elif kind < 0.64:
             operation.success = (Do("delete", key),)
         elif kind < 0.80:
             operation.compares = (Compare(key, self._seen.get(key)),)
-            operation.success = (Do("put", key, self._value()),)
+            operation.success = (Do("put", key, self._new_value()),)
             operation.failure = (Do("get", key),)
         elif kind < 0.90:
             operation.compares = (Compare(key, self._seen.get(key)),)
-            operation.success = (Do("put", key, self._value()), Do("put", other, self._value()))
+            operation.success = (Do("put", key, self._new_value()), Do("put", other, self._new_value()))
             operation.failure = (Do("get", key), Do("get", other))
         else:
             operation.success = tuple(Do("get", each) for each in keys)
         return operation
 
-    def _value(self) -> bytes:
+    def _new_value(self) -> bytes:
         self._written += 1
         return b"%s-%d" % (self.name.encode(), self._written)
 

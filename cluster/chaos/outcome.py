@@ -79,6 +79,7 @@ class Record:
     failed: list[tuple[float, str]] = field(default_factory=list)  # the first such tries of the present round
 
     def note(self, began_s: float, ended_s: float, trouble: str) -> None:
+        """Record one try of the check. An empty `trouble` means that it passed."""
         trouble = trouble[:MAX_REASON_CHARS]
         if trouble:
             self.failures += 1
@@ -270,13 +271,14 @@ class Outcome:
 
     @property
     def status(self) -> int:
+        """Return the command's exit status."""
         if self.interrupted:
             return EXIT_INTERRUPTED
         return EXIT_VIOLATED if self.violations else EXIT_UNPROVEN if self.doubts else EXIT_HELD
 
     @property
     def headline(self) -> str:
-        is_tolerated = self.status == EXIT_HELD and bool(self._failures())
+        is_tolerated = self.status == EXIT_HELD and bool(self._check_outages())
         if self.status == EXIT_HELD and (clause := verdicts.reservations(self.verdicts)):
             return f"Nothing failed, but {clause}"
         if self.verdicts and len(self.verdicts) >= len(
@@ -362,16 +364,16 @@ class Outcome:
             else "."
         )
         if faults and not any(each.name == STORE_NAME for each in self.checks):
-            text += f" {self._about_pods()}"
+            text += f" {self._summarize_stopped_pods()}"
         if self.rounds and not self.verdicts and any(each.tolerate_s is not None for each in self.checks):
-            text += f" {self._about_checks()}"
+            text += f" {self._summarize_checks()}"
         if slow := sum(any(not one.is_about_api for one in each.slow) for each in self.rounds):
             text += f" Your application was slow in {slow} round{'' if slow == 1 else 's'}."
         if self.linearizable_operations:
             text += f" {self.linearizable_operations:,} operations of the store were found linearizable."
         return text
 
-    def _about_pods(self) -> str:
+    def _summarize_stopped_pods(self) -> str:
         stopped = dict.fromkeys(
             pod for each in self.rounds for fault in each.blows for pod in fault.stopped_pods
         )
@@ -381,15 +383,15 @@ class Outcome:
             return f"It stopped {len(stopped)} pods."
         return f"It stopped {some(list(stopped), _MAX_NAMED_PODS)}."
 
-    def _failures(self) -> list[Felt]:
+    def _check_outages(self) -> list[Felt]:
         return [felt for each in self.rounds for felt in each.felt if felt.tolerate_s is not None]
 
     def _failed_functions(self) -> list[str]:
-        failed = {each.check for each in self._failures()}
+        failed = {each.check for each in self._check_outages()}
         return [each.name for each in self.checks if each.is_function and each.name in failed]
 
-    def _about_checks(self) -> str:
-        if not (failures := self._failures()):
+    def _summarize_checks(self) -> str:
+        if not (failures := self._check_outages()):
             is_clean = not any(
                 felt.check not in (API_NAME, STORE_NAME) for each in self.rounds for felt in each.felt
             )

@@ -43,6 +43,7 @@ class Settings:
     repeated: dict[str, list[str]] = field(default_factory=dict)
 
     def replay(self, rounds: int) -> str:
+        """Return the command line that repeats this run with so many rounds."""
         single = {**self.single, "rounds": str(max(rounds, 1))}
         pairs = [(name, value) for name, value in single.items() if name != "minutes"]
         pairs += [(REPEATED[name][0], each) for name, values in self.repeated.items() for each in values]
@@ -64,7 +65,8 @@ def of(settings: Settings) -> Plan:
     limits = (each.partition("=") for each in listed["limits"])
     return Plan(
         seed=words.number("seed", given["seed"], 0, 2**63 - 1),
-        seconds=60 * _minutes(given["minutes"] or str(MAX_MINUTES if given["rounds"] else DEFAULT_MINUTES)),
+        seconds=60
+        * _parse_minutes(given["minutes"] or str(MAX_MINUTES if given["rounds"] else DEFAULT_MINUTES)),
         rounds=words.number("rounds", given["rounds"] or str(MAX_ROUNDS), 1, MAX_ROUNDS),
         in_order=words.choice("order", given["order"], ("random", "listed")) == "listed",
         rest_s=words.seconds("rest", given["rest"], MAX_WAIT_S),
@@ -95,7 +97,7 @@ def _of_command(settings: Settings, tolerate_s: float) -> list[checks.Check]:
     return [checks.of_command(settings.single["command"], tolerate_s)]
 
 
-def _minutes(text: str) -> float:
+def _parse_minutes(text: str) -> float:
     try:
         minutes = float(text)
     except ValueError:
@@ -163,9 +165,9 @@ def settings_of(document: Any) -> Settings:
     settings = Settings()
     for key, value in document.items():
         if words.choice("a key of a plan", key, [*SINGLE, *REPEATED]) in SINGLE:
-            settings.single[key] = _text(key, value)
+            settings.single[key] = _as_text(key, value)
         elif key == "limits" and isinstance(value, dict):
-            settings.repeated[key] = [f"{name}={_text(key, most)}" for name, most in value.items()]
+            settings.repeated[key] = [f"{name}={_as_text(key, most)}" for name, most in value.items()]
         elif isinstance(value, list):
             settings.repeated[key] = [_line(key, each) for each in value]
         else:
@@ -176,15 +178,15 @@ def settings_of(document: Any) -> Settings:
 def _line(key: str, item: Any) -> str:
     """Convert a fault or a check that is written as a mapping to its command-line form."""
     if key not in HEADS or not isinstance(item, dict):
-        return _text(key, item)
-    heads = [_text(name, item[name]) for name in HEADS[key] if name in item]
+        return _as_text(key, item)
+    heads = [_as_text(name, item[name]) for name in HEADS[key] if name in item]
     if (kind := item.get("kind")) in KINDS and KINDS[kind].of_pods:
         words.selector("".join(heads[1:]), kind)  # or its first option would be taken for the selector
-    options = [f"{name}={_text(name, value)}" for name, value in item.items() if name not in HEADS[key]]
+    options = [f"{name}={_as_text(name, value)}" for name, value in item.items() if name not in HEADS[key]]
     return shlex.join([*heads, *options])
 
 
-def _text(key: str, value: Any) -> str:
+def _as_text(key: str, value: Any) -> str:
     if not isinstance(value, str | int | float):
         raise BadPlan(f"a value of {key} is neither a text nor a number")
     if key == "leader" and isinstance(value, str):  # which may be `yes`

@@ -53,7 +53,7 @@ def opened(
         return presence.opened(check, client, traffic or Traffic())
     if check.kind == checks.COMMAND:
         return command_probe.opened(check, home)
-    return _object(check, client) if check.kind == checks.OBJECT else _Function(check, home)
+    return _open_object_probe(check, client) if check.kind == checks.OBJECT else _Function(check, home)
 
 
 def without_api(check: Check, cluster: ClusterClient) -> AbstractAsyncContextManager[Probe]:
@@ -127,7 +127,7 @@ async def _http(check: Check, context: ssl.SSLContext | None = None) -> AsyncIte
 
 
 @asynccontextmanager
-async def _object(check: Check, client: Client) -> AsyncIterator[Probe]:
+async def _open_object_probe(check: Check, client: Client) -> AsyncIterator[Probe]:
     kind, _, name = check.subject.partition("/")
     resource = await _discover(client, kind.lower())
 
@@ -165,22 +165,22 @@ class _Function:
 
     async def __aenter__(self) -> Probe:
         async with asyncio.timeout(LOAD_TIMEOUT_S):
-            why = await self._ask(b"load\n")
+            why = await self._ask_child(b"load\n")
         if why:
-            await self._end()
+            await self._kill_child()
             raise BadPlan(f"the check {self._subject} cannot be loaded: {why}")
-        return self._verify if self._is_invariant else lambda: self._ask(b"call\n")
+        return self._run_check if self._is_invariant else lambda: self._ask_child(b"call\n")
 
     async def __aexit__(self, *_: object) -> None:
-        await self._end()
+        await self._kill_child()
 
-    async def _verify(self) -> str:
-        problem = await self._ask(b"verify\n")
+    async def _run_check(self) -> str:
+        problem = await self._ask_child(b"verify\n")
         if problem.startswith(user_function.UNANSWERED):
             raise ConnectionError(problem.removeprefix(user_function.UNANSWERED))
         return problem
 
-    async def _ask(self, line: bytes) -> str:
+    async def _ask_child(self, line: bytes) -> str:
         if self._process is None:
             self._process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-P", Path(__file__).with_name("user_function.py"), self._subject),
@@ -197,10 +197,10 @@ class _Function:
             answer = await self._process.stdout.readline()
         finally:
             if not answer:
-                await self._end()
+                await self._kill_child()
         return str(json.loads(answer)) if answer else "its process has ended"
 
-    async def _end(self) -> None:
+    async def _kill_child(self) -> None:
         process, self._process = self._process, None
         if process is not None:
             with suppress(ProcessLookupError):

@@ -75,9 +75,9 @@ class Recovery:
         while True:
             await asyncio.sleep(POLL_INTERVAL_S)
             self._watchers.raise_crash()
-            why = await asyncio.to_thread(self._of_cluster, struck, review) or self._of_checks(
-                since_s, healed_s
-            )
+            why = await asyncio.to_thread(
+                self._why_cluster_unrecovered, struck, review
+            ) or self._why_checks_unrecovered(since_s, healed_s)
             awaited = why or next(filter(None, (each.awaited() for each in faults if healed_s is None)), "")
             waited_s = clock() - since_s
             if not awaited or waited_s > self.plan.recover_s:
@@ -90,7 +90,7 @@ class Recovery:
                     has_said = True
                     self._say(f"{'':>10}waiting: {awaited}")
 
-    def _of_cluster(self, struck: Collection[str], review: Review | None) -> str:
+    def _why_cluster_unrecovered(self, struck: Collection[str], review: Review | None) -> str:
         cluster = self._cluster
         why = (
             steady.unwell(cluster, struck)
@@ -106,7 +106,7 @@ class Recovery:
         except ClusterError as error:
             return str(error)
 
-    def _of_checks(self, since_s: float, healed_s: float | None) -> str:
+    def _why_checks_unrecovered(self, since_s: float, healed_s: float | None) -> str:
         for record in self._scene.outcome.checks:
             if why := steady.failing([record], healed_s if record.unit == RUN and healed_s else since_s):
                 return why

@@ -58,14 +58,14 @@ def of_traffic(before: Placement, traffic: Traffic, is_graceful: bool) -> Iterat
 
 def is_outage(before: Placement, traffic: Traffic) -> bool:
     """Tell whether a round has left a workload without any pod that answers."""
-    return traffic.found_no_pod or _are_all_among(before.nodes, traffic.excused)
+    return traffic.found_no_pod or _all_on_one_silenced_node(before.nodes, traffic.excused)
 
 
 def of_outage(before: Placement, traffic: Traffic) -> str:
     """Name the weakness by which any fault can leave a workload without pods, with its remedy, or return ""."""
     if before.workload["spec"].get("replicas") == 1:
-        return _of_one_replica(before, traffic)
-    if len(before.nodes) < 2 or not _are_all_among(before.nodes, traffic.excused):
+        return _single_replica_advice(before, traffic)
+    if len(before.nodes) < 2 or not _all_on_one_silenced_node(before.nodes, traffic.excused):
         return ""
     together = f"all {len(before.nodes)} replicas were on {before.nodes[0]}"
     if has_claim(before.workload["spec"]["template"]["spec"]):
@@ -101,7 +101,7 @@ def has_claim(spec: meta.Object) -> bool:
     return any("persistentVolumeClaim" in each for each in spec.get("volumes") or ())
 
 
-def _of_one_replica(before: Placement, traffic: Traffic) -> str:
+def _single_replica_advice(before: Placement, traffic: Traffic) -> str:
     if is_stateful(before, traffic):
         keeps = "keeps data" if keeps_data(before) else "may keep state"
         return f"there is only one replica, which {keeps}. Do not just scale it: more need replication."
@@ -123,5 +123,5 @@ def describe_loss(lost: Filled) -> str:
     return f"pod/{lost.pod} was replaced, and lost the files in its emptyDir {lost.volume}"
 
 
-def _are_all_among(nodes: Sequence[str], silenced: Collection[str]) -> bool:
+def _all_on_one_silenced_node(nodes: Sequence[str], silenced: Collection[str]) -> bool:
     return len(set(nodes)) == 1 and nodes[0] in silenced

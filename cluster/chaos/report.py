@@ -56,7 +56,7 @@ def page(outcome: Outcome) -> str:
     has_reservations = outcome.status == EXIT_HELD and verdicts.reservations(outcome.verdicts)
     tone = parts.WARNING if has_reservations else TONES.get(outcome.status, parts.WARNING)
     verdict = parts.Verdict(tone, outcome.headline, outcome.summary(), outcome.findings())
-    rounds = parts.table(ROUNDS, (_round(each, outcome) for each in outcome.rounds), (2, 3, 4), "round")
+    rounds = parts.table(ROUNDS, (_round_row(each, outcome) for each in outcome.rounds), (2, 3, 4), "round")
     keys = KEYS + MARK_KEYS if outcome.marks else KEYS
     return parts.document(
         "chaos",
@@ -72,20 +72,22 @@ def page(outcome: Outcome) -> str:
             if outcome.calls
             else []
         ),
-        *([parts.card("Verdicts", _verdicts(outcome))] if outcome.verdicts else []),
+        *([parts.card("Verdicts", _verdict_table(outcome))] if outcome.verdicts else []),
         parts.card("Timeline", legend(keys), Timeline(outcome).drawn()),
         *([parts.card("Rounds", rounds)] if outcome.rounds else []),
-        parts.card("Checks", parts.table(CHECKS, (_check(each, outcome) for each in outcome.checks))),
-        parts.card("Replay", parts.note(REPLAY), tag("pre", outcome.replay), *_spelled_out(outcome)),
+        parts.card("Checks", parts.table(CHECKS, (_check_row(each, outcome) for each in outcome.checks))),
+        parts.card(
+            "Replay", parts.note(REPLAY), tag("pre", outcome.replay), *_explicit_plan_section(outcome)
+        ),
     )
 
 
-def _verdicts(outcome: Outcome) -> Markup:
+def _verdict_table(outcome: Outcome) -> Markup:
     ordered = sorted(outcome.verdicts, key=lambda each: list(verdicts.SIGNS).index(each.result))
-    return parts.table(_VERDICTS, map(_verdict, ordered), range(len(_VERDICTS)))
+    return parts.table(_VERDICTS, map(_verdict_row, ordered), range(len(_VERDICTS)))
 
 
-def _verdict(verdict: verdicts.Verdict) -> list[object]:
+def _verdict_row(verdict: verdicts.Verdict) -> list[object]:
     tone = {verdicts.FAILED: parts.BAD, verdicts.HELD: parts.GOOD}.get(verdict.result, parts.WARNING)
     title = tag("b", f"{verdicts.SIGNS[verdict.result]} {verdict.title}", class_=tone)
     seen = [tag("div", each, class_="muted") for each in verdict.evidence]
@@ -96,7 +98,7 @@ def _verdict(verdict: verdicts.Verdict) -> list[object]:
     return [linked, verdict.workload, tag("div", verdict.text, *seen)]
 
 
-def _spelled_out(outcome: Outcome) -> list[Markup]:
+def _explicit_plan_section(outcome: Outcome) -> list[Markup]:
     if not outcome.spelled_out:
         return []
     return [
@@ -105,7 +107,7 @@ def _spelled_out(outcome: Outcome) -> list[Markup]:
     ]
 
 
-def _check(record: Record, outcome: Outcome) -> list[str]:
+def _check_row(record: Record, outcome: Outcome) -> list[str]:
     felt = (record.felt(each.from_s, each.to_s) for each in outcome.rounds)
     failed_s = [each.failed_s for each in felt if each]
     answers_s = (record.usual_s(), max(record.slowest_s.values(), default=0.0))
@@ -120,7 +122,7 @@ def _check(record: Record, outcome: Outcome) -> list[str]:
     ]
 
 
-def _round(round_: Round, outcome: Outcome) -> list[object]:
+def _round_row(round_: Round, outcome: Outcome) -> list[object]:
     remarks = [tag("div", each, class_="muted") for each in round_.remarks]
     elections = (each for each in outcome.elections if round_.from_s <= each.at_s < round_.to_s)
     remarks += [tag("div", f"{clock(each.at_s)} {each}", class_="muted") for each in elections]
@@ -135,13 +137,15 @@ def _round(round_: Round, outcome: Outcome) -> list[object]:
         round_.number,
         clock(round_.from_s),
         tag("div", *(tag("div", each) for each in round_.blows), *remarks),
-        _felt((each for each in seen if not each.is_about_api), "nothing" if is_checked else "not checked"),
-        _felt((each for each in seen if each.is_about_api), "nothing"),
+        _effects_cell(
+            (each for each in seen if not each.is_about_api), "nothing" if is_checked else "not checked"
+        ),
+        _effects_cell((each for each in seen if each.is_about_api), "nothing"),
         "not seen" if round_.recovery_s is None else f"{round_.recovery_s:.1f} s",
     ]
 
 
-def _felt(seen: Iterable[Felt | Slow], otherwise: str) -> Markup:
+def _effects_cell(seen: Iterable[Felt | Slow], otherwise: str) -> Markup:
     lines = [
         tag("div", each, class_="bad" if isinstance(each, Felt) and each.is_too_long else "warning")
         for each in seen

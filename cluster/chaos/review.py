@@ -136,25 +136,27 @@ class Review:
             more = [line for each in self.faults for line in each.evidence() if verdict.evidence]
             verdict = replace(verdict, evidence=tuple(dict.fromkeys([*more, *verdict.evidence])))
         elif verdict.result == FAILED:
-            verdict = replace(verdict, text=f"{verdict.text} Also, {_written(finding)}")
+            verdict = replace(verdict, text=f"{verdict.text} Also, {_with_remedy(finding)}")
         else:
             result = FAILED if finding.is_violation else UNPROVEN
-            verdict = replace(verdict, result=result, text=_written(finding), evidence=(), is_warning=False)
+            verdict = replace(
+                verdict, result=result, text=_with_remedy(finding), evidence=(), is_warning=False
+            )
         self._outcome.verdicts[self._at] = verdict
 
     def _verdict(self, round_: Round, traffic: Traffic, is_complete: bool) -> tuple[str, str, bool]:
         """Return the round's result, its text, and whether that is a warning."""
-        texts = [_written(each) for each in self.findings if each.is_violation]
+        texts = [_with_remedy(each) for each in self.findings if each.is_violation]
         if too_long := [each for each in round_.felt if each.is_too_long]:
-            return FAILED, " Also, ".join([self._explained(too_long[0], traffic), *texts]), False
+            return FAILED, " Also, ".join([self._explain_outage(too_long[0], traffic), *texts]), False
         if violations := self._violations_of(round_):
             return FAILED, " Also, ".join(texts) or violations[0], False
-        if doubts := [_written(each) for each in self.findings if not each.is_warning]:
+        if doubts := [_with_remedy(each) for each in self.findings if not each.is_warning]:
             return UNPROVEN, doubts[0], False
         if not round_.blows or not is_complete:
             remark = next(iter(round_.remarks[-1:]), "the round did not end")
             return UNPROVEN, re.sub(r"^.* was left out: ", "it was left out: ", remark), False
-        if warning := next(map(_written, self.findings), "") or self._warning() or self._absence(round_):
+        if warning := next(map(_with_remedy, self.findings), "") or self._warning() or self._absence(round_):
             return TOLERATED, warning, True
         looks = [each.name for each in self._outcome.checks if each.unit == LOOK]
         tolerated = [each for each in round_.felt if each.tolerate_s is not None and each.check not in looks]
@@ -214,7 +216,7 @@ class Review:
         is_said = any(each.text.endswith(_IF_THEY_MATTER) for each in self._outcome.verdicts)
         return "" if is_said else f"{remedies.describe_loss(self._lost)}. {_IF_THEY_MATTER}"
 
-    def _explained(self, felt: Felt, traffic: Traffic) -> str:
+    def _explain_outage(self, felt: Felt, traffic: Traffic) -> str:
         seen = self._describe(felt, traffic)
         if self._before and len(self._kinds) == 1 and (why := explain(self._kinds[0], self._before, traffic)):
             return f"{seen}: {' Also, '.join(why)}"
@@ -240,7 +242,7 @@ class Review:
         return str(felt)
 
 
-def _written(finding: Finding) -> str:
+def _with_remedy(finding: Finding) -> str:
     return f"{finding.text}. {finding.remedy}".strip()
 
 

@@ -18,12 +18,14 @@ def restart(client: ClusterClient, workload: str, namespace: str) -> None:
     spec = aim.read(client, workload, namespace)["spec"]
     if spec.get("paused") or meta.nested(spec, "updateStrategy", "type") == "OnDelete":
         raise ClusterError(f"{workload} is paused, or replaces pods only when they are deleted")
-    _annotate(client, workload, namespace, meta.rfc3339_micro(time.time()))
+    _set_restart_time(client, workload, namespace, meta.rfc3339_micro(time.time()))
 
 
 def undo(client: ClusterClient, workload: str, namespace: str, before: meta.Object) -> None:
     """Return a workload to the template that it had as `before`. The call blocks. Raises ClusterError."""
-    _annotate(client, workload, namespace, meta.annotations(before["spec"]["template"]).get(_RESTARTED_AT))
+    _set_restart_time(
+        client, workload, namespace, meta.annotations(before["spec"]["template"]).get(_RESTARTED_AT)
+    )
 
 
 def obstacle(client: ClusterClient, workload: str, namespace: str) -> str:
@@ -40,7 +42,7 @@ def obstacle(client: ClusterClient, workload: str, namespace: str) -> str:
     return ""
 
 
-def _annotate(client: ClusterClient, workload: str, namespace: str, restarted_at: str | None) -> None:
+def _set_restart_time(client: ClusterClient, workload: str, namespace: str, restarted_at: str | None) -> None:
     template = {"metadata": {"annotations": {_RESTARTED_AT: restarted_at}}}
     try:
         _, why = client.change("PATCH", aim.path(workload, namespace), {"spec": {"template": template}})

@@ -50,7 +50,7 @@ class Rounds:
         review, is_complete = Review(self._plan, self._outcome, planned), False
         try:
             await asyncio.to_thread(review.look, self._cluster)
-            planned = [await self._aimed(each) for each in planned]
+            planned = [await self._resolve_targets(each) for each in planned]
             has_recovered = await self._strike_and_recover(planned, round_, review)
             is_complete = True
             return has_recovered
@@ -94,7 +94,7 @@ class Rounds:
                 during.enter_context(strict.switched_on(self._cluster.home.faults))
             elif any(each.kind in (HTTP, PYTHON, COMMAND) for each in self._plan.checks):
                 round_.remarks.append(_LENIENT)
-            await asyncio.gather(*(self._strike(each, round_, review) for each in planned))
+            await asyncio.gather(*(self._run_fault(each, round_, review) for each in planned))
             struck = {name for fault in round_.blows for name in fault.struck}
             if self._cluster.spec.own_server().name in struck:
                 struck |= before.keys()
@@ -105,7 +105,7 @@ class Rounds:
                 round_.remarks.append(f"{name} was not struck, but ended and was started again")
         return has_recovered
 
-    async def _strike(self, strike: Strike, round_: Round, review: Review) -> None:
+    async def _run_fault(self, strike: Strike, round_: Round, review: Review) -> None:
         await asyncio.sleep(strike.after_s)
         fault = catalog.KINDS[strike.fault.kind](strike, self._cluster, self._client, self._plan, self._scene)
         try:
@@ -168,7 +168,7 @@ class Rounds:
         for line in (*round_.felt, *round_.remarks, *review.evidence):
             self._say(f"{'':>10}{line}")
 
-    async def _aimed(self, strike: Strike) -> Strike:
+    async def _resolve_targets(self, strike: Strike) -> Strike:
         aimed = catalog.KINDS[strike.fault.kind].aimed
         with suppress(ClusterError):  # the error is reported when the fault is left out
             return await asyncio.to_thread(aimed, self._cluster, strike, self._plan.spare, self._scene)

@@ -107,8 +107,8 @@ class Router:
         the endpoints that a fault has made unreachable, if there are others.
         """
         for each in [each for each, until_s in self._until_s.items() if until_s <= now_s]:
-            self._forget(each)
-        choices = self._besides(self._traffic.excused if retries else self._traffic.avoided)
+            self._remove_target(each)
+        choices = self._targets_except(self._traffic.excused if retries else self._traffic.avoided)
         if not (choices := choices or list(self._until_s)):
             self._traffic.found_no_pod = True
             return None
@@ -127,7 +127,7 @@ class Router:
         """Tell whether a fault has made the endpoint unreachable in this round, and another endpoint can take its
         requests.
         """
-        return _is_among(target, self._traffic.excused) and bool(self._besides(self._traffic.excused))
+        return _is_among(target, self._traffic.excused) and bool(self._targets_except(self._traffic.excused))
 
     def answered(self, target: Target, problem: str = "") -> None:
         """Note that an endpoint has answered, and what is wrong with its answer."""
@@ -154,10 +154,10 @@ class Router:
             self._traffic.found_no_pod |= target in self._last_resort
             self._traffic.silent[target] = why
 
-    def _besides(self, names: set[str]) -> list[Target]:
+    def _targets_except(self, names: set[str]) -> list[Target]:
         return [each for each in self._until_s if not _is_among(each, names)]
 
-    def _forget(self, target: Target) -> None:
+    def _remove_target(self, target: Target) -> None:
         # A pod that got requests only for want of another may stop, since no hook could outlast that.
         if target in (self._unreachable & self._answered) - self._last_resort:
             self._traffic.late.add(target.pod)

@@ -45,14 +45,16 @@ class Run:
         self._began = time.monotonic()
         self._outcome = Outcome(plan.seed, time.time())
         self._store = StoreCheck(ask, plan, self._outcome)
-        self._scene = Scene(self._clock, self._outcome, workloads=target.workloads.keys() if target else ())
+        self._scene = Scene(
+            self._elapsed_s, self._outcome, workloads=target.workloads.keys() if target else ()
+        )
         self._task: asyncio.Task[None] | None = None
         self._rounds: Rounds | None = None
         self._is_violated = False  # an invariant was false
 
     async def run(self, rounds: Iterable[Sequence[Strike]]) -> Outcome:
         """Run the rounds of faults and return the outcome. Raises BadPlan before any fault is injected."""
-        task = self._task = asyncio.create_task(self._run(rounds))
+        task = self._task = asyncio.create_task(self._set_up_and_play(rounds))
         for number in (signal.SIGINT, signal.SIGTERM):
             asyncio.get_running_loop().add_signal_handler(number, task.cancel)
         try:
@@ -63,11 +65,11 @@ class Run:
             raise
         except (ClusterError, StoreError, *probes.FAILURES) as error:
             self._outcome.doubts.append(f"The run could not go on: {error}.")
-        self._outcome.calls = self._calls()
-        self._outcome.finish(self._clock())
+        self._outcome.calls = self._observed_calls()
+        self._outcome.finish(self._elapsed_s())
         return self._outcome
 
-    async def _run(self, planned: Iterable[Sequence[Strike]]) -> None:
+    async def _set_up_and_play(self, planned: Iterable[Sequence[Strike]]) -> None:
         async with AsyncExitStack() as opened:
             opened.push_async_callback(self._store.close)
             opened.callback(self._return_to_real_time)
@@ -85,15 +87,15 @@ class Run:
             await recovery.count_pods()
             self._rounds = Rounds(self._cluster, client, self._plan, self._scene, recovery, self._say)
             opened.callback(self._rounds.abandon)
-            await self._play(self._rounds, planned)
+            await self._play_rounds(self._rounds, planned)
 
-    async def _play(self, rounds: Rounds, planned: Iterable[Sequence[Strike]]) -> None:
+    async def _play_rounds(self, rounds: Rounds, planned: Iterable[Sequence[Strike]]) -> None:
         for entry in self._plan.entries:
             await catalog.KINDS[entry.kind].prepare(entry, self._cluster, self._scene)
-        end_s = self._clock() + self._plan.seconds
+        end_s = self._elapsed_s() + self._plan.seconds
         for strikes in planned:
             await self._store.keep_recording()
-            if not await rounds.play(strikes) or self._clock() >= end_s:
+            if not await rounds.play(strikes) or self._elapsed_s() >= end_s:
                 break
         await rounds.settle()
         await self._store.verify()
@@ -125,7 +127,7 @@ class Run:
         try:
             if control.call(self._cluster.home, {"op": "status"})["network"] != NetworkMode.NETNS:
                 raise ClusterError("pods have no network namespaces")
-            opening = observer.opened(self._cluster.home, client, namespaces, self._clock)
+            opening = observer.opened(self._cluster.home, client, namespaces, self._elapsed_s)
             self._scene.observer = await opened.enter_async_context(opening)
         except ClusterError as error:
             self._say(f"Calls are not observed, so dependencies are guessed from their names: {error}.")
@@ -134,15 +136,17 @@ class Run:
 
     async def _observe(self) -> None:
         """Watch the calls under the load, and for longer while the target expects more."""
-        began_s = self._clock()
-        while self._scene.observer is not None and (observed_s := self._clock() - began_s) < _MAX_OBSERVED_S:
+        began_s = self._elapsed_s()
+        while (
+            self._scene.observer is not None and (observed_s := self._elapsed_s() - began_s) < _MAX_OBSERVED_S
+        ):
             if observed_s >= _LEAST_OBSERVED_S and not (
                 self._target and self._target.expects_more(self._scene)
             ):
                 break
             await asyncio.sleep(POLL_INTERVAL_S)
-        if calls := self._calls():
-            self._say(f"{self._clock():6.1f} s  seen: {', '.join(map(str, calls))}")
+        if calls := self._observed_calls():
+            self._say(f"{self._elapsed_s():6.1f} s  seen: {', '.join(map(str, calls))}")
 
     async def _plan_again(self, target: Target, watchers: Watchers) -> Iterable[Sequence[Strike]]:
         self._plan, planned = await asyncio.to_thread(target.plan, self._scene)
@@ -152,7 +156,7 @@ class Run:
             self._say(f"{'':>10}{each} keeps state in one replica, so it is only restarted and cut off")
         return planned
 
-    def _calls(self) -> list[Call]:
+    def _observed_calls(self) -> list[Call]:
         edges = self._scene.observer.graph.edges() if self._scene.observer is not None else []
         aimed = self._scene.workloads
         return [
@@ -185,5 +189,5 @@ class Run:
         if self._scene.has_skipped_first:
             time_skip.forget(self._cluster)
 
-    def _clock(self) -> float:
+    def _elapsed_s(self) -> float:
         return time.monotonic() - self._began

@@ -39,8 +39,8 @@ class Schedule:
         for name in plan.spare:
             words.choice("what is spared", name, sorted({*processes, *processes.values()}))
         for entry in plan.entries:
-            self._check(entry)
-        self._entries = plan.entries or list(self._usual())
+            self._require_within_limits(entry)
+        self._entries = plan.entries or list(self._feasible_default_faults())
         if not self._entries:
             raise BadPlan("the limits and what is spared leave nothing to break")
 
@@ -64,15 +64,15 @@ class Schedule:
                 strikes.append(replace(strike, after_s=after_s))
             yield strikes
 
-    def _usual(self) -> Iterator[Entry]:
+    def _feasible_default_faults(self) -> Iterator[Entry]:
         for entry in (plans.entry(each.split()) for each in USUAL):
             try:
-                self._check(entry)
+                self._require_within_limits(entry)
             except BadPlan:  # this cluster lacks the component, or it is spared
                 continue
             yield entry
 
-    def _check(self, entry: Entry) -> None:
+    def _require_within_limits(self, entry: Entry) -> None:
         if self._draw(entry, [], random.Random(0)) is None:
             limits = " ".join(f"{name}={most}" for name, most in self._limits.items())
             raise BadPlan(
@@ -88,7 +88,7 @@ class Schedule:
             return drawn(entry, (), rng)
         room = Counter(self._limits)
         for other in others:
-            room.subtract(self._broken_by(other))
+            room.subtract(self._components_broken_by(other))
         if KINDS[entry.kind].of_pods:
             return drawn(entry, (), rng) if room[PODS] >= (entry.count or 1) else None
         names = candidates(entry, self._processes)
@@ -103,7 +103,7 @@ class Schedule:
                 chosen.append(name)
         return drawn(entry, sorted(chosen[:count]), rng) if 0 < count <= len(chosen) else None
 
-    def _broken_by(self, strike: Strike) -> list[str]:
+    def _components_broken_by(self, strike: Strike) -> list[str]:
         if catalog.KINDS[strike.fault.kind].breaks_nothing:
             return []
         if KINDS[strike.fault.kind].of_pods:

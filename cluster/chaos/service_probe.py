@@ -67,7 +67,7 @@ class _Probe:
         clock, retries = asyncio.get_running_loop().time, False
         while target := self._router.pick(clock(), retries):
             try:
-                problem = await self._unless_silenced(target)
+                problem = await self._request_unless_silenced(target)
             except asyncio.CancelledError:  # the check's timeout
                 self._router.failed(target, "no answer")
                 raise
@@ -83,8 +83,8 @@ class _Probe:
             retries = True
         raise ConnectionError("it has no ready pod")
 
-    async def _unless_silenced(self, target: Target) -> str:
-        request = asyncio.create_task(self._request(target))
+    async def _request_unless_silenced(self, target: Target) -> str:
+        request = asyncio.create_task(self._connect_or_get(target))
         try:
             while not (await asyncio.wait([request], timeout=_POLL_INTERVAL_S))[0]:
                 if self._router.is_silenced(target) and self._router.is_excused(target):
@@ -94,9 +94,9 @@ class _Probe:
             request.cancel()
             await asyncio.gather(request, return_exceptions=True)
 
-    async def _request(self, target: Target) -> str:
+    async def _connect_or_get(self, target: Target) -> str:
         if self._speaks_http:
-            return await self._get(target)
+            return await self._get_over_http(target)
         with self._source(socket.AF_INET6 if ":" in target.address else socket.AF_INET) as connection:
             connection.setblocking(False)
             await asyncio.get_running_loop().sock_connect(connection, (target.address, target.port))
@@ -110,11 +110,11 @@ class _Probe:
     async def _serves_root(self, target: Target) -> bool:
         try:
             async with asyncio.timeout(self._check.timeout_s / 2):
-                return not await self._get(target)
+                return not await self._get_over_http(target)
         except (aiohttp.ClientError, OSError):
             return False
 
-    async def _get(self, target: Target) -> str:
+    async def _get_over_http(self, target: Target) -> str:
         host = f"[{target.address}]" if ":" in target.address else target.address
         path = self._check.options.get("path")
         url = f"http://{host}:{target.port}/{(path or '').removeprefix('/')}"

@@ -26,7 +26,7 @@ _PROGRAM = """\
 import sys
 sys.path.insert(0, sys.argv[1])
 from cluster.chaos import sockets
-sockets._main(sys.argv[2])
+sockets._serve_in_cluster_network(sys.argv[2])
 """
 
 Source = Callable[[int], socket.socket]  # makes a TCP socket of an address family
@@ -44,11 +44,11 @@ def source(home: Home) -> Iterator[Source]:
         child = subprocess.Popen(argv, stdin=theirs.fileno(), start_new_session=True)
     with child, ours:
         ours.settimeout(_TIMEOUT_S)
-        _receive(ours, socket.AF_INET).close()  # waits for the start, which no check should pay for
-        yield partial(_receive, ours)
+        _request_socket(ours, socket.AF_INET).close()  # waits for the start, which no check should pay for
+        yield partial(_request_socket, ours)
 
 
-def _receive(channel: socket.socket, family: int) -> socket.socket:
+def _request_socket(channel: socket.socket, family: int) -> socket.socket:
     channel.send(bytes([family]))
     _, descriptors, _, _ = socket.recv_fds(channel, 1, 1)
     if not descriptors:
@@ -57,14 +57,14 @@ def _receive(channel: socket.socket, family: int) -> socket.socket:
     return socket.socket(fileno=descriptors[0])
 
 
-def _main(directory: str) -> None:
+def _serve_in_cluster_network(directory: str) -> None:
     fabric.enter_namespace(Path(directory))
     # A node's own namespace could be the one that a fault cuts off.
     linux.setns(os.open(fabric.Fabric.attach(Path(directory)).path, os.O_RDONLY), linux.CLONE_NEWNET)
-    _serve(socket.socket(fileno=0))
+    _hand_out_sockets(socket.socket(fileno=0))
 
 
-def _serve(channel: socket.socket) -> None:
+def _hand_out_sockets(channel: socket.socket) -> None:
     while family := channel.recv(1):
         with socket.socket(family[0]) as made:
             socket.send_fds(channel, [b"."], [made.fileno()])

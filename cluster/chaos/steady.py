@@ -83,19 +83,21 @@ def unwell(ask: ClusterClient, struck: Collection[str]) -> str:
             return f"{name} is {row['state']}"
         if name in struck and (why := not_back(ask, name, row["component"])):
             return f"{name} is not back: {why}"
-    if ask.spec.other_servers() and (why := _unwell_machine(ask)):
+    if ask.spec.other_servers() and (why := _describe_unhealthy_machine(ask)):
         return why
     if ask.spec.is_store_only:
         return ""
     nodes, why = ask.api("/api/v1/nodes?labelSelector=balsa.dev/hollow!=true")
     for node in nodes["items"] if nodes else ():
-        is_ours = meta.name_of(node) in rows or any(_runs(each, node) for each in ask.spec.servers)
+        is_ours = meta.name_of(node) in rows or any(
+            _machine_runs_node(each, node) for each in ask.spec.servers
+        )
         if is_ours and not meta.condition_is_true(node, "Ready"):
             return f"{meta.name_of(node)} is not Ready"
     return why
 
 
-def _unwell_machine(client: ClusterClient) -> str:
+def _describe_unhealthy_machine(client: ClusterClient) -> str:
     for machine, server in zip(machine_status.survey(client), client.spec.servers, strict=False):
         if machine.state != machine_status.UP:
             return f"{machine.name} {machine.state}"
@@ -110,7 +112,7 @@ def _unwell_machine(client: ClusterClient) -> str:
     return ""
 
 
-def _runs(server: Server, node: meta.Object) -> bool:
+def _machine_runs_node(server: Server, node: meta.Object) -> bool:
     name = meta.name_of(node)
     return name == server.name if server.number else name.startswith("node-") and name[5:].isdigit()
 
@@ -126,7 +128,7 @@ def nodes_of(client: ClusterClient, planned: Sequence[Strike]) -> list[str]:
     return own + [
         meta.name_of(each)
         for each in (found or {}).get("items", ())
-        if any(_runs(server, each) for server in servers)
+        if any(_machine_runs_node(server, each) for server in servers)
     ]
 
 

@@ -39,7 +39,7 @@ class StoreCheck:
         if self._history is not None and self._history.length >= FULL_OPERATIONS:
             await self.verify()
         if self._history is None and self._plan.store_clients and not self._cluster.spec.etcd_servers:
-            await self._begin()
+            await self._start_recorded_load()
 
     async def verify(self) -> None:
         if self._history is None:
@@ -60,11 +60,11 @@ class StoreCheck:
         self._history = None
         await self._opened.aclose()
 
-    async def _begin(self) -> None:
+    async def _start_recorded_load(self) -> None:
         clients = [await self._client(turn) for turn in range(self._plan.store_clients)]
         ttl_s = SPARE_TTL_S + 3 * int(max((each.for_s[1] for each in self._plan.entries), default=0))
         lease = (await clients[0].lease_grant(ttl_s)).id
-        self._opened.push_async_callback(_revoke, clients[0], lease)
+        self._opened.push_async_callback(_try_revoke_lease, clients[0], lease)
         keeper = clients[0].lease_keeper(lease, ttl_s)
         self._opened.push_async_callback(keeper.close)
         self._lost = keeper.lost
@@ -82,7 +82,7 @@ class StoreCheck:
         return await self._opened.enter_async_context(StoreClient(members, self._cluster.store_context))
 
 
-async def _revoke(client: StoreClient, lease: int) -> None:
+async def _try_revoke_lease(client: StoreClient, lease: int) -> None:
     with suppress(StoreError, TimeoutError):  # if this fails, the lease expires
         async with asyncio.timeout(REVOKE_TIMEOUT_S):
             await client.lease_revoke(lease)

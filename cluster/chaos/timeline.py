@@ -25,17 +25,18 @@ class Timeline:
         self._axis = TimeAxis(length_s, int(self._pixels / TICK_PIXELS))
 
     def drawn(self) -> Markup:
+        """Render the run's faults, elections, checks and changes of objects along one time axis."""
         parts = [
-            *self._faults(),
-            *self._elections(),
-            *map(self._check, self._outcome.checks),
-            *self._marks(),
+            *self._draw_fault_lanes(),
+            *self._draw_election_lane(),
+            *map(self._draw_check_chart, self._outcome.checks),
+            *self._draw_change_lanes(),
             self._axis.labels(clock),
         ]
         inside = tag("div", *parts, style=f"min-width:{self._pixels:.0f}px")
         return tag("div", inside, class_="timeline wide", tabindex=0, role="group", aria_label="Timeline")
 
-    def _check(self, record: Record) -> Markup:
+    def _draw_check_chart(self, record: Record) -> Markup:
         usual_s, bars = record.usual_s(), defaultdict(list)
         # A bar that a fault has made tall must not begin before that fault.
         faults_s = {int(each.from_s): each.from_s for each in reversed(self._injected)}
@@ -51,7 +52,7 @@ class Timeline:
         ]
         return self._axis.chart(record.name, series, bands, duration_tick)
 
-    def _faults(self) -> Iterator[Markup]:
+    def _draw_fault_lanes(self) -> Iterator[Markup]:
         lanes = defaultdict(list)
         for round_ in self._outcome.rounds:
             number = round_.number
@@ -64,11 +65,11 @@ class Timeline:
                     lanes[name].append(self._axis.band(band))
         return (self._axis.lane(name, bands) for name, bands in sorted(lanes.items()))
 
-    def _elections(self) -> Iterator[Markup]:
+    def _draw_election_lane(self) -> Iterator[Markup]:
         if bands := [Band("election", each.at_s, each.at_s, str(each)) for each in self._outcome.elections]:
             yield self._axis.lane("elections of the store", map(self._axis.band, bands))
 
-    def _marks(self) -> Iterator[Markup]:
+    def _draw_change_lanes(self) -> Iterator[Markup]:
         lanes = defaultdict(list)
         for each in self._outcome.marks:
             tone = "mark up" if each.is_good else "mark down"

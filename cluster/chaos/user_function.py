@@ -26,13 +26,14 @@ _MAX_CAUSES = 16
 
 
 def serve(subject: str) -> None:
+    """Call the user's function for the parent's requests on standard input, and print each problem as JSON."""
     answers = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
-    threading.Thread(target=_end_with_input, daemon=True).start()
+    threading.Thread(target=_die_when_stdin_closes, daemon=True).start()
     for line in sys.stdin:
         try:
-            function = _load(subject)
-            problem = _call(function) if line != "load\n" else ""
+            function = _import_function(subject)
+            problem = _call_for_problem(function) if line != "load\n" else ""
         except (Exception, SystemExit) as error:
             problem = f"{type(error).__name__}: {error}".removesuffix(": ")
             if line == "verify\n" and _is_outage(error):
@@ -53,7 +54,7 @@ def _is_outage(error: BaseException | None) -> bool:
 
 
 @cache
-def _load(subject: str) -> Any:
+def _import_function(subject: str) -> Any:
     file, _, name = subject.rpartition(":")
     sys.path.insert(0, str(Path(file).absolute().parent))
     spec = importlib.util.spec_from_file_location(Path(file).stem, file)
@@ -65,14 +66,14 @@ def _load(subject: str) -> Any:
     return getattr(module, name)
 
 
-def _call(function: Any) -> str:
+def _call_for_problem(function: Any) -> str:
     result = function()
     if asyncio.iscoroutine(result):
         result = asyncio.run(result)
     return "" if result is None or result else f"it returned {result!r}"
 
 
-def _end_with_input() -> None:
+def _die_when_stdin_closes() -> None:
     poll = select.poll()
     poll.register(0, select.POLLHUP)
     poll.poll()

@@ -54,7 +54,7 @@ class Watchers:
     def start(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
         """Run a coroutine that ends only if it crashes."""
         self._tasks.append(task := asyncio.create_task(work))
-        self._opened.push_async_callback(_cancel, task)
+        self._opened.push_async_callback(_cancel_and_wait, task)
         return task
 
     async def drop_checks_of(self, workloads: Collection[str]) -> None:
@@ -62,7 +62,7 @@ class Watchers:
         for record, task in self._checks:
             if record.workload in workloads:
                 self._tasks.remove(task)
-                await _cancel(task)
+                await _cancel_and_wait(task)
                 self._scene.outcome.checks.remove(record)
                 self._scene.traffic_of(record.workload).reset()
 
@@ -72,6 +72,6 @@ class Watchers:
             raise ClusterError(f"a check has crashed: {task.exception()!r}")
 
 
-async def _cancel(task: asyncio.Task[None]) -> None:
+async def _cancel_and_wait(task: asyncio.Task[None]) -> None:
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)

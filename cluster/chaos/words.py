@@ -45,6 +45,7 @@ def options(of: str, words: Sequence[str], known: Sequence[str]) -> dict[str, st
 
 
 def seconds(name: str, text: str, most_s: float, least_s: float = 0.0) -> float:
+    """Parse the duration of the option `name`, within bounds. Raises BadPlan."""
     try:
         found = parse_duration(re.sub(r"^[+-]", "", text)) * (-1 if text.startswith("-") else 1)
     except ArgumentTypeError as error:

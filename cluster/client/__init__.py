@@ -54,7 +54,7 @@ class ClusterClient:
         """GET a path from the API server, and return the decoded JSON and "", or None and the reason for the
         failure.
         """
-        return self._document(f"{self.spec.server()}{path}", self.api_context)
+        return self._get_json_or_reason(f"{self.spec.server()}{path}", self.api_context)
 
     def change(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> tuple[int, str]:
         """Send a write to the API, and return the status and, if it is refused, the message. Raises `FAILURES`."""
@@ -66,7 +66,7 @@ class ClusterClient:
     def store(self, url: str) -> tuple[Any, str]:
         """GET a URL from a member of the store, and return the decoded JSON and "", or None and the reason
         for the failure."""
-        return self._document(url, self.store_context)
+        return self._get_json_or_reason(url, self.store_context)
 
     def not_ready(self, port: int, path: str = "/readyz") -> str:
         """GET the health path of the local process at this port, and return why it is not ready, or "" if it
@@ -77,7 +77,7 @@ class ClusterClient:
             return f"no answer yet ({error!r})"
         return "" if status == 200 else body.decode(errors="replace").strip() or f"HTTP {status}"
 
-    def _document(self, url: str, context: ssl.SSLContext) -> tuple[Any, str]:
+    def _get_json_or_reason(self, url: str, context: ssl.SSLContext) -> tuple[Any, str]:
         try:
             status, body = self._get(url, context, self._timeout_s)
             document = orjson.loads(body)

@@ -36,6 +36,7 @@ class StoreAccess:
 
     @classmethod
     def of(cls, home: Home, spec: ClusterSpec) -> StoreAccess:
+        """Return the access to the cluster's etcd if it has one, and else to its own store."""
         if spec.etcd_servers:
             return cls(*(getattr(spec, f"etcd_{name}") for name in cls.__slots__))
         files = (str(home.pki / name) for name in ("store-ca.crt", "store-client.crt", "store-client.key"))
@@ -46,6 +47,7 @@ class StoreAccess:
         return self.servers.split(",")
 
     def flags(self) -> list[str]:
+        """Return the API server's --etcd- flags for the fields that differ from their defaults."""
         usual = StoreAccess("")
         given = (name for name in self.__slots__ if getattr(self, name) != getattr(usual, name))
         return [f"--etcd-{name.replace('_', '-')}={getattr(self, name)}" for name in given]

@@ -43,6 +43,7 @@ class Entry:
     path: str = ""  # such as nodes[0].labels
 
     def about(self, text: str) -> str:
+        """Prefix a message with this entry's file, line and path."""
         return ": ".join(filter(None, (self.file, f"line {self.line}", self.path, text)))
 
     def fail(self, why: str) -> NoReturn:
@@ -111,9 +112,11 @@ class Entry:
         for key, entry in found.items():
             if known is not None and key not in known:
                 close = difflib.get_close_matches(key.lower(), known, n=1)
-                entry.fail(f"unknown key; {f'did you mean {close[0]}?' if close else _listed(known)}")
+                entry.fail(
+                    f"unknown key; {f'did you mean {close[0]}?' if close else _describe_known_keys(known)}"
+                )
         return {key: entry for key, entry in found.items() if not entry.is_empty}
 
 
-def _listed(known: Collection[str]) -> str:
+def _describe_known_keys(known: Collection[str]) -> str:
     return f"the keys here are {', '.join(known)}"

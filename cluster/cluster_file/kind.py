@@ -82,6 +82,7 @@ def read_strictly(top: Entry) -> Description:
 
 
 def read(top: Entry) -> Description:
+    """Translate a configuration of kind into a description of a cluster, with warnings for what is ignored."""
     found = default()
     for key, entry in top.fields(_TOP_KEYS).items():
         if key == "name":
@@ -89,13 +90,13 @@ def read(top: Entry) -> Description:
         elif key == "nodes":
             _nodes(entry, found)
         elif key == "networking":
-            _networking(entry, found)
+            _read_networking(entry, found)
         elif key == "featureGates":
             _feature_gates(entry, found)
         elif key == "runtimeConfig":
             _runtime_config(entry, found)
         elif key not in ("apiVersion", "kind"):
-            _ignore(entry, found, WHY_NOT.get(key, ""))
+            _warn_ignored(entry, found, WHY_NOT.get(key, ""))
     return found
 
 
@@ -141,7 +142,7 @@ def _node(node: str, given: dict[str, Entry], found: Description) -> dict[str, s
         elif key == "extraMounts":
             _mounts(node, entry, found)
         else:
-            _ignore(entry, found, WHY_NOT.get(key, ""))
+            _warn_ignored(entry, found, WHY_NOT.get(key, ""))
     return labels
 
 
@@ -150,7 +151,7 @@ def _image(entry: Entry, found: Description) -> None:
     version wins, and a differing one gets a warning."""
     release, remark = release_of(entry.text())
     if release and (chosen := found.chosen.setdefault(settings.KUBERNETES_VERSION.key, release)) != release:
-        _ignore(entry, found, f"all nodes have one version of Kubernetes, here {chosen}")
+        _warn_ignored(entry, found, f"all nodes have one version of Kubernetes, here {chosen}")
     elif remark:
         found.warnings.append(entry.about(remark))
 
@@ -198,21 +199,21 @@ def _ports(node: str, listed: Entry, found: Description) -> None:
             continue
         (mapping,) = port_mappings.parse(text)
         if mapping.place in taken:
-            _ignore(item, found, f"port {mapping.port} of this machine is given twice")
+            _warn_ignored(item, found, f"port {mapping.port} of this machine is given twice")
         else:
             taken.add(mapping.place)
-            _append("ports", text, found)
+            _append_to_setting("ports", text, found)
 
 
 def _port(node: str, item: Entry, found: Description) -> str:
     """Convert kind's port mapping to the syntax of the setting. Warn and return "" if it cannot be expressed."""
-    inside, outside, address, protocol = _texts(item, *_PORT_KEYS)
+    inside, outside, address, protocol = _field_texts(item, *_PORT_KEYS)
     if (protocol.upper() or "TCP") not in protocols.FORWARDED:
-        _ignore(item, found, "only TCP and UDP ports can be mapped")
+        _warn_ignored(item, found, "only TCP and UDP ports can be mapped")
     elif outside in ("", "0", "-1"):
-        _ignore(item, found, "name a hostPort; Balsa draws none")
+        _warn_ignored(item, found, "name a hostPort; Balsa draws none")
     elif "," in inside + outside + address:
-        _ignore(item, found, "expected one port and one address")
+        _warn_ignored(item, found, "expected one port and one address")
     else:
         place = f"[{address}]:" if ":" in address else address and f"{address}:"
         return f"{node}={place}{outside}:{inside}{'/udp' if protocol.upper() == 'UDP' else ''}"
@@ -222,22 +223,22 @@ def _port(node: str, item: Entry, found: Description) -> str:
 def _mounts(node: str, listed: Entry, found: Description) -> None:
     """Add a kind node's mounts to the settings. As in kind, a relative path starts at the working directory."""
     for item in listed.items():
-        inside, outside, read_only, *_ = _texts(item, *_MOUNT_KEYS)
+        inside, outside, read_only, *_ = _field_texts(item, *_MOUNT_KEYS)
         mode = ":ro" if yaml_text.resolve(read_only) is True else ""
         if (value := _value(item, "mounts", f"{node}={outside}:{inside}{mode}", found)) is not None:
-            _append("mounts", value, found)
+            _append_to_setting("mounts", value, found)
 
 
-def _append(key: str, text: str, found: Description) -> None:
+def _append_to_setting(key: str, text: str, found: Description) -> None:
     found.chosen[key] = f"{found.chosen[key]},{text}" if key in found.chosen else text
 
 
-def _texts(item: Entry, *keys: str) -> list[str]:
+def _field_texts(item: Entry, *keys: str) -> list[str]:
     given = item.fields(keys)
     return [given[key].text() if key in given else "" for key in keys]
 
 
-def _networking(section: Entry, found: Description) -> None:
+def _read_networking(section: Entry, found: Description) -> None:
     for key, entry in section.fields(_NETWORKING_KEYS).items():
         if entry.is_scalar and entry.text() in USUAL.get(key, ()):
             continue
@@ -248,7 +249,7 @@ def _networking(section: Entry, found: Description) -> None:
             if others:
                 found.warnings.append(entry.about("only the range of IPv4 is used: those of IPv6 are fixed"))
         else:
-            _ignore(entry, found, WHY_NOT.get(key, ""))
+            _warn_ignored(entry, found, WHY_NOT.get(key, ""))
 
 
 def _feature_gates(section: Entry, found: Description) -> None:
@@ -278,7 +279,7 @@ def _runtime_config(section: Entry, found: Description) -> None:
         if name in known:
             kept.append(f"{name}={str(wanted).lower()}")
         elif not (wanted and tuple(name.split("/")) in resources.TABLE):
-            _ignore(entry, found, f"Balsa can switch only {', '.join(known)}")
+            _warn_ignored(entry, found, f"Balsa can switch only {', '.join(known)}")
     if kept:
         found.chosen["flags"] = {"apiserver": [f"--runtime-config={','.join(kept)}"]}
 
@@ -288,9 +289,9 @@ def _value(entry: Entry, key: str, text: str, found: Description) -> Any:
     try:
         return settings.by_key()[key].parse(text)
     except ValueError as error:
-        _ignore(entry, found, str(error))
+        _warn_ignored(entry, found, str(error))
         return None
 
 
-def _ignore(entry: Entry, found: Description, why: str) -> None:
+def _warn_ignored(entry: Entry, found: Description, why: str) -> None:
     found.warnings.append(entry.about(f"ignored: {why or 'it has no meaning for Balsa'}"))

@@ -25,7 +25,7 @@ def read(listed: Entry, zones: str) -> dict[str, Any]:
     named_zones: list[str] = []
     for item in listed.items():
         given = item.fields(KEYS)
-        count = _count(given)
+        count = _parse_node_count(given)
         own = taints(given["taints"]) if "taints" in given else []
         shapes += [NodeShape(labels(given["labels"]) if "labels" in given else {}, own)] * count
         named_zones += [_label_value(given["zone"]) if "zone" in given else ""] * count
@@ -47,7 +47,7 @@ def sizes(listed: Entry, chosen: Mapping[str, Any]) -> dict[str, str | None]:
         amounts = dict(each.rpartition("=")[::2] for each in chosen.get(setting.key, "").split(",") if each)
         numbers = itertools.count(1)
         for given in (item.fields(KEYS) for item in listed.items()):
-            nodes = [f"node-{each}" for each in itertools.islice(numbers, _count(given))]
+            nodes = [f"node-{each}" for each in itertools.islice(numbers, _parse_node_count(given))]
             if key in given:
                 given[key].parsed(setting.convert)
                 amounts |= dict.fromkeys(nodes, given[key].text())
@@ -55,19 +55,19 @@ def sizes(listed: Entry, chosen: Mapping[str, Any]) -> dict[str, str | None]:
     return found
 
 
-def _count(given: Mapping[str, Entry]) -> int:
+def _parse_node_count(given: Mapping[str, Entry]) -> int:
     return int(given["count"].parsed(settings.by_key()["nodes"].parse)) if "count" in given else 1
 
 
 def labels(given: Entry) -> dict[str, str]:
     found = given.pairs()
     for key, entry in found.items():
-        _check(entry, names.label_key(key))
+        _fail_on_problem(entry, names.label_key(key))
     return {key: _label_value(entry) for key, entry in found.items()}
 
 
 def _label_value(entry: Entry) -> str:
-    _check(entry, names.label_value(entry.text()))
+    _fail_on_problem(entry, names.label_value(entry.text()))
     return entry.text()
 
 
@@ -92,10 +92,10 @@ def _taint(item: Entry) -> tuple[str, str, str]:
         key, value, effect = (given[each].text() if each in given else "" for each in TAINT_KEYS)
     if not key or effect not in EFFECTS:
         item.fail(f"expected KEY=VALUE:EFFECT, where the effect is one of {', '.join(EFFECTS)}")
-    _check(item, [*names.label_key(key), *names.label_value(value)])
+    _fail_on_problem(item, [*names.label_key(key), *names.label_value(value)])
     return key, value, effect
 
 
-def _check(entry: Entry, problems: Sequence[str]) -> None:
+def _fail_on_problem(entry: Entry, problems: Sequence[str]) -> None:
     if problems:
         entry.fail(problems[0])

@@ -36,13 +36,13 @@ STANDARD_INPUT = Path("-")
 def read(file: Path) -> Description:
     """Read and validate a cluster file, in Balsa's format or in kind's. Relative paths in Balsa's format
     start at the file's directory. Raises BadFile."""
-    top = _top(file)
-    found = kind.read(top) if _is_of_kind(top) else _own(top, file.parent)
+    top = _parse_file(file)
+    found = kind.read(top) if _is_of_kind(top) else _read_balsa_description(top, file.parent)
     found.file = None if file == STANDARD_INPUT else file
     return found
 
 
-def _top(file: Path) -> Entry:
+def _parse_file(file: Path) -> Entry:
     try:
         with sys.stdin.buffer if file == STANDARD_INPUT else file.open("rb") as source:
             raw = source.read(MAX_BYTES + 1)
@@ -61,13 +61,13 @@ def _is_of_kind(top: Entry) -> bool:
 def _kind_config(entry: Entry, directory: Path) -> Description:
     """Read the kind configuration file that an entry of a cluster file names, as kind would if it ran in the
     cluster file's directory."""
-    if not _is_of_kind(top := _top(_path(entry, directory))):
+    if not _is_of_kind(top := _parse_file(_parse_path(entry, directory))):
         entry.fail(f"expected a configuration of kind, with the apiVersion {kind.GROUPS[0]}v1alpha4")
     with contextlib.chdir(directory):
         return kind.read(top)
 
 
-def _own(top: Entry, directory: Path) -> Description:
+def _read_balsa_description(top: Entry, directory: Path) -> Description:
     for key, entry in top.fields().items():
         if key in HEAD and entry.text() != HEAD[key]:
             of_k3d = "; k3d's files are not read, only kind's" if entry.text().startswith("k3d.io/") else ""
@@ -79,7 +79,9 @@ def _own(top: Entry, directory: Path) -> Description:
     given = top.fields([*HEAD, *OTHER_KEYS, *known])
     listed = given.pop("nodes") if "nodes" in given and not given["nodes"].is_scalar else None
     mounts = given.pop("mounts", None)
-    chosen = {known[key].key: _setting(known[key], entry) for key, entry in given.items() if key in known}
+    chosen = {
+        known[key].key: _parse_setting(known[key], entry) for key, entry in given.items() if key in known
+    }
     if mounts is not None:
         items = [mounts] if mounts.is_scalar else mounts.items()
         parse = partial(host_mounts.parse_one, directory=directory.absolute())
@@ -93,21 +95,27 @@ def _own(top: Entry, directory: Path) -> Description:
     if "flags" in given:
         flags = chosen["flags"] = base.chosen.get("flags", {})
         for name, each in given["flags"].fields(COMPONENTS).items():
-            flags[name] = [*flags.get(name, ()), *_flags(each)]
+            flags[name] = [*flags.get(name, ()), *_parse_flags(each)]
     named = top.pairs().get("name")  # an empty name counts as given
     return Description(
         name=base.name if named is None else named.parsed(checked_name),
         chosen=base.chosen | chosen,
         warnings=base.warnings,
-        images=[_image(each, directory) for each in _items(given, "images") if not each.is_mapping],
-        builds=[_build(each, directory) for each in _items(given, "images") if each.is_mapping],
-        manifests=[_path(each, directory) for each in _items(given, "manifests") if not each.is_mapping],
-        charts=_charts([each for each in _items(given, "manifests") if each.is_mapping], directory),
+        images=[
+            _parse_image(each, directory) for each in _optional_list(given, "images") if not each.is_mapping
+        ],
+        builds=[_parse_build(each, directory) for each in _optional_list(given, "images") if each.is_mapping],
+        manifests=[
+            _parse_path(each, directory) for each in _optional_list(given, "manifests") if not each.is_mapping
+        ],
+        charts=_parse_charts(
+            [each for each in _optional_list(given, "manifests") if each.is_mapping], directory
+        ),
         has_manifests="manifests" in given,
     )
 
 
-def _setting(setting: Setting, entry: Entry) -> Any:
+def _parse_setting(setting: Setting, entry: Entry) -> Any:
     try:
         value = setting.parse(_as_flag(setting, entry))
     except ValueError as error:
@@ -129,20 +137,20 @@ def _as_flag(setting: Setting, entry: Entry) -> str:
     return ",".join(each.text() for each in entry.items())
 
 
-def _flags(listed: Entry) -> list[str]:
+def _parse_flags(listed: Entry) -> list[str]:
     for each in listed.items():
         if not each.text().startswith("--") or " " in each.text().partition("=")[0]:
             each.fail(f"expected --FLAG or --FLAG=VALUE, not {each.text()!r}")
     return [each.text() for each in listed.items()]
 
 
-def _items(given: dict[str, Entry], key: str) -> list[Entry]:
+def _optional_list(given: dict[str, Entry], key: str) -> list[Entry]:
     return given[key].items() if key in given else []
 
 
-def _charts(listed: list[Entry], directory: Path) -> list[Chart]:
+def _parse_charts(listed: list[Entry], directory: Path) -> list[Chart]:
     found: dict[tuple[str, str], Chart] = {}
-    charts = [_chart(each, directory) for each in listed]
+    charts = [_parse_chart(each, directory) for each in listed]
     places = [(each.namespace, each.release) for each in charts]
     for entry, read in zip(listed, charts, strict=True):
         # Copies of one chart are told apart by their folders.
@@ -154,7 +162,7 @@ def _charts(listed: list[Entry], directory: Path) -> list[Chart]:
     return list(found.values())
 
 
-def _chart(entry: Entry, directory: Path) -> Chart:
+def _parse_chart(entry: Entry, directory: Path) -> Chart:
     given = entry.fields(CHART_KEYS)
     if "chart" not in given:
         entry.fail("expected a path, or a mapping with the key chart")
@@ -162,7 +170,7 @@ def _chart(entry: Entry, directory: Path) -> Chart:
     source = texts.pop("chart")
     default, title = Path(source).name, ""
     if source.startswith(ARCHIVE_STARTS) or (directory / source).exists():
-        source = str(_path(given["chart"], directory).absolute())
+        source = str(_parse_path(given["chart"], directory).absolute())
         title = _title(Path(source))
     release = texts.pop("name", default if names.dns_label(title) else title)
     for key, text in (("name", release), ("namespace", texts.get("namespace", "default"))):
@@ -170,7 +178,7 @@ def _chart(entry: Entry, directory: Path) -> Chart:
             given.get(key, entry).fail(f"{text!r} cannot be the {key} of a release: {problems[0]}")
     values = given.get("values")
     listed = () if values is None else [values] if values.is_scalar or values.is_mapping else values.items()
-    found = tuple(each.as_yaml() if each.is_mapping else _path(each, directory) for each in listed)
+    found = tuple(each.as_yaml() if each.is_mapping else _parse_path(each, directory) for each in listed)
     return Chart(release, source, values=found, title=title, is_named="name" in given or not title, **texts)
 
 
@@ -183,7 +191,7 @@ def _title(chart: Path) -> str:
     return ""
 
 
-def _build(entry: Entry, directory: Path) -> Build:
+def _parse_build(entry: Entry, directory: Path) -> Build:
     given = entry.fields(BUILD_KEYS)
     if "name" not in given or "build" not in given:
         entry.fail("expected a name, a path, or a mapping with the keys name and build")
@@ -191,30 +199,30 @@ def _build(entry: Entry, directory: Path) -> Build:
         normalise(name := given["name"].text())
     except InvalidName:
         given["name"].fail(f"{name!r} is not the name of an image, such as shop:dev")
-    if not (context := _path(given["build"], directory)).is_dir():
+    if not (context := _parse_path(given["build"], directory)).is_dir():
         given["build"].fail(f"{context} is no directory; name a Dockerfile with the key dockerfile")
     args = given["args"].pairs() if "args" in given else {}
     return Build(
         name,
         context,
-        _path(given["dockerfile"], context) if "dockerfile" in given else None,
+        _parse_path(given["dockerfile"], context) if "dockerfile" in given else None,
         given["target"].text() if "target" in given else "",
         tuple(f"{key}={each.text()}" for key, each in args.items()),
         reaches_out=not context.resolve().is_relative_to(directory.resolve()),
     )
 
 
-def _image(entry: Entry, directory: Path) -> str | Path:
+def _parse_image(entry: Entry, directory: Path) -> str | Path:
     text = entry.text()
     if text.startswith(ARCHIVE_STARTS) or text.endswith(ARCHIVE_ENDS):
-        return _path(entry, directory)
+        return _parse_path(entry, directory)
     try:
         return normalise(text)
     except InvalidName:
         entry.fail(f"{text!r} is neither the name of an image nor the path of an archive, such as ./app.tar")
 
 
-def _path(entry: Entry, directory: Path) -> Path:
+def _parse_path(entry: Entry, directory: Path) -> Path:
     text = entry.text()
     if "://" in text:
         entry.fail("expected a path; save what this URL has into a file")

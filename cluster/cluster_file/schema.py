@@ -25,11 +25,12 @@ def text() -> str:
 
 
 def schema() -> Schema:
+    """Build the JSON Schema of the cluster file."""
     of_settings = {
-        each.name: {"description": f"{each.help} (default: {each.default})", **_of_setting(each)}
+        each.name: {"description": f"{each.help} (default: {each.default})", **_setting_schema(each)}
         for each in settings.by_key().values()
     }
-    flags = _closed(dict.fromkeys(COMPONENTS, _list({**_TEXT, "pattern": "^--"})))
+    flags = _closed_object_schema(dict.fromkeys(COMPONENTS, _array_schema({**_TEXT, "pattern": "^--"})))
     properties = {
         "$schema": _TEXT,
         **{key: {"const": value} for key, value in reader.HEAD.items()},
@@ -42,23 +43,23 @@ def schema() -> Schema:
         "flags": {"description": "further flags, by component", **flags},
         "images": {
             "description": "names of images to pull, paths of archives to load, and images to build",
-            **_list({"anyOf": [_TEXT, _build()]}),
+            **_array_schema({"anyOf": [_TEXT, _build_schema()]}),
         },
         "manifests": {
             "description": "files, directories, kustomizations and charts to apply after the start",
-            **_list({"anyOf": [_TEXT, _chart()]}),
+            **_array_schema({"anyOf": [_TEXT, _chart_schema()]}),
         },
     }
     head = {"$schema": "http://json-schema.org/draft-07/schema#", "title": "A Balsa cluster"}
-    return head | _closed(properties)
+    return head | _closed_object_schema(properties)
 
 
-def _of_setting(setting: Setting) -> Schema:
+def _setting_schema(setting: Setting) -> Schema:
     if isinstance(setting, Processes):
         number = {"type": "integer", "minimum": setting.count.fewest, "maximum": setting.count.most}
         if setting.count.by_load:
             return {"anyOf": [number, {**_TEXT, "pattern": r"^[0-9]+\.\.[0-9]+$"}]}
-        return {"anyOf": [number, _list(_node())]} if setting.name == "nodes" else number
+        return {"anyOf": [number, _array_schema(_node_schema())]} if setting.name == "nodes" else number
     if isinstance(setting, RegistryPort):
         return {"anyOf": [_PORT, {"enum": [ON, OFF, True, False]}]}
     if isinstance(setting, ApiPort):
@@ -76,20 +77,24 @@ def _of_setting(setting: Setting) -> Schema:
         }
     if isinstance(setting, FeatureGates):
         return {
-            "anyOf": [_TEXT, _list(_TEXT), {"type": "object", "additionalProperties": {"type": "boolean"}}]
+            "anyOf": [
+                _TEXT,
+                _array_schema(_TEXT),
+                {"type": "object", "additionalProperties": {"type": "boolean"}},
+            ]
         }
-    return {"anyOf": [_SCALAR, _list(_SCALAR)]} if setting.is_list else _TEXT
+    return {"anyOf": [_SCALAR, _array_schema(_SCALAR)]} if setting.is_list else _TEXT
 
 
-def _node() -> Schema:
-    taint = _closed({"key": _TEXT, "value": _SCALAR, "effect": {"enum": list(nodes.EFFECTS)}})
+def _node_schema() -> Schema:
+    taint = _closed_object_schema({"key": _TEXT, "value": _SCALAR, "effect": {"enum": list(nodes.EFFECTS)}})
     as_text = {**_TEXT, "pattern": f"^[^:]+:({'|'.join(nodes.EFFECTS)})$"}
     label_value = {"type": [*_SCALAR["type"], "null"]}
-    node = _closed(
+    node = _closed_object_schema(
         {
             "count": {"type": "integer", "minimum": 0, "maximum": MAX_PROCESSES},
             "labels": {"type": "object", "additionalProperties": label_value},
-            "taints": _list({"anyOf": [as_text, {**taint, "required": ["key", "effect"]}]}),
+            "taints": _array_schema({"anyOf": [as_text, {**taint, "required": ["key", "effect"]}]}),
             "zone": _SCALAR,
             "cpu": {"description": "CPU of the node, such as 2 or 500m", **_QUANTITY},
             "memory": {"description": "memory of the node, such as 2Gi", **_QUANTITY},
@@ -98,23 +103,25 @@ def _node() -> Schema:
     return {**node, "type": ["object", "null"]}
 
 
-def _chart() -> Schema:
+def _chart_schema() -> Schema:
     values = {"type": ["string", "object"]}
-    fields = dict.fromkeys(reader.CHART_KEYS, _SCALAR) | {"values": {"anyOf": [values, _list(values)]}}
-    return {**_closed(fields), "required": ["chart"]}
+    fields = dict.fromkeys(reader.CHART_KEYS, _SCALAR) | {
+        "values": {"anyOf": [values, _array_schema(values)]}
+    }
+    return {**_closed_object_schema(fields), "required": ["chart"]}
 
 
-def _build() -> Schema:
+def _build_schema() -> Schema:
     args = {"type": "object", "additionalProperties": _SCALAR}
     return {
-        **_closed(dict.fromkeys(reader.BUILD_KEYS, _TEXT) | {"args": args}),
+        **_closed_object_schema(dict.fromkeys(reader.BUILD_KEYS, _TEXT) | {"args": args}),
         "required": ["name", "build"],
     }
 
 
-def _list(items: Schema) -> Schema:
+def _array_schema(items: Schema) -> Schema:
     return {"type": "array", "items": items}
 
 
-def _closed(properties: Schema) -> Schema:
+def _closed_object_schema(properties: Schema) -> Schema:
     return {"type": "object", "additionalProperties": False, "properties": properties}

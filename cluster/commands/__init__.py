@@ -44,7 +44,7 @@ class Command(NamedTuple):
     main: str = ""
 
     def arguments(self, parser: ArgumentParser) -> None:
-        if add := self._function(self.add_arguments, "arguments"):
+        if add := self._import_function(self.add_arguments, "arguments"):
             add(parser)
 
     def run(self, args: Namespace) -> int:
@@ -54,19 +54,19 @@ class Command(NamedTuple):
             from cluster.state import spec_file  # `balsa at` starts without it
 
             spec_file.require_api(f"`balsa {self.name}`")
-        status: int = self._function(self.main, "run")(args)
+        status: int = self._import_function(self.main, "run")(args)
         return status
 
-    def _function(self, named: str, usual: str) -> Any:
+    def _import_function(self, named: str, usual: str) -> Any:
         module, _, function = (named or f"commands.{self.name}:{usual}").partition(":")
         return getattr(import_module(f"cluster.{module}"), function, None)
 
 
-def _signal(name: str, text: str) -> Command:
+def _signal_command(name: str, text: str) -> Command:
     return Command(name, text, "commands.signals:arguments", f"commands.signals:{name}")
 
 
-def _snapshot(name: str, text: str) -> Command:
+def _snapshot_command(name: str, text: str) -> Command:
     return Command(name, text, f"commands.snapshot:{name}_arguments", f"commands.snapshot:run_{name}")
 
 
@@ -93,9 +93,9 @@ GROUPS = {
         Command("doctor", "check what this machine supports; --fix enables what images need"),
     ),
     "Break and measure": (
-        _signal("kill", "kill processes (SIGKILL); they are started again automatically"),
-        _signal("pause", "suspend processes (SIGSTOP)"),
-        _signal("resume", "resume suspended processes (SIGCONT), and end their --for"),
+        _signal_command("kill", "kill processes (SIGKILL); they are started again automatically"),
+        _signal_command("pause", "suspend processes (SIGSTOP)"),
+        _signal_command("resume", "resume suspended processes (SIGCONT), and end their --for"),
         Command("chaos", "inject faults, and report what the cluster's users saw"),
         Command("bench", "measure throughput and latency of the cluster, or of any Kubernetes or etcd"),
         Command(
@@ -129,8 +129,8 @@ GROUPS = {
         Command("at", "run a command that reads the cluster as it was: balsa at -10m kubectl get pods"),
         Command("history", "show every change of an object or a namespace"),
         Command("revert", "make an object as it was: balsa revert deployment/web --to -10m"),
-        _snapshot("snapshot", "record all API objects, for balsa restore in this cluster"),
-        _snapshot("restore", "bring all objects back to the state of a snapshot"),
+        _snapshot_command("snapshot", "record all API objects, for balsa restore in this cluster"),
+        _snapshot_command("restore", "bring all objects back to the state of a snapshot"),
         Command("save", "write the cluster with its volumes and images to a file, for up --from"),
         Command("open", "read a snapshot, also of any Kubernetes cluster's etcd, with kubectl"),
     ),

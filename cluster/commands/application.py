@@ -52,17 +52,21 @@ def wait(
 ) -> None:
     """Wait until workloads are rolled out and Ingresses served. Raises ClusterError when the time is up, a Job
     has failed or this machine keeps pods from running, after printing the causes."""
-    workloads = _workloads(objects)
+    workloads = _filter_workloads(objects)
     held = [
         each
         for each in workloads
         if meta.nested(each, "spec", "paused") or meta.nested(each, "spec", "suspend")
     ]
     if held:
-        progress.warn(f"not waited for, because paused or suspended: {some(list(map(_name, held)))}")
+        progress.warn(
+            f"not waited for, because paused or suspended: {some(list(map(_kind_slash_name, held)))}"
+        )
     pending = [*workloads, *_own_ingresses(client, objects)]
     deadline, watch = time.monotonic() + limit_s, hindered.Watch(client)
-    while states := [(each, state) for each in pending if (state := _state(client, each)) != _READY]:
+    while states := [
+        (each, state) for each in pending if (state := _fetch_readiness(client, each)) != _READY
+    ]:
         pending = [each for each, _ in states]
         if failed := [each for each, state in states if state == _FAILED]:
             names = _explain(home, failed, progress)
@@ -75,7 +79,7 @@ def wait(
         if time.monotonic() >= deadline:
             names = _explain(home, pending, progress)
             raise ClusterError(f"the cluster runs, but after {limit_s:g} s these are not ready: {names}")
-        progress.waiting(_name(pending[0]))
+        progress.waiting(_kind_slash_name(pending[0]))
         time.sleep(_POLL_S)
     if len(workloads) > len(held):
         progress.done(f"{counted(len(workloads) - len(held), 'workload')} ready")
@@ -83,29 +87,29 @@ def wait(
 
 def is_ready(client: ClusterClient, objects: Sequence[Object]) -> bool:
     """Tell whether `wait` would have nothing to wait for."""
-    awaited = (*_workloads(objects), *_own_ingresses(client, objects))
-    return all(_state(client, each) == _READY for each in awaited)
+    awaited = (*_filter_workloads(objects), *_own_ingresses(client, objects))
+    return all(_fetch_readiness(client, each) == _READY for each in awaited)
 
 
-def _workloads(objects: Sequence[Object]) -> list[Object]:
+def _filter_workloads(objects: Sequence[Object]) -> list[Object]:
     return [each for each in objects if _WORKLOADS.get(each["kind"]) == each["apiVersion"]]
 
 
 def _explain(home: Home, objects: Sequence[Object], progress: Progress) -> str:
     """Print what `balsa why` says of these objects, and return their names."""
     progress.clear()
-    _print(answers.explanations(home, list(map(Key.of, objects))))
+    _print_sanitized(answers.explanations(home, list(map(Key.of, objects))))
     sys.stdout.flush()  # the error follows, on the other stream
-    return some(list(map(_name, objects)))
+    return some(list(map(_kind_slash_name, objects)))
 
 
 def print_answers(client: ClusterClient, objects: Sequence[Object], wait_s: float) -> None:
     """Try the URLs of these objects, and print which answer, and why the others do not. Raises ClusterError."""
     sys.stdout.flush()
-    _print(answers.lines(client, objects, wait_s))
+    _print_sanitized(answers.lines(client, objects, wait_s))
 
 
-def _print(lines: Iterable[str]) -> None:
+def _print_sanitized(lines: Iterable[str]) -> None:
     for line in lines:
         print(brief(history_text.printable(as_typed(line))))
 
@@ -131,14 +135,14 @@ def restart(
     for each in objects:
         if rebuilt and builds.is_outdated(each, rebuilt):
             try:
-                _, why = client.change("PATCH", _path(each), builds.restart_patch())
+                _, why = client.change("PATCH", _api_path(each), builds.restart_patch())
             except FAILURES as error:
                 why = str(error)
             if why:
                 raise ClusterError(
-                    f"{_name(each)} still runs the earlier image, since its restart failed: {why}"
+                    f"{_kind_slash_name(each)} still runs the earlier image, since its restart failed: {why}"
                 )
-            progress.done(f"{_name(each)} restarted")
+            progress.done(f"{_kind_slash_name(each)} restarted")
 
 
 def _own_ingresses(client: ClusterClient, objects: Sequence[Object]) -> list[Object]:
@@ -150,8 +154,8 @@ def _own_ingresses(client: ClusterClient, objects: Sequence[Object]) -> list[Obj
     return [each for each in ingresses if ingress_classes.is_ours(each, classes)]
 
 
-def _state(client: ClusterClient, declared: Object) -> str:
-    found, why = client.api(_path(declared))
+def _fetch_readiness(client: ClusterClient, declared: Object) -> str:
+    found, why = client.api(_api_path(declared))
     if found is None:
         return (
             _end_of(client, declared) if declared["kind"] == "Job" and why.endswith("not found") else _PENDING
@@ -167,7 +171,9 @@ def _end_of(client: ClusterClient, job: Object) -> str:
     Return that state, or the pending one if no Event says."""
     field, value = ("uid", uid) if (uid := meta.uid_of(job)) else ("name", meta.name_of(job))
     selector = quote(f"involvedObject.kind=Job,involvedObject.{field}={value}")
-    found, _ = client.api(f"/api/v1/namespaces/{quote(_namespace(job))}/events?fieldSelector={selector}")
+    found, _ = client.api(
+        f"/api/v1/namespaces/{quote(_namespace_or_default(job))}/events?fieldSelector={selector}"
+    )
     events = sorted((found or {}).get("items", ()), key=lambda each: int(meta.resource_version_of(each)))
     of_last = (
         each
@@ -210,7 +216,9 @@ def taken_node_ports(client: ClusterClient) -> list[TakenPort]:
     """List the NodePorts that cannot be bound on this host, of Services that have no ready pod yet. The
     service proxy would notice only once a pod is ready, since it opens them then."""
     refused = [
-        TakenPort(_namespace(each), meta.name_of(each), "127.0.0.1", number, "TCP", os.strerror(error))
+        TakenPort(
+            _namespace_or_default(each), meta.name_of(each), "127.0.0.1", number, "TCP", os.strerror(error)
+        )
         for each in (client.api("/api/v1/services")[0] or {}).get("items", ())
         for port in each["spec"].get("ports") or ()
         if port["protocol"] == "TCP"
@@ -219,7 +227,7 @@ def taken_node_ports(client: ClusterClient) -> list[TakenPort]:
     ]
     endpoints = (client.api("/api/v1/endpoints")[0] or {}).get("items", ()) if refused else ()
     served = {
-        (_namespace(each), meta.name_of(each))
+        (_namespace_or_default(each), meta.name_of(each))
         for each in endpoints
         if any(subset.get("addresses") for subset in each.get("subsets") or ())
     }
@@ -251,19 +259,19 @@ def _refuse_port(mapping: PortMapping, served: int, number: int, progress: Progr
     progress.warn(f"{problem}; until it is free there is only {legacy}, which browsers refuse")
 
 
-def _path(obj: Object) -> str:
+def _api_path(obj: Object) -> str:
     root = "apis" if "/" in obj["apiVersion"] else "api"
-    namespace, name = quote(_namespace(obj), safe=""), quote(meta.name_of(obj), safe="")
-    return f"/{root}/{obj['apiVersion']}/namespaces/{namespace}/{_resource(obj)}/{name}"
+    namespace, name = quote(_namespace_or_default(obj), safe=""), quote(meta.name_of(obj), safe="")
+    return f"/{root}/{obj['apiVersion']}/namespaces/{namespace}/{_resource_name(obj)}/{name}"
 
 
-def _resource(obj: Object) -> str:
+def _resource_name(obj: Object) -> str:
     return "ingresses" if obj["kind"] == "Ingress" else f"{obj['kind'].lower()}s"
 
 
-def _namespace(obj: Object) -> str:
+def _namespace_or_default(obj: Object) -> str:
     return str(obj["metadata"].get("namespace") or "default")
 
 
-def _name(obj: Object) -> str:
+def _kind_slash_name(obj: Object) -> str:
     return f"{obj['kind'].lower()}/{meta.name_of(obj)}"

@@ -110,7 +110,9 @@ def run(args: Namespace) -> int:
             or any(getattr(args, each) for each in (*SINGLE, *REPEATED))
         ):
             raise BadPlan(f"{args.action} takes none of the flags of a run")
-        return {None: _run, "inject": _inject, "ls": _list, "heal": _heal}[args.action](args)
+        return {None: _run_chaos, "inject": _inject, "ls": _list_faults, "heal": _heal_faults}[args.action](
+            args
+        )
     except ClusterError as error:
         complain(str(error))
         return EXIT_BAD_PLAN if isinstance(error, BadPlan) else 1 if args.action else EXIT_UNPROVEN
@@ -119,8 +121,8 @@ def run(args: Namespace) -> int:
 # ---- a run
 
 
-def _run(args: Namespace) -> int:
-    given = _settings(args)
+def _run_chaos(args: Namespace) -> int:
+    given = _read_plan_settings(args)
     plans.of(given)  # report an invalid plan before the cluster is asked
     target = _target(given)
     plan = plans.of(target.settings if target else given)
@@ -130,23 +132,23 @@ def _run(args: Namespace) -> int:
     if args.dry_run:
         return _preview(args, plan, rounds)
     wanted = Path(args.report)
-    path = _place(wanted, files.REPORT_MARK, "--report")
-    junit_path = _place(Path(args.junit), junit.MARK, "--junit") if args.junit else None
+    path = _choose_report_path(wanted, files.REPORT_MARK, "--report")
+    junit_path = _choose_report_path(Path(args.junit), junit.MARK, "--junit") if args.junit else None
     for why in (files.kept(wanted, path), junit_path and files.kept(Path(args.junit), junit_path)):
         if why:
             print(why, file=sys.stderr)
-    outcome = _carry_out(args, client, plan, rounds, target)
+    outcome = _run_plan(args, client, plan, rounds, target)
     _add_replay(outcome, given, target)
     path.write_text(report.page(outcome), encoding="utf-8", errors="replace")
     if junit_path:
         junit_path.write_text(junit.document(outcome), encoding="utf-8", errors="replace")
     lines = ["", *outcome.verdict_lines(), f"{outcome.headline}. {outcome.summary()}", *outcome.findings()]
     lines += [f"report: {path}", f"replay: {outcome.replay}"]
-    _print(args, {"status": outcome.status, "report": str(path), **dataclasses.asdict(outcome)}, lines)
+    _print_result(args, {"status": outcome.status, "report": str(path), **dataclasses.asdict(outcome)}, lines)
     return outcome.status
 
 
-def _place(wanted: Path, mark: re.Pattern[bytes], flag: str) -> Path:
+def _choose_report_path(wanted: Path, mark: re.Pattern[bytes], flag: str) -> Path:
     try:
         return files.place(wanted, mark)
     except ClusterError as error:
@@ -168,7 +170,7 @@ def _by_name(entry: Entry, client: ClusterClient) -> Entry:
     return dataclasses.replace(entry, target=names.get(entry.target, entry.target))
 
 
-def _carry_out(
+def _run_plan(
     args: Namespace, client: ClusterClient, plan: Plan, rounds: Schedule, target: Target | None
 ) -> Outcome:
     from cluster.chaos import changes  # this imports the clients, which a single fault does not need
@@ -187,7 +189,7 @@ def _carry_out(
     return outcome
 
 
-def _settings(args: Namespace) -> Settings:
+def _read_plan_settings(args: Namespace) -> Settings:
     try:
         settings = (
             plans.settings_of(yaml_text.load_settings(Path(args.plan).read_bytes()))
@@ -240,7 +242,7 @@ def _preview(args: Namespace, plan: Plan, rounds: Schedule) -> int:
         if at_s >= plan.seconds:
             break
     lines = [f"round {number}: {'; '.join(each)}" for number, each in enumerate(shown, 1)]
-    _print(args, {"seed": plan.seed, "rounds": shown}, [f"The seed is {plan.seed}.", *lines])
+    _print_result(args, {"seed": plan.seed, "rounds": shown}, [f"The seed is {plan.seed}.", *lines])
     return 0
 
 
@@ -268,28 +270,34 @@ def _inject(args: Namespace) -> int:
     rng.shuffle(names)
     strike = schedule.drawn(entry, [] if entry.leader or entry.hosting else sorted(names[: entry.count]), rng)
     if answer := kind.inject(landing := Landing(client, strike, args.holder)):
-        _print(args, answer[0], list(map(as_typed, answer[1])))
+        _print_result(args, answer[0], list(map(as_typed, answer[1])))
         return 0
     lease, struck = kind.land(landing)
     is_elsewhere = any(strikes.place_of(client, each, entry.kind)[0] for each in struck if lease)
     remedy = "balsa chaos heal" if is_elsewhere else f"balsa chaos heal {lease}"
     lasting = f" for {strike.for_s:g} s; `{remedy}` ends it sooner" if lease else ""
-    _print(args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")])
+    _print_result(
+        args, {"id": lease, "struck": struck}, [as_typed(f"{strike.fault} {', '.join(struck)}{lasting}")]
+    )
     return 0
 
 
-def _list(args: Namespace) -> int:
+def _list_faults(args: Namespace) -> int:
     answer = _of_all_machines({"op": "faults"})
-    lines = [f"{each['id']}: {_named(each)}, for {each['left_s']:.0f} s more" for each in answer["faults"]]
-    _print(args, answer, lines or ["no fault is in force"])
+    lines = [
+        f"{each['id']}: {_describe_fault(each)}, for {each['left_s']:.0f} s more" for each in answer["faults"]
+    ]
+    _print_result(args, answer, lines or ["no fault is in force"])
     return 0
 
 
-def _heal(args: Namespace) -> int:
+def _heal_faults(args: Namespace) -> int:
     request: control.Faults = {"op": "heal", "ids": args.ids} if args.ids else {"op": "heal"}
     answer = _of_all_machines(request)
-    lines = [f"healed {_named(each)}" for each in answer["faults"]]
-    _print(args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"])
+    lines = [f"healed {_describe_fault(each)}" for each in answer["faults"]]
+    _print_result(
+        args, answer, lines or ["no such fault is in force" if args.ids else "no fault is in force"]
+    )
     return 0
 
 
@@ -309,14 +317,14 @@ def _of_all_machines(request: control.Faults) -> dict[str, list[control.Lease]]:
     return {"faults": found}
 
 
-def _named(lease: control.Lease) -> str:
+def _describe_fault(lease: control.Lease) -> str:
     names = lease["processes"]
     if lease["fault"].startswith(f"{MACHINE}-"):
         names = [names[0].rpartition("/")[0] or "this machine"]
     return f"{lease['fault']} {', '.join(names)}"
 
 
-def _print(args: Namespace, document: object, lines: list[str]) -> None:
+def _print_result(args: Namespace, document: object, lines: list[str]) -> None:
     if args.output in output.FOR_PROGRAMS:
         output.print_document(document, args.output)
     else:

@@ -52,19 +52,19 @@ def arguments(parser: ArgumentParser) -> None:
     for name, act, text in (
         (
             "rm",
-            _remove,
+            _remove_instances,
             "remove instances without a warning, as a cloud does with machines that it takes back",
         ),
-        ("stop", _stop, "turn instances off, without a warning"),
-        ("start", _start, "turn instances on again"),
+        ("stop", _stop_instances, "turn instances off, without a warning"),
+        ("start", _start_instances, "turn instances on again"),
     ):
         one = actions.add_parser(name, help=text)
         one.add_argument("nodes", nargs="+", metavar="NODE", help="name of a node that `balsa up` has made")
         one.set_defaults(act=act)
-    _fault_arguments(actions.add_parser("fault", help="let a part of the cloud fail, or be slow"))
+    _add_fault_arguments(actions.add_parser("fault", help="let a part of the cloud fail, or be slow"))
 
 
-def _fault_arguments(fault: ArgumentParser) -> None:
+def _add_fault_arguments(fault: ArgumentParser) -> None:
     fault.add_argument(
         "part",
         choices=[*states.PARTS, CLEAR],
@@ -75,18 +75,18 @@ def _fault_arguments(fault: ArgumentParser) -> None:
         "--delay", type=parse_duration, metavar="DURATION", help="time that it takes, such as 60s"
     )
     fault.add_argument("--error", default="", metavar="TEXT", help="reason for which it then fails")
-    fault.set_defaults(act=_fault)
+    fault.set_defaults(act=_set_cloud_fault)
 
 
 def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
     if spec.role is Role.JOINED_SERVER:
-        raise ClusterError(_elsewhere(spec))
+        raise ClusterError(_explain_no_local_cloud(spec))
     args.act(home, spec, args)
     return 0
 
 
-def _elsewhere(spec: ClusterSpec) -> str:
+def _explain_no_local_cloud(spec: ClusterSpec) -> str:
     for first in (each for each in spec.other_servers() if not each.number):
         return f"the local cloud is that of the first machine, {first.name}; type this command there"
     return "the local cloud has left with the first machine; only load balancers go on without it"
@@ -111,7 +111,9 @@ def _list(home: Home, spec: ClusterSpec, args: Namespace) -> None:
 
 def _print_instances(home: Home, spec: ClusterSpec, args: Namespace, nodes: dict[str, Any] | None) -> None:
     state = instances.load(home)
-    rows = [_row(name, state.instances.get(name, "running"), nodes) for name in _names(spec)]
+    rows = [
+        _instance_row(name, state.instances.get(name, "running"), nodes) for name in _local_node_names(spec)
+    ]
     faults = {part: dataclasses.asdict(fault) for part, fault in state.faults.items()}
     if args.output in output.FOR_PROGRAMS:
         output.print_document({"instances": rows, "faults": faults}, args.output)
@@ -119,17 +121,17 @@ def _print_instances(home: Home, spec: ClusterSpec, args: Namespace, nodes: dict
     header = ("NAME", "PROVIDER ID", "STATE", "ZONE", "NODE")
     output.print_table([header, *(tuple(row.values()) for row in rows)])
     for part, fault in state.faults.items():
-        print(f"fault: {_told(part, fault)}")
+        print(f"fault: {_describe_fault(part, fault)}")
 
 
-def _row(name: str, state: str, nodes: dict[str, Any] | None) -> dict[str, str]:
+def _instance_row(name: str, state: str, nodes: dict[str, Any] | None) -> dict[str, str]:
     node, absent = (nodes.get(name), "missing") if nodes is not None else (None, "unknown")
     shown = absent if node is None else "Ready" if meta.condition_is_true(node, "Ready") else "NotReady"
     zone = meta.labels(node).get(ZONE, "-") if node is not None else "-"
     return {"name": name, "provider_id": provider_id(name), "state": state, "zone": zone, "node": shown}
 
 
-def _remove(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+def _remove_instances(home: Home, spec: ClusterSpec, args: Namespace) -> None:
     for name in _checked(home, spec, args.nodes):
         if health.guarded(home, partial(power.delete, home, spec, name)):
             _say(f"{name} is gone, and so is its Node; `balsa up` brings it back")
@@ -139,7 +141,7 @@ def _remove(home: Home, spec: ClusterSpec, args: Namespace) -> None:
             _say(f"{name} is gone, but its Node is not, because there is no cloud-controller-manager")
 
 
-def _stop(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+def _stop_instances(home: Home, spec: ClusterSpec, args: Namespace) -> None:
     for name in _checked(home, spec, args.nodes):
         if instances.load(home).instances.get(name) == states.DELETED:
             raise ClusterError(f"{name} was removed; `balsa up` brings it back")
@@ -147,7 +149,7 @@ def _stop(home: Home, spec: ClusterSpec, args: Namespace) -> None:
         _say(f"{name} is off; `balsa cloud start {name}` turns it on")
 
 
-def _start(home: Home, spec: ClusterSpec, args: Namespace) -> None:
+def _start_instances(home: Home, spec: ClusterSpec, args: Namespace) -> None:
     progress = Progress(sys.stdout, time.monotonic())
     for name in _checked(home, spec, args.nodes):
         if instances.load(home).instances.get(name) == states.DELETED:
@@ -161,7 +163,7 @@ def _say(text: str) -> None:
     print(as_typed(text))
 
 
-def _names(spec: ClusterSpec) -> list[str]:
+def _local_node_names(spec: ClusterSpec) -> list[str]:
     return numbered("node", spec.counts["nodes"])
 
 
@@ -171,7 +173,7 @@ def _checked(home: Home, spec: ClusterSpec, names: list[str]) -> list[str]:
     """
     names = [spec.process_of(each) for each in names]
     for name in names:
-        if name not in _names(spec):
+        if name not in _local_node_names(spec):
             raise ClusterError(f"this cloud has no instance {name!r}; `balsa cloud ls` lists them")
     control.call(home, {"op": "pending"})
     return list(dict.fromkeys(names))
@@ -180,7 +182,7 @@ def _checked(home: Home, spec: ClusterSpec, names: list[str]) -> list[str]:
 # ---- faults
 
 
-def _fault(home: Home, _: ClusterSpec, args: Namespace) -> None:
+def _set_cloud_fault(home: Home, _: ClusterSpec, args: Namespace) -> None:
     state = instances.load(home)
     if args.part == CLEAR:
         if args.delay is not None or args.error:
@@ -188,7 +190,8 @@ def _fault(home: Home, _: ClusterSpec, args: Namespace) -> None:
         faults = {part: each for part, each in state.faults.items() if args.only and part != args.only}
         instances.save(home, dataclasses.replace(state, faults=faults))
         print(
-            *[f"still set: {_told(part, each)}" for part, each in faults.items()] or ["no faults are set"],
+            *[f"still set: {_describe_fault(part, each)}" for part, each in faults.items()]
+            or ["no faults are set"],
             sep="\n",
         )
         return
@@ -196,10 +199,10 @@ def _fault(home: Home, _: ClusterSpec, args: Namespace) -> None:
         raise ClusterError(f"say what is wrong: balsa cloud fault {args.part} --delay 60s, or --error TEXT")
     fault = Fault(args.delay or 0.0, args.error)
     instances.save(home, dataclasses.replace(state, faults={**state.faults, args.part: fault}))
-    _say(f"{_told(args.part, fault)}, until `balsa cloud fault clear`")
+    _say(f"{_describe_fault(args.part, fault)}, until `balsa cloud fault clear`")
 
 
-def _told(part: str, fault: Fault) -> str:
+def _describe_fault(part: str, fault: Fault) -> str:
     pieces = [f"take {fault.delay_s:g} s"] if fault.delay_s else []
     pieces += [f"fail: {fault.error}"] if fault.error else []
     return f"new {part.replace('-', ' ')}s {' and then '.join(pieces)}"

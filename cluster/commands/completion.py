@@ -75,11 +75,11 @@ def _attach(parser: ArgumentParser) -> None:
             vars(action)["completer"] = completer
 
 
-def _clusters(**_: object) -> list[str]:
+def _complete_cluster_names(**_: object) -> list[str]:
     return [each.name for each in catalog.homes() if each.name]
 
 
-def _processes(parsed_args: Namespace, **_: object) -> list[str]:
+def _complete_process_names(parsed_args: Namespace, **_: object) -> list[str]:
     with contextlib.suppress(ClusterError):
         _home, spec = _cluster(parsed_args)
         return [*COMPONENTS, *(name for each in COMPONENTS.values() for name in each.processes(spec))]
@@ -99,13 +99,13 @@ def _objects(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
     return [f"{kind}/{each}" for each in _names(parsed_args, resource)] if resource else []
 
 
-def _workloads(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
+def _complete_workloads(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
     kinds = ("deployment/", "statefulset/", "daemonset/", "namespace/")
     return [each for each in _objects(prefix, parsed_args) if each.startswith(kinds)]
 
 
-def _log_sources(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
-    plain = [] if "/" in prefix else [*_processes(parsed_args), *_names(parsed_args, gvr.PODS)]
+def _complete_log_sources(prefix: str, parsed_args: Namespace, **_: object) -> list[str]:
+    plain = [] if "/" in prefix else [*_complete_process_names(parsed_args), *_names(parsed_args, gvr.PODS)]
     return [*plain, *_objects(prefix, parsed_args)]
 
 
@@ -131,21 +131,21 @@ def _cluster(parsed_args: Namespace) -> tuple[Home, ClusterSpec]:
     return spec_file.existing()
 
 
-def _keys_of(module: str, table: str) -> Callable[..., list[str]]:
+def _completer_of_table_keys(module: str, table: str) -> Callable[..., list[str]]:
     return lambda **_: list(getattr(import_module(module), table))
 
 
 COMPLETERS: dict[tuple[str, str], Callable[..., list[str]]] = {  # by command and argparse `dest`
-    ("", "cluster_name"): _clusters,
+    ("", "cluster_name"): _complete_cluster_names,
     ("", "namespace"): lambda parsed_args, **_: _names(parsed_args, gvr.NAMESPACES),
-    **{(f"balsa {command}", "target"): _processes for command in ("kill", "pause", "resume")},
+    **{(f"balsa {command}", "target"): _complete_process_names for command in ("kill", "pause", "resume")},
     **{(f"balsa {command}", "target"): _objects for command in ("why", "history", "revert")},
-    ("balsa logs", "names"): _log_sources,
-    ("balsa chaos", "workload"): _workloads,
-    ("balsa chaos", "action"): _workloads,
-    ("balsa bench", "workloads"): _keys_of("cluster.bench.plan", "WORKLOADS"),
+    ("balsa logs", "names"): _complete_log_sources,
+    ("balsa chaos", "workload"): _complete_workloads,
+    ("balsa chaos", "action"): _complete_workloads,
+    ("balsa bench", "workloads"): _completer_of_table_keys("cluster.bench.plan", "WORKLOADS"),
     **dict.fromkeys(
         [("balsa bench", "fault"), ("balsa chaos", "faults"), ("balsa chaos inject", "words")],
-        _keys_of("cluster.faults.kinds", "KINDS"),
+        _completer_of_table_keys("cluster.faults.kinds", "KINDS"),
     ),
 }

@@ -53,7 +53,7 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument(
         "--no-open", dest="open", action="store_false", help="only print the link, open no browser"
     )
-    parser.add_argument("--port", type=_port, default=0, help="port of the page (default: a free port)")
+    parser.add_argument("--port", type=_parse_port, default=0, help="port of the page (default: a free port)")
     parser.add_argument(
         "--kubeconfig",
         default="",
@@ -63,7 +63,7 @@ def arguments(parser: ArgumentParser) -> None:
     parser.add_argument("--http", action="store_true", help="serve without TLS, so that no browser warns")
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= MAX_PORT):
         raise ArgumentTypeError(f"{text!r} is not a number from 1 to {MAX_PORT}")
     return int(text)
@@ -75,7 +75,7 @@ def run(args: Namespace) -> int:
     if args.kubeconfig:
         spec_file.require_api("--kubeconfig")
     config = None if spec.is_store_only else _config(home, args.kubeconfig)
-    asyncio.run(_serve(home, spec, config, args))
+    asyncio.run(_serve_dashboard(home, spec, config, args))
     return 0
 
 
@@ -89,7 +89,7 @@ def _config(home: Home, path: str) -> KubeConfig:
         raise ClusterError(f"{error}{hint}") from error
 
 
-async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig | None, args: Namespace) -> None:
+async def _serve_dashboard(home: Home, spec: ClusterSpec, config: KubeConfig | None, args: Namespace) -> None:
     board, sessions = Board(lambda: int(time.time() * 1000)), Sessions(time.monotonic)
     about = {
         "cluster": kubeconfigs.context_name(home, spec),
@@ -110,7 +110,7 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig | None, args:
             "http" if args.http else "https",
             not args.kubeconfig,
         )
-        context = None if args.http else _tls(home)
+        context = None if args.http else _server_tls_context(home)
         runner = web.AppRunner(
             server.application(), handler_cancellation=True, access_log=None, shutdown_timeout=SHUTDOWN_S
         )
@@ -124,7 +124,7 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig | None, args:
                 lambda now: probe.run(home, now, board, pulse, server.is_owner, server.raft.is_looked_at)
             ),
             with_members(server.raft.run),
-            *([_renew(home, context)] if context else []),
+            *([_reload_certificate_forever(home, context)] if context else []),
         ]
         if client and config:
             works += [
@@ -136,7 +136,9 @@ async def _serve(home: Home, spec: ClusterSpec, config: KubeConfig | None, args:
         tasks = [asyncio.create_task(each) for each in works]
         try:
             await _try(page := Endpoint(ADDRESS, port, ADDRESS, server.scheme))
-            _show(sessions, f"{page.scheme}://{ADDRESS}:{port}", args.open, None if args.http else home)
+            _print_login_link(
+                sessions, f"{page.scheme}://{ADDRESS}:{port}", args.open, None if args.http else home
+            )
             await _until_stopped(tasks)
         finally:
             for task in tasks:
@@ -165,11 +167,11 @@ async def _try(page: Endpoint) -> None:
         print(f"warning: the page has not answered: {problem}", file=sys.stderr)
 
 
-def _tls(home: Home) -> ssl.SSLContext:
+def _server_tls_context(home: Home) -> ssl.SSLContext:
     return tls.server_context(*_certificate(home), min_tls13=False)
 
 
-async def _renew(home: Home, context: ssl.SSLContext) -> None:
+async def _reload_certificate_forever(home: Home, context: ssl.SSLContext) -> None:
     await tls.Reloader(context, *_certificate(home)).run()
 
 
@@ -202,7 +204,7 @@ async def _learn_past(home: Home, board: Board) -> None:
 # Links
 
 
-def _show(sessions: Sessions, page: str, opens: bool, home: Home | None) -> None:
+def _print_login_link(sessions: Sessions, page: str, opens: bool, home: Home | None) -> None:
     def link(is_personal: bool = False) -> str:
         return f"{page}/#login={sessions.new_code(is_personal)}"
 
@@ -213,7 +215,7 @@ def _show(sessions: Sessions, page: str, opens: bool, home: Home | None) -> None
         print(f"Its SHA-256 fingerprint is {_fingerprint(home)}.")
     if sys.stdin is not None and sys.stdin.isatty():
         print("Enter prints a new link, Ctrl+C ends the dashboard.")
-        _on_enter(lambda: print(f"  {link()}\n", flush=True))
+        _call_on_enter_key(lambda: print(f"  {link()}\n", flush=True))
     sys.stdout.flush()
     if opens and _has_screen():
         webbrowser.open(link(is_personal=True))
@@ -231,7 +233,7 @@ def _has_screen() -> bool:
     return any(os.environ.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))
 
 
-def _on_enter(do: Callable[[], None]) -> None:
+def _call_on_enter_key(do: Callable[[], None]) -> None:
     loop, descriptor = asyncio.get_running_loop(), sys.stdin.fileno()
 
     def read() -> None:

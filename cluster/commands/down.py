@@ -55,7 +55,7 @@ def run(args: Namespace) -> int:
         return 0
     if args.delete:
         _check_deletable(home)
-    _down(home, args)
+    _stop_and_maybe_delete(home, args)
     return 0
 
 
@@ -69,14 +69,14 @@ def _all(args: Namespace) -> int:
     status = 0
     for home in homes:
         try:
-            _down(home, args)
+            _stop_and_maybe_delete(home, args)
         except ClusterError as error:
             print(error_line(sys.stderr, as_typed(str(error))), file=sys.stderr)
             status = 1
     return status
 
 
-def _down(home: Home, args: Namespace) -> None:
+def _stop_and_maybe_delete(home: Home, args: Namespace) -> None:
     if args.delete and (spec := _shared_spec(home, args.force)) is not None:
         from cluster.machines import servers
 
@@ -85,16 +85,16 @@ def _down(home: Home, args: Namespace) -> None:
             spec,
             Progress(sys.stdout, time.monotonic()),
             is_forced=args.force,
-            stop=lambda: _stop(home, args.now),
+            stop=lambda: _stop_and_report(home, args.now),
             delete_state=lambda others: _delete(home, others),
         )
         return
-    _stop(home, args.now)
+    _stop_and_report(home, args.now)
     if args.delete:
         _delete(home, [])
 
 
-def _stop(home: Home, now: bool) -> None:
+def _stop_and_report(home: Home, now: bool) -> None:
     with Progress(sys.stdout, time.monotonic()).during("stopping"):
         was_running = stop.stop(home, now)
     past_server.end(home.past)

@@ -31,6 +31,7 @@ def arguments(parser: ArgumentParser) -> None:
 
 
 def variables(home: Home, spec: ClusterSpec) -> dict[str, str]:
+    """Return the environment variables that point kubectl and etcdctl at this cluster."""
     return {
         **({NAME_VARIABLE: home.name} if home.name else {}),
         **({} if spec.is_store_only else {"KUBECONFIG": str(home.kubeconfig)}),

@@ -23,7 +23,11 @@ def arguments(parser: ArgumentParser) -> None:
     )
     parser.add_argument("--scheduler", action="store_true", help="run the scheduler")
     parser.add_argument(
-        "--nodes", type=_nodes, default=0, metavar="N", help="add N simulated nodes, whose pods become ready"
+        "--nodes",
+        type=_parse_node_count,
+        default=0,
+        metavar="N",
+        help="add N simulated nodes, whose pods become ready",
     )
 
 
@@ -40,10 +44,11 @@ def _controllers(text: str) -> str:
         return ""
     from control_plane.controllers import registry
 
-    ours = {_bare(each.name): each.name for each in registry.CONTROLLERS}
+    ours = {_normalize_controller_name(each.name): each.name for each in registry.CONTROLLERS}
     words = [each.strip() for each in text.split(",") if each.strip()]
     spelled = ",".join(
-        ("-" if each.startswith("-") else "") + ours.get(_bare(each), each.removeprefix("-"))
+        ("-" if each.startswith("-") else "")
+        + ours.get(_normalize_controller_name(each), each.removeprefix("-"))
         for each in words
     )
     try:
@@ -53,11 +58,11 @@ def _controllers(text: str) -> str:
     return spelled
 
 
-def _bare(name: str) -> str:
+def _normalize_controller_name(name: str) -> str:
     return name.removesuffix("-controller").replace("-", "")
 
 
-def _nodes(text: str) -> int:
+def _parse_node_count(text: str) -> int:
     if not text.isdecimal() or int(text) > MAX_NODES:
         raise ArgumentTypeError(f"{text!r} is not a number from 0 to {MAX_NODES:,}")
     return int(text)

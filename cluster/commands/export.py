@@ -81,7 +81,7 @@ def export(home: Home, directory: Path) -> str:
                 return path
 
             _copy_logs(home, directory, note)
-            _write(note(directory / "processes.json"), crash_loop.rows(home))
+            _write_json(note(directory / "processes.json"), crash_loop.rows(home))
             if spec_file.is_store_only(home):
                 return ""
             journals.copy(home, Home(directory).journal)
@@ -125,7 +125,7 @@ def _export_objects(home: Home, directory: Path, note: Callable[[Path], Path]) -
     note(directory / EVENTS).write_text("".join(_lines(lists.pop("events", {}).get("items", []))))
     (directory / "objects").mkdir(exist_ok=True)
     for name, found in lists.items():
-        _write(note(directory / "objects" / f"{name}.json"), found)
+        _write_json(note(directory / "objects" / f"{name}.json"), found)
     return "; ".join(complaints)
 
 
@@ -158,19 +158,19 @@ def _fetch(home: Home) -> tuple[dict[str, Any], list[str]]:
 
 def _lines(events: list[dict[str, Any]]) -> Iterator[str]:
     """Yield a line of text for each Kubernetes Event, the earliest first."""
-    for each in sorted(events, key=_time):
+    for each in sorted(events, key=_event_timestamp):
         about = each.get("involvedObject") or {}
         kind, name = about.get("kind", ""), about.get("name", "")
         where = f"{meta.namespace_of(each)} {kind}/{name}"
         message = " ".join(str(each.get("message", "")).split())
-        yield f"{_time(each)} {each.get('type')} {each.get('reason')} {where}: {message}\n"
+        yield f"{_event_timestamp(each)} {each.get('type')} {each.get('reason')} {where}: {message}\n"
 
 
-def _time(event: dict[str, Any]) -> str:
+def _event_timestamp(event: dict[str, Any]) -> str:
     return str(
         event.get("lastTimestamp") or event.get("eventTime") or event["metadata"].get("creationTimestamp")
     )
 
 
-def _write(path: Path, document: Any) -> None:
+def _write_json(path: Path, document: Any) -> None:
     path.write_bytes(orjson.dumps(document, option=orjson.OPT_INDENT_2))

@@ -55,12 +55,12 @@ def run(args: Namespace) -> int:
         for path in journal.unreadable() if journal.begins() else ():
             journals.warn(f"the head of {path} is damaged; its changes are lost")
         target = kinds.selection(args.target, namespace, journal) if args.target else None
-        return _show(journal, ChangeFilter(target, namespace, not args.no_status), args)
+        return _show_history(journal, ChangeFilter(target, namespace, not args.no_status), args)
     except BadJournal as error:
         raise ClusterError(f"cannot read the journal in {home.journal}: {error}") from error
 
 
-def _show(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:
+def _show_history(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:
     since = Moment(**moment.typed(args.since, begins=True)) if args.since else START
     until = Moment(**then) if (then := moment.inherited()) else NOW
     names_objects = wanted.one() is None
@@ -68,15 +68,15 @@ def _show(journal: Journal, wanted: ChangeFilter, args: Namespace) -> int:
         found = wanted.of(journal.changes(since, until, wanted.one()))
         if not found:
             raise ClusterError(_nothing(journal, wanted, until, bool(args.since)))
-        _print(journal, found, args.output, names_objects)
+        _print_changes(journal, found, args.output, names_objects)
         return 0
     for news in journal.follow(since, of=wanted.one()):
-        _print(journal, wanted.of(news), args.output, names_objects)
+        _print_changes(journal, wanted.of(news), args.output, names_objects)
         time.sleep(FOLLOW_INTERVAL_S)
     return 0
 
 
-def _print(journal: Journal, changes: Sequence[Change], form: str, names_objects: bool) -> None:
+def _print_changes(journal: Journal, changes: Sequence[Change], form: str, names_objects: bool) -> None:
     for change, cause in journal.with_causes(changes):
         if form in output.FOR_PROGRAMS:
             output.print_document(document(change, cause), form, is_record=True)

@@ -30,12 +30,12 @@ def choose(command: str, *, is_deleting: bool = False) -> None:
         return
     if _is_named() or _choose_by_project() or is_deleting or _exists(Home.find()):
         return
-    if (home := _of_kubectl()) is not None and (command != "down" or _is_of_kind(home)):
+    if (home := _home_of_current_context()) is not None and (command != "down" or _is_of_kind(home)):
         os.environ[HOME_VARIABLE] = str(home.root)
-        _say(f"using kubectl's cluster, {_shown(home)}")
+        _print_to_stderr(f"using kubectl's cluster, {_cluster_label(home)}")
     elif (home := catalog.started_here()) is not None:
         os.environ[NAME_VARIABLE] = home.name
-        _say(f"using the cluster that was started in this directory, {home.name}")
+        _print_to_stderr(f"using the cluster that was started in this directory, {home.name}")
 
 
 @contextmanager
@@ -64,11 +64,12 @@ def announce(args: Namespace) -> None:
         or not (meant := Home.find()).spec.exists()
     ):
         return
-    if (other := _of_kubectl()) is not None and other.root.resolve() != meant.root.resolve():
+    if (other := _home_of_current_context()) is not None and other.root.resolve() != meant.root.resolve():
         how = f"for that one, begin the command with {home_assignment(other)}"
-        _say(f"warning: this changes {_shown(meant)}, but kubectl's context is {_shown(other)}; {how}")
+        changed, current = _cluster_label(meant), _cluster_label(other)
+        _print_to_stderr(f"warning: this changes {changed}, but kubectl's context is {current}; {how}")
     elif args.command_name != "down":  # `down` names the cluster itself
-        _say(f"cluster: {_shown(meant)}")
+        _print_to_stderr(f"cluster: {_cluster_label(meant)}")
 
 
 def _mention_started_here() -> None:
@@ -78,7 +79,9 @@ def _mention_started_here() -> None:
     if _is_named() or (home := catalog.started_here()) is None:
         return
     if not (_exists(Home.find()) or project.nearest_file()):
-        _say(f"this creates a new cluster; to start {home.name} instead: balsa up --name {home.name}")
+        _print_to_stderr(
+            f"this creates a new cluster; to start {home.name} instead: balsa up --name {home.name}"
+        )
 
 
 def _choose_by_project() -> bool:
@@ -89,11 +92,11 @@ def _choose_by_project() -> bool:
     if (home := project.named_cluster_of(file)) is None:
         return False
     os.environ[NAME_VARIABLE] = home.name
-    _say(f"using {os.path.relpath(file)}")
+    _print_to_stderr(f"using {os.path.relpath(file)}")
     return True
 
 
-def _of_kubectl() -> Home | None:
+def _home_of_current_context() -> Home | None:
     if not (homes := catalog.homes()):
         return None
     from cluster.past import server  # these take a while to import
@@ -117,9 +120,9 @@ def _exists(home: Home) -> bool:
     return home.root.exists()
 
 
-def _shown(home: Home) -> str:
+def _cluster_label(home: Home) -> str:
     return home.name or str(home.root)
 
 
-def _say(text: str) -> None:
+def _print_to_stderr(text: str) -> None:
     print(as_typed(text), file=sys.stderr)

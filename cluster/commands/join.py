@@ -32,18 +32,18 @@ LABEL = r"[a-z0-9]([a-z0-9.-]{0,61}[a-z0-9])?"
 def arguments(parser: ArgumentParser) -> None:
     parser.epilog = "`balsa token` on a control-plane machine prints this command."
     add = parser.add_argument
-    add("server", type=_server, metavar="ADDRESS[:PORT]", help="where the cluster listens")
+    add("server", type=_parse_server_address, metavar="ADDRESS[:PORT]", help="where the cluster listens")
     add(
         "--token",
         required=True,
-        type=_like(r"[a-z0-9]{6}\.[a-z0-9]{16}", "abcdef.0123456789abcdef"),
+        type=_pattern_parser(r"[a-z0-9]{6}\.[a-z0-9]{16}", "abcdef.0123456789abcdef"),
         help="a bootstrap token",
     )
     add(
         "--discovery-token-ca-cert-hash",
         dest="pinned",
         required=True,
-        type=_like("sha256:[0-9a-f]{64}", "sha256: with 64 hexadecimal digits"),
+        type=_pattern_parser("sha256:[0-9a-f]{64}", "sha256: with 64 hexadecimal digits"),
         metavar="HASH",
         help="hash of the public key of the cluster's CA",
     )
@@ -54,13 +54,13 @@ def arguments(parser: ArgumentParser) -> None:
     )
     add(
         "--certificate-key",
-        type=_like("[0-9a-f]{64}", "64 hexadecimal digits"),
+        type=_pattern_parser("[0-9a-f]{64}", "64 hexadecimal digits"),
         metavar="KEY",
         help="with --control-plane: the key that opens the cluster's keys",
     )
     add(
         "--node-name",
-        type=_like(LABEL, "worker-1"),
+        type=_pattern_parser(LABEL, "worker-1"),
         metavar="NAME",
         help="name of the node (default: the host's)",
     )
@@ -94,7 +94,7 @@ def run(args: Namespace) -> int:
             "--control-plane and --certificate-key need each other; `balsa token --control-plane` prints both"
         )
     first, port = args.server
-    name = _own_name(home, args)
+    name = _choose_own_node_name(home, args)
     wanted = join.Request(first, port, args.token, args.pinned, name, args.node_flag)
     of_autostart: list[str] = []
 
@@ -118,7 +118,7 @@ def run(args: Namespace) -> int:
     return 0
 
 
-def _own_name(home: Home, args: Namespace) -> str:
+def _choose_own_node_name(home: Home, args: Namespace) -> str:
     from cluster.state import joined
 
     spec = spec_file.load(home) if args.rejoin or args.control_plane else None
@@ -151,6 +151,7 @@ def leave_arguments(parser: ArgumentParser) -> None:
 
 
 def leave(args: Namespace) -> int:
+    """Run `balsa leave`, which takes this machine or a lost one out of the cluster."""
     from cluster.machines import autostart, member, servers
     from cluster.state import intents, joined
     from node.agent.volumes.local_path import DIRECTORY
@@ -251,7 +252,7 @@ def _host_name() -> str:
     return name
 
 
-def _server(text: str) -> tuple[str, int]:
+def _parse_server_address(text: str) -> tuple[str, int]:
     if "@" in text:
         raise ArgumentTypeError("it takes no user and no password, but --token")
     try:
@@ -261,7 +262,7 @@ def _server(text: str) -> tuple[str, int]:
     return address, int(port)
 
 
-def _like(pattern: str, example: str) -> Callable[[str], str]:
+def _pattern_parser(pattern: str, example: str) -> Callable[[str], str]:
     def checked(text: str) -> str:
         if not re.fullmatch(pattern, text):
             raise ArgumentTypeError(f"it has to be like {example}")

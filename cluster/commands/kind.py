@@ -54,6 +54,7 @@ class _Call:
         return bool(self.typed.flags.get(flag))
 
     def name(self, otherwise: str = DEFAULT_NAME) -> str:
+        """Return the cluster's name from --name or the environment, or else `otherwise`."""
         implied = selection.typed_name or os.environ.get("KIND_CLUSTER_NAME") or otherwise
         return str(self.typed.flags.get("name", implied))
 
@@ -100,7 +101,7 @@ def _dispatch(call: _Call) -> None:
         _ACTIONS[typed.path.removeprefix("kind ")](call)
 
 
-def _create(call: _Call) -> None:
+def _create_cluster(call: _Call) -> None:
     from cluster.kind import configuration
 
     try:
@@ -114,7 +115,7 @@ def _create(call: _Call) -> None:
         call.say(f"Creating cluster {quoted(home.name)} ...")
         _start(call, home, described.chosen)
         catalog.note_place(home)
-        context = _set_context(call, _existing(call, home.name), path)
+        context = _set_context(call, _require_cluster(call, home.name), path)
     except ClusterError as error:
         raise type(error)(f"failed to create cluster: {error}") from error
     explicit = ["--kubeconfig", call.text("kubeconfig")] if call.text("kubeconfig") else []
@@ -136,7 +137,7 @@ def _start(call: _Call, home: Home, chosen: dict[str, object]) -> None:
     unfinished.finish_deletion(home, progress)
     application.check_ports(None, up.specification(home, request), progress)
     up.up(home, request, progress=progress)
-    for each in placeholders.create(ClusterClient(*_existing(call, home.name))):
+    for each in placeholders.create(ClusterClient(*_require_cluster(call, home.name))):
         call.say(f"warning: {each}")
     call.say(_UNLIKE_KIND)
     if remark := images.situation(home):
@@ -154,7 +155,7 @@ def _set_context(call: _Call, cluster: Cluster, path: Path) -> str:
 def _delete_cluster(call: _Call) -> None:
     name = call.name()
     call.say(f"Deleting cluster {quoted(name)} ...")
-    _delete(call, name)
+    _delete_named_cluster(call, name)
 
 
 def _delete_clusters(call: _Call) -> None:
@@ -164,14 +165,14 @@ def _delete_clusters(call: _Call) -> None:
     deleted = []
     for name in [each.home.name for each in clusters.listed()] if call.is_on("all") else call.typed.arguments:
         try:
-            _delete(call, name)
+            _delete_named_cluster(call, name)
             deleted.append(name)
         except ClusterError as error:
             call.say(str(error))
-    call.say(f"Deleted clusters: {_listed(deleted)}")
+    call.say(f"Deleted clusters: {_format_as_go_list(deleted)}")
 
 
-def _delete(call: _Call, name: str) -> None:
+def _delete_named_cluster(call: _Call, name: str) -> None:
     from cluster.commands import down
 
     try:
@@ -189,7 +190,7 @@ def _delete(call: _Call, name: str) -> None:
     except ClusterError as error:
         raise ClusterError(f"failed to delete cluster {quoted(name)}: {error}") from error
     if cluster is not None:
-        call.say(f"Deleted nodes: {_listed(cluster.spec.node_names())}")
+        call.say(f"Deleted nodes: {_format_as_go_list(cluster.spec.node_names())}")
 
 
 def _get_clusters(call: _Call) -> None:
@@ -210,14 +211,14 @@ def _get_nodes(call: _Call) -> None:
 
 
 def _get_kubeconfig(call: _Call) -> None:
-    cluster = _existing(call, call.name())
+    cluster = _require_cluster(call, call.name())
     context = kubeconfigs.context_name(*cluster)
     config = contexts.credentials(cluster, is_internal=call.is_on("internal"))
     print(yaml_text.dump(config.document(context, context)))
 
 
 def _export_kubeconfig(call: _Call) -> None:
-    cluster = _existing(call, call.name())
+    cluster = _require_cluster(call, call.name())
     _set_context(call, cluster, contexts.target(cluster.home, call.text("kubeconfig"), os.environ))
 
 
@@ -278,19 +279,19 @@ def _load(call: _Call, home: Home, archives: Iterable[tuple[str, Path]]) -> None
             asyncio.run(store.load_archive(opened, home, file, name))
 
 
-def _version(call: _Call) -> None:
+def _print_version(call: _Call) -> None:
     machine = _GO_ARCHITECTURES.get(platform.machine(), platform.machine())
     print(_VERSION if call.is_on("quiet") else f"kind v{_VERSION} balsa linux/{machine}")
 
 
-def _build(_: _Call) -> None:
+def _refuse_build(_: _Call) -> None:
     raise ClusterError(
         "Balsa cannot build a node image: its nodes are processes that run no image. For another version of "
         "Kubernetes, type: kind create cluster --image kindest/node:v1.33.0"
     )
 
 
-def _existing(call: _Call, name: str) -> Cluster:
+def _require_cluster(call: _Call, name: str) -> Cluster:
     if (cluster := clusters.find(name)) is None:
         raise ClusterError(
             f"could not locate any control plane nodes for cluster named '{name}'. Use the --name option to "
@@ -314,13 +315,13 @@ def _print_lines(call: _Call, lines: Sequence[str], otherwise: str) -> None:
         call.say(otherwise)
 
 
-def _listed(names: Iterable[str]) -> str:
+def _format_as_go_list(names: Iterable[str]) -> str:
     return f"[{' '.join(map(quoted, names))}]"
 
 
 _ACTIONS: dict[str, Callable[[_Call], None]] = {
-    "build node-image": _build,
-    "create cluster": _create,
+    "build node-image": _refuse_build,
+    "create cluster": _create_cluster,
     "delete cluster": _delete_cluster,
     "delete clusters": _delete_clusters,
     "export kubeconfig": _export_kubeconfig,
@@ -331,7 +332,7 @@ _ACTIONS: dict[str, Callable[[_Call], None]] = {
     "help": lambda call: print(usage.help_text(command_line.find(call.typed.arguments)[0])),
     "load docker-image": _load_images,
     "load image-archive": _load_archives,
-    "version": _version,
+    "version": _print_version,
     **{
         f"completion {each}": lambda call: print(usage.SCRIPTS[call.typed.command.name])
         for each in usage.SCRIPTS

@@ -58,7 +58,7 @@ def lifetime(text: str) -> float:
 def run(args: Namespace) -> int:
     home, spec = spec_file.existing()
     if args.user is not None:
-        return _for_guest(home, spec, args)
+        return _print_guest_kubeconfig(home, spec, args)
     if args.role or args.namespace or args.valid_for:
         raise ClusterError("--role, --namespace and --valid-for need --user")
     try:
@@ -89,7 +89,7 @@ def _warn_of_readers(path: Path) -> None:
         )
 
 
-def _for_guest(home: Home, spec: ClusterSpec, args: Namespace) -> int:
+def _print_guest_kubeconfig(home: Home, spec: ClusterSpec, args: Namespace) -> int:
     from cluster.machines import guests
 
     role, namespace, lifetime_s = args.role or "view", args.namespace or "", args.valid_for or USUAL_S

@@ -60,11 +60,11 @@ def arguments(parser: ArgumentParser) -> None:
     add("--since", "--since-time", metavar="TIME", help="only later lines; TIME is like 5m or 14:05:30")
     add(
         "--tail",
-        type=_lines,
+        type=_parse_line_count,
         metavar="LINES",
         help=f"lines from the end of each log; -1 for all (default: {TAIL} of all together; with --since, all)",
     )
-    add("--grep", type=_pattern, default="", metavar="PATTERN", help="only lines that match it")
+    add("--grep", type=_parse_regex, default="", metavar="PATTERN", help="only lines that match it")
     add("--timestamps", action="store_true", help="show when each line was written")
     for flag in ("--all-containers", "--all-pods", "--prefix"):  # kubectl's flags, which are always on here
         add(flag, f"{flag}=true", action="store_true", help=SUPPRESS)
@@ -76,7 +76,7 @@ def run(args: Namespace) -> int:
     home = Home.find()
     if args.follow:
         moment.require_present("logs --follow")
-    span = _span(args, _take_short_n(home, args))
+    span = _span_from_flags(args, _take_short_n(home, args))
     with suppress(ClusterError):  # the logs of a damaged cluster are needed most
         if (spec := spec_file.load(home)) is not None:
             args.names = [spec.process_of(each) for each in args.names]
@@ -96,7 +96,7 @@ def run(args: Namespace) -> int:
     if args.previous and any(each in processes or each in COMPONENTS for each in args.names):
         args.wrong_usage("--previous is for containers; the log of a process has all its runs")
     with suppress(KeyboardInterrupt):  # Ctrl-C is how the user stops following
-        merge.show(home, _selection(home, args), span, _finder(), args)
+        merge.show(home, _selection_from_flags(home, args), span, _finder(), args)
     return 0
 
 
@@ -116,7 +116,7 @@ def _take_short_n(home: Home, args: Namespace) -> int | None:
     return lines
 
 
-def _span(args: Namespace, lines: int | None) -> Span:
+def _span_from_flags(args: Namespace, lines: int | None) -> Span:
     since, then = _since(args.since), moment.inherited()
     if lines is None and args.tail is None and not since:
         lines = TAIL
@@ -136,7 +136,7 @@ def _since(given: str | float | None) -> str:
     return meta.rfc3339_micro(found["time_ms"] / 1000)
 
 
-def _selection(home: Home, args: Namespace) -> Selection:
+def _selection_from_flags(home: Home, args: Namespace) -> Selection:
     everything = not (args.names or args.selector or args.all_namespaces or args.namespace or args.components)
     everywhere = args.all_namespaces or everything
     return Selection(
@@ -173,7 +173,7 @@ def _is_process(home: Home, name: str) -> bool:
     return remote.client_of(home) is None or name in sources.processes(home)
 
 
-def _lines(text: str) -> int:
+def _parse_line_count(text: str) -> int:
     if not re.fullmatch(r"-1|[0-9]+", text):
         raise ArgumentTypeError(f"{text!r} is not a number of lines")
     return int(text)
@@ -185,7 +185,7 @@ def _lines_or_namespace(text: str) -> str:
     return text
 
 
-def _pattern(text: str) -> str:
+def _parse_regex(text: str) -> str:
     try:
         re.compile(text.encode())
     except re.error as error:

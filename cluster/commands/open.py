@@ -66,7 +66,7 @@ def run(args: Namespace) -> int:
     log = directory / "server.log"
     pid = 0
     try:
-        flags = _flags(args, directory)
+        flags = _server_flags(args, directory)
         pid = fork.start(server.PROGRAM, flags, log, (), title="balsa open")
         answer = server.ask_new(directory, pid, log, {})
         _say(args, answer, shell=not args.command)
@@ -75,7 +75,7 @@ def run(args: Namespace) -> int:
         )
     finally:
         if pid:
-            _end(pid)
+            _kill_and_reap(pid)
         shutil.rmtree(directory, ignore_errors=True)
 
 
@@ -127,7 +127,7 @@ def _is_bbolt(path: Path) -> bool:
     return False
 
 
-def _flags(args: Namespace, directory: Path) -> list[str]:
+def _server_flags(args: Namespace, directory: Path) -> list[str]:
     values = _values(args.snapshot, directory)
     flags = [f"--directory={directory}", f"--snapshot={values or args.snapshot.absolute()}"]
     flags += ["--values"] if values else []
@@ -174,7 +174,7 @@ def _say(args: Namespace, answer: server.Message, shell: bool) -> None:
         )
 
 
-def _end(pid: int) -> None:
+def _kill_and_reap(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)  # the server has nothing to save
         os.waitpid(pid, 0)

@@ -54,6 +54,7 @@ class _Line:
         return [value for flag, value in self._flags if flag in flags]
 
     def count(self, *flags: str) -> int:
+        """Return the number that the last of these flags gives, or 0."""
         return sum(int(each) for each in self.values(*flags)[-1:] if each.isdecimal())
 
 
@@ -70,35 +71,35 @@ def advice(words: Sequence[str]) -> str:
             return "this machine reaches NodePorts at 127.0.0.1, and not at the address of a node"
         case ["image", "build", *_] if words[1] == "build":
             return "build it with Docker or Podman, whose images the cluster finds"
-    meant = _of_minikube(words, line) or _of_k3d(words, line)
+    meant = _translate_minikube(words, line) or _translate_k3d(words, line)
     return f"did you mean `{shlex.join(meant)}`?" if meant else ""
 
 
-def _of_minikube(words: Sequence[str], line: _Line) -> list[str]:
-    name = _option("--name", line.values("-p", "--profile"))
+def _translate_minikube(words: Sequence[str], line: _Line) -> list[str]:
+    name = _as_flag("--name", line.values("-p", "--profile"))
     match line.arguments:
         case ["kubectl", *_]:
             return ["kubectl", *(words[words.index("--") + 1 :] if "--" in words else words[1:])]
         case ["start", *_]:
             versions = [".".join(it.lstrip("v").split(".")[:2]) for it in line.values("--kubernetes-version")]
-            nodes = _option("--nodes", line.values("-n", "--nodes"))
-            ports = _option("--ports", _ports(line.values("--ports")))
-            return ["balsa", "up", *name, *nodes, *ports, *_option("--kubernetes-version", versions)]
+            nodes = _as_flag("--nodes", line.values("-n", "--nodes"))
+            ports = _as_flag("--ports", _ports(line.values("--ports")))
+            return ["balsa", "up", *name, *nodes, *ports, *_as_flag("--kubernetes-version", versions)]
         case ["stop" | "delete" as verb, *_]:
             every = ["--all"] if "--all" in words else []
             return ["balsa", "down", *name, *(["--delete"] if verb == "delete" else []), *every]
         case ["service", service, *_] if service != "list":
-            namespace = _option("-n", line.values("-n", "--namespace"))
+            namespace = _as_flag("-n", line.values("-n", "--namespace"))
             return ["balsa", "why", *name, f"service/{service}", *namespace]
         case ["mount", paths, *_]:
             return ["balsa", "up", *name, "--mounts", paths]
     return []
 
 
-def _of_k3d(words: Sequence[str], line: _Line) -> list[str]:
+def _translate_k3d(words: Sequence[str], line: _Line) -> list[str]:
     if list(words[:2]) != line.arguments[:2]:
         return []
-    name = _option("--name", line.arguments[2:3])
+    name = _as_flag("--name", line.arguments[2:3])
     match line.arguments[:2]:
         case ["cluster", "create" | "start" | "edit"]:
             return ["balsa", "up", *name, *_settings_of_k3d(line)]
@@ -125,8 +126,8 @@ def _of_k3d(words: Sequence[str], line: _Line) -> list[str]:
 def _settings_of_k3d(line: _Line) -> Iterator[str]:
     if line.values("-a", "--agents", "-s", "--servers"):
         yield from ("--nodes", str(line.count("-a", "--agents") + (line.count("-s", "--servers") or 1)))
-    yield from _option("--ports", _ports(line.values("-p", "--port")))
-    yield from _option("--mounts", [each.partition("@")[0] for each in line.values("-v", "--volume")])
+    yield from _as_flag("--ports", _ports(line.values("-p", "--port")))
+    yield from _as_flag("--mounts", [each.partition("@")[0] for each in line.values("-v", "--volume")])
     if line.values("--registry-create"):
         yield "--registry"
 
@@ -137,5 +138,5 @@ def _ports(values: Sequence[str]) -> list[str]:
     return [each for each in pairs if _PORT.match(each)]
 
 
-def _option(flag: str, values: Sequence[str]) -> list[str]:
+def _as_flag(flag: str, values: Sequence[str]) -> list[str]:
     return [flag, ",".join(values)] if values else []

@@ -164,7 +164,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
     parser: argparse.ArgumentParser = RedactingParser(
         prog="balsa",
         usage="balsa [--name NAME] COMMAND [flags]",
-        description=_overview(),
+        description=_command_overview(),
         epilog="`balsa COMMAND --help` shows the flags of a command, and `balsa COMPONENT --help` those of a\n"
         f"component:\n{textwrap.indent(textwrap.fill(', '.join(COMPONENTS)), '  ')}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -192,7 +192,7 @@ def _parsers(words: list[str]) -> tuple[argparse.ArgumentParser, dict[str, argpa
     return parser, by_name
 
 
-def _overview() -> str:
+def _command_overview() -> str:
     lines = ["Run a Kubernetes-compatible cluster as processes of this machine."]
     width = max(len(each.name) for group in commands.GROUPS.values() for each in group)
     for title, group in commands.GROUPS.items():
@@ -217,13 +217,13 @@ def _add_name(parser: argparse.ArgumentParser) -> None:
             selection.FLAG,
             dest="cluster_name",
             default=argparse.SUPPRESS,
-            type=_name,
+            type=_parse_cluster_name,
             metavar="NAME",
             help=f"name of the cluster (default: ${HOME_VARIABLE}, ${NAME_VARIABLE}, or the one in .balsa)",
         )
 
 
-def _name(text: str) -> str:
+def _parse_cluster_name(text: str) -> str:
     try:
         return checked_name(text)
     except ValueError as error:

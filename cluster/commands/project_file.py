@@ -27,7 +27,7 @@ def find() -> Path | None:
     shown, home = Path(os.path.relpath(file)), Home.resolve()
     is_chosen = os.environ.get(HOME_VARIABLE) or os.environ.get(NAME_VARIABLE) or _has_cluster(home)
     if not is_chosen:
-        home = _home_of(shown)
+        home = _home_for_file(shown)
     if _has_cluster(home) and not project.is_made_from(home, file):
         hint = f"to apply it from now on: balsa up -f {shlex.quote(str(shown))}"
         if not is_chosen:
@@ -49,7 +49,7 @@ def _has_cluster(home: Home) -> bool:
     )
 
 
-def _home_of(file: Path) -> Home:
+def _home_for_file(file: Path) -> Home:
     from cluster.cluster_file import reader
 
     beside = Home(file.absolute().parent.resolve() / DEFAULT_NAME)

@@ -173,18 +173,18 @@ class Reversal:
         present = self._api.find(self._path)
         if present is not None and meta.is_deleting(present):
             raise ClusterError(
-                f"{self._named} is being deleted; once it is gone, {self._again()} creates it again"
+                f"{self._named} is being deleted; once it is gone, {self._revert_command()} creates it again"
             )
         past = self._with_present_owners()
         try:
             present, result = self._write(past, present, dry_run)
         except Refused as error:
             raise ClusterError(
-                f"{self._named} was not changed: {error}{self._advice(error, present)}"
+                f"{self._named} was not changed: {error}{self._advice_after_refusal(error, present)}"
             ) from error
         if not dry_run and (managers := revert.applied_by_others(past)):
             self._hand_back(result, managers)
-        return self._report(past, present, result, dry_run)
+        return self._report_lines(past, present, result, dry_run)
 
     def among_many(self, dry_run: bool, *, is_gone: bool) -> list[str]:
         """Revert the object as one of a whole namespace, and return the lines to print, none if it is unchanged.
@@ -200,9 +200,9 @@ class Reversal:
         else:
             lines = [each for each in self.carry_out(dry_run) if not each.startswith("note: ")]
         is_new_claim = present is None and past["kind"] == "PersistentVolumeClaim"
-        return [*lines, f"  {self._about_data()}"] if is_new_claim else lines
+        return [*lines, f"  {self._explain_claim_data()}"] if is_new_claim else lines
 
-    def _about_data(self) -> str:
+    def _explain_claim_data(self) -> str:
         volume = self._past.obj["spec"].get("volumeName")
         found = self._api.find(PERSISTENT_VOLUMES.path("", volume)) if volume else None
         if found is not None and found["spec"].get("persistentVolumeReclaimPolicy") == "Retain":
@@ -233,7 +233,7 @@ class Reversal:
             present = now
         raise ClusterError(
             f"{self._named} was not changed, since somebody else has just changed it; "
-            f"`balsa history {self._named} --since 1m` shows how, and {self._again()} replaces that too"
+            f"`balsa history {self._named} --since 1m` shows how, and {self._revert_command()} replaces that too"
         )
 
     def _with_present_owners(self) -> Object:
@@ -266,9 +266,9 @@ class Reversal:
                     self._api.send("PUT", self._path + MANAGER, body)
                 return
 
-    def _advice(self, error: Refused, present: Object | None) -> str:
+    def _advice_after_refusal(self, error: Refused, present: Object | None) -> str:
         if present is not None and any(each in str(error) for each in IMMUTABLE):
-            way = f"after `kubectl delete {self._named}`, {self._again()} creates it"
+            way = f"after `kubectl delete {self._named}`, {self._revert_command()} creates it"
             return f"; that cannot be changed in place: {way}"
         if error.status == 404 and error.resource == "namespaces":
             return f"; `balsa revert namespace/{self._namespace} --to rev:{self._past.revision}` brings that back"
@@ -276,19 +276,22 @@ class Reversal:
             return f"; its kind is not served in {self._past.obj['apiVersion']}: revert its definition first"
         return ""
 
-    def _again(self) -> str:
+    def _revert_command(self) -> str:
         return f"`balsa revert {self._named} --to rev:{self._past.revision}`"
 
-    def _report(self, past: Object, before: Object | None, after: Object, dry_run: bool) -> list[str]:
+    def _report_lines(self, past: Object, before: Object | None, after: Object, dry_run: bool) -> list[str]:
         then = f"as it was at {history_text.local(self._past.time_ms)}"
         changed = revert.changes(before, after) if before else []
         if before and not changed:
             lines = [f"{self._named} is {then} already"]
         else:
             done = "reverted" if before else "created again"
-            lines = [f"{self._named} {'would be' if dry_run else 'was'} {done}, {then}", *_shown(changed)]
+            lines = [
+                f"{self._named} {'would be' if dry_run else 'was'} {done}, {then}",
+                *_difference_lines(changed),
+            ]
         if others := revert.changes(revert.replacement(past, after), after, with_status=False):
-            lines += ["but the API server has set, by its defaults or admission:", *_shown(others)]
+            lines += ["but the API server has set, by its defaults or admission:", *_difference_lines(others)]
         if changed and (owner := meta.controller_of(after)):
             lines.append(
                 f"note: {owner['kind'].lower()}/{owner['name']} controls it, and may change it again"
@@ -304,5 +307,5 @@ def _has_same_content(now: Object, written: Object) -> bool:
     return revert.is_same(written, now | {"metadata": written["metadata"]})
 
 
-def _shown(differences: list[Difference]) -> list[str]:
+def _difference_lines(differences: list[Difference]) -> list[str]:
     return [f"  {history_text.difference(each)}" for each in differences]

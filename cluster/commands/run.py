@@ -91,7 +91,7 @@ def temporary_cluster(args: Namespace, usual: Mapping[str, int]) -> Iterator[tup
         inherited = {name: value for name, value in os.environ.items() if name not in OF_ANOTHER_CLUSTER}
         yield home, {ENVTEST: "true", **inherited, **env.variables(home, spec)}
     finally:
-        _delete(home)
+        _stop_and_delete_cluster(home)
 
 
 def _fresh_home() -> Home:
@@ -108,7 +108,7 @@ def _fresh_home() -> Home:
     return home
 
 
-def _delete(home: Home) -> None:
+def _stop_and_delete_cluster(home: Home) -> None:
     stop.stop(home, now=True)
     if layout.is_removable(home):
         network.clean_leftovers(home)

@@ -44,7 +44,7 @@ def _duration_s(text: str) -> float:
     return seconds
 
 
-def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
+def _make_signal_command(signal_name: str, past: str) -> Callable[[Namespace], int]:
     def run(args: Namespace) -> int:
         client, for_s = ClusterClient(*spec_file.existing()), getattr(args, "for_s", None)
         wanted = [args.target] if isinstance(args.target, str) else list(args.target)
@@ -62,11 +62,11 @@ def _signaller(signal_name: str, past: str) -> Callable[[Namespace], int]:
             row = rows.get(name)
             if for_s:
                 _inject(client, name, _FAULTS[signal_name], for_s)
-                print(f"{past} {name}{_pid(row['pid'] if row else 0)} for {for_s:g} s")
+                print(f"{past} {name}{_pid_suffix(row['pid'] if row else 0)} for {for_s:g} s")
             elif signal_name == "SIGCONT" and row and _end_faults(client.home, row):
-                print(f"{past} {name}{_pid(row['pid'])}")
+                print(f"{past} {name}{_pid_suffix(row['pid'])}")
             else:
-                print(f"{past} {name}{_pid(_send(client, name, signal_name))}")
+                print(f"{past} {name}{_pid_suffix(_send(client, name, signal_name))}")
         return 0
 
     return run
@@ -133,7 +133,7 @@ def _end_faults(home: Home, row: health.Row) -> bool:
     return bool(control.call(home, {"op": "heal", "ids": ids})["faults"])
 
 
-def _pid(pid: int) -> str:
+def _pid_suffix(pid: int) -> str:
     return f" (pid {pid})" if pid else ""
 
 
@@ -144,6 +144,6 @@ def _leader(home: Home, spec: ClusterSpec, component: str) -> dict[str, str]:
     return health.guarded(home, lambda: targets.leaders(home, spec, [component]), api=component != "store")
 
 
-kill = _signaller("SIGKILL", "killed")
-pause = _signaller("SIGSTOP", "paused")
-resume = _signaller("SIGCONT", "resumed")
+kill = _make_signal_command("SIGKILL", "killed")
+pause = _make_signal_command("SIGSTOP", "paused")
+resume = _make_signal_command("SIGCONT", "resumed")

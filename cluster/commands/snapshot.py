@@ -45,7 +45,7 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
 def snapshot_arguments(parser: ArgumentParser) -> None:
-    _name(parser)
+    _add_name_argument(parser)
     parser.add_argument(
         "--listen",
         action="store_true",
@@ -58,7 +58,7 @@ def restore_arguments(parser: ArgumentParser) -> None:
         "Objects get their previous content and UID back; what was made since is deleted, and its pods end at "
         "once. Nodes, Leases, Events and the contents of volumes stay as they are."
     )
-    _name(parser)
+    _add_name_argument(parser)
     parser.add_argument(
         "--timeout",
         type=parse_duration,
@@ -68,7 +68,7 @@ def restore_arguments(parser: ArgumentParser) -> None:
     )
 
 
-def _name(parser: ArgumentParser) -> None:
+def _add_name_argument(parser: ArgumentParser) -> None:
     parser.add_argument(
         "name", nargs="?", default=DEFAULT_NAME, metavar="NAME", help=f"(default: {DEFAULT_NAME})"
     )
@@ -87,7 +87,7 @@ def run_snapshot(args: Namespace) -> int:
     if mixture := unfinished_restore.warning(home):
         print(as_typed(f"warning: {mixture}"), file=sys.stderr)
     state = health.guarded(home, lambda: with_states(home, spec, States.take), api=False)
-    path = home.snapshots / _checked(args.name)
+    path = home.snapshots / _validate_snapshot_name(args.name)
     if replaces := path.exists() and unfinished_restore.snapshot(home) != f"{args.name}~":
         write_atomic(path.with_name(f"{path.name}~"), path.read_bytes())
         durability.sync_directory(home.snapshots)  # or a power loss could keep only the second rename
@@ -119,8 +119,8 @@ def _check_addresses(state: State, spec: ClusterSpec, name: str) -> None:
 def run_restore(args: Namespace) -> int:
     home, spec = spec_file.existing()
     if args.name != _BEFORE:
-        _checked(args.name.removesuffix("~"))
-    state = _load(home, args.name)
+        _validate_snapshot_name(args.name.removesuffix("~"))
+    state = _read_snapshot(home, args.name)
     _check_addresses(state, spec, args.name)
     health.require(home)  # check only once, since a restore pauses the API servers itself
     # The state that an interrupted restore has left is a mixture, and the one before it is kept already.
@@ -133,7 +133,7 @@ def run_restore(args: Namespace) -> int:
         plan = with_states(
             home,
             spec,
-            lambda states: _restore(states, state, args.timeout, args.name, keep if keeps else None),
+            lambda states: _restore_and_wait(states, state, args.timeout, args.name, keep if keeps else None),
         )
     print(f"brought back {counted(plan.size, 'object')}; {len(state.values)} are as they were")
     if keeps and plan.size:
@@ -141,7 +141,7 @@ def run_restore(args: Namespace) -> int:
     return 0
 
 
-async def _restore(
+async def _restore_and_wait(
     states: States, state: State, timeout_s: float, name: str = "", keep: Keep | None = None
 ) -> Plan:
     plan = await states.restore(state, name, keep)
@@ -150,7 +150,7 @@ async def _restore(
     return plan
 
 
-def _load(home: Home, name: str) -> State:
+def _read_snapshot(home: Home, name: str) -> State:
     path = home.snapshots / name
     try:
         return snapshot_file.decode(path.read_bytes())
@@ -171,13 +171,13 @@ async def _listen(states: States) -> None:
     known: dict[str, State] = {}
     while line := await asyncio.to_thread(sys.stdin.readline):
         try:
-            answer: dict[str, object] = {"objects": await _answer(states, known, line.split())}
+            answer: dict[str, object] = {"objects": await _handle_request(states, known, line.split())}
         except (ClusterError, StoreError, OSError) as error:
             answer = {"error": str(error)}
         print(orjson.dumps(answer).decode(), flush=True)
 
 
-async def _answer(states: States, known: dict[str, State], words: list[str]) -> int:
+async def _handle_request(states: States, known: dict[str, State], words: list[str]) -> int:
     match words:
         case ["snapshot", name]:
             latest = next(reversed(known.values()), None)
@@ -187,13 +187,13 @@ async def _answer(states: States, known: dict[str, State], words: list[str]) -> 
                 del known[next(iter(known))]
             return len(known[name].values)
         case ["restore", name, seconds] if name in known:
-            return (await _restore(states, known[name], float(seconds))).size
+            return (await _restore_and_wait(states, known[name], float(seconds))).size
         case ["restore", name, _]:
             raise ClusterError(f"there is no snapshot {name!r}")
     raise ClusterError("expected: snapshot NAME, or restore NAME SECONDS")
 
 
-def _checked(name: str) -> str:
+def _validate_snapshot_name(name: str) -> str:
     if not _NAME.fullmatch(name):
         raise ClusterError(f"{name!r} cannot be the name of a snapshot; use letters, digits, dots and dashes")
     return name

@@ -151,7 +151,7 @@ def start(
         Progress(sys.stdout, time.monotonic()),
         bool(described.charts or described.manifests),
     )
-    stored = _stored(home)
+    stored = _try_load_spec(home)
     if wish.chosen.get(settings.STORE_ONLY.key) != ON and not (stored and stored.is_store_only):
         preflight.check(
             home,
@@ -168,7 +168,7 @@ def start(
             raise ClusterError("a cluster made with --store-only takes no images and no manifests")
         wanted.fetch(home, spec, described.images)
         rebuilt = wanted.build(home, described.builds, progress)
-    stored, was_running = _stored(home), home.is_running()  # pulls and builds may have taken minutes
+    stored, was_running = _try_load_spec(home), home.is_running()  # pulls and builds may have taken minutes
     has_ports = "ports" in wish.chosen or bool(stored and settings.PORTS.of(stored))
     converges = has_objects or _has_applied(home, described)
     if not (converges or has_ports):
@@ -198,7 +198,7 @@ def _has_applied(home: Home, described: Description) -> bool:
     return described.file is not None and home.applied.exists()
 
 
-def _stored(home: Home) -> ClusterSpec | None:
+def _try_load_spec(home: Home) -> ClusterSpec | None:
     with suppress(ClusterError):  # the start reports a damaged specification
         return spec_file.load(home)
     return None

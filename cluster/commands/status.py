@@ -62,7 +62,7 @@ def run(args: Namespace) -> int:
     if args.output in output.FOR_PROGRAMS:
         document = {
             **status,
-            "processes": [_document(row, leaders, memory) for row in status["processes"]],
+            "processes": [_process_document(row, leaders, memory) for row in status["processes"]],
             "ip_family": spec.ip_family,
             "supervisor_memory_bytes": memory[control.SUPERVISOR],
             "absent": absent,
@@ -146,12 +146,12 @@ def _machines(client: ClusterClient) -> list[str]:
     and state."""
     nodes, _ = client.api(f"/api/v1/nodes?labelSelector={machines.JOINED}")
     return [
-        f"joined: {meta.name_of(each)} at {meta.annotations(each).get(machines.ADDRESS)} {_standing(each)}"
+        f"joined: {meta.name_of(each)} at {meta.annotations(each).get(machines.ADDRESS)} {_node_readiness(each)}"
         for each in (nodes or {}).get("items", ())
     ]
 
 
-def _standing(node: dict[str, Any]) -> str:
+def _node_readiness(node: dict[str, Any]) -> str:
     if not meta.condition_is_true(node, "Ready"):
         return f"is not Ready; see `balsa why node/{meta.name_of(node)}`"
     network = meta.condition(node, "NetworkUnavailable") or {}
@@ -220,7 +220,7 @@ def _memory_bytes(status: control.Status) -> dict[str, int]:
     return {row["name"]: pss(row["pid"]) for row in status["processes"]} | {control.SUPERVISOR: own}
 
 
-def _document(row: health.Row, leaders: set[str], memory: dict[str, int]) -> dict[str, object]:
+def _process_document(row: health.Row, leaders: set[str], memory: dict[str, int]) -> dict[str, object]:
     shown = {key: value for key, value in row.items() if key != "argv"}
     return shown | {"leader": row["name"] in leaders, "memory_bytes": memory[row["name"]]}
 
@@ -231,7 +231,7 @@ def _print_processes(processes: list[health.Row], leaders: set[str], memory: dic
     leading = {name.rpartition("/")[2].rpartition("-")[0]: name for name in leaders}
     rows = [
         (
-            row["name"], _role(row, leading.get(row["component"])), row["state"], str(row["pid"] or "-"),
+            row["name"], _process_role(row, leading.get(row["component"])), row["state"], str(row["pid"] or "-"),
             str(row["port"]), f"{row['uptime_s']:.0f}s", str(row["restarts"]), row["last_exit"] or "-",
             mib(memory[row["name"]]),
         )
@@ -256,7 +256,7 @@ def _print_summary(
     status: control.Status, spec: ClusterSpec, remarks: list[str], memory: dict[str, int]
 ) -> None:
     reason = f" ({status['network_reason']})" if status["network_reason"] else ""
-    print(f"\nnetwork: {status['network']}{reason}{_families(status, spec)}")
+    print(f"\nnetwork: {status['network']}{reason}{_describe_ip_families(status, spec)}")
     if (
         status["network"] == NetworkMode.LOOPBACK
         and spec.network == NetworkMode.AUTO
@@ -276,12 +276,11 @@ def _print_summary(
         print(as_typed(remark))
     if outdated := [row["name"] for row in status["processes"] if row.get("outdated")]:
         print(f"still to be restarted, for new code or certificates: {', '.join(outdated)}")
-    print(
-        f"supervisor: {_supervisor(status)}, {mib(memory[control.SUPERVISOR])}; all: {mib(sum(memory.values()))}"
-    )
+    own, total = mib(memory[control.SUPERVISOR]), mib(sum(memory.values()))
+    print(f"supervisor: {_describe_supervisor(status)}, {own}; all: {total}")
 
 
-def _supervisor(status: control.Status) -> str:
+def _describe_supervisor(status: control.Status) -> str:
     text = f"pid {status['supervisor_pid']}"
     if standby := status.get("standby_pid"):
         text += f", standby {standby}"
@@ -290,14 +289,14 @@ def _supervisor(status: control.Status) -> str:
     return text
 
 
-def _families(status: control.Status, spec: ClusterSpec) -> str:
+def _describe_ip_families(status: control.Status, spec: ClusterSpec) -> str:
     if spec.ip_family == IpFamily.IPV4:
         return ""
     why = status.get("without_ipv6")
     return f"; IPv4 only: {why}" if why else "; IPv4 and IPv6"
 
 
-def _role(row: health.Row, leader: str | None) -> str:
+def _process_role(row: health.Row, leader: str | None) -> str:
     component = COMPONENTS[row["component"]]
     if component.leader:
         return "leader" if row["name"] == leader else component.follower if leader else "-"

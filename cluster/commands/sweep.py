@@ -134,14 +134,14 @@ def arguments(parser: ArgumentParser) -> None:
     add("--accept", type=Path, metavar="FILE", help="findings that do not fail the sweep, one on each line")
     add(
         "--jobs",
-        type=_jobs,
+        type=_parse_jobs,
         default=1,
         metavar="N",
         help="runs at a time, each on its own cluster (default: 1)",
     )
     add(
         "--shard",
-        type=_shard,
+        type=_parse_shard,
         default=(1, 1),
         metavar="I/N",
         help="make only this part of the runs, such as 2/8",
@@ -165,7 +165,7 @@ def arguments(parser: ArgumentParser) -> None:
         add(
             *_FLAGS.get(name, [f"--{name}"]),
             dest=name,
-            type=_duration,
+            type=_parse_positive_duration,
             default=default_s,
             metavar="DURATION",
             help=f"{meaning} (default: {default_s:g}s)" if math.isfinite(default_s) else meaning,
@@ -178,7 +178,7 @@ def arguments(parser: ArgumentParser) -> None:
 
 def run(args: Namespace) -> int:
     try:
-        return _run(args)
+        return _run_sweep_command(args)
     except Interrupted:
         raise
     except (ClusterError, StoreError) as error:
@@ -186,8 +186,8 @@ def run(args: Namespace) -> int:
         return EXIT_BAD_PLAN if isinstance(error, BadPlan) else EXIT_UNPROVEN
 
 
-def _run(args: Namespace) -> int:
-    settings = _settings(args)
+def _run_sweep_command(args: Namespace) -> int:
+    settings = _settings_from_flags(args)
     definitions, steps = scenarios.read(settings.scenario)
     setup = [*definitions, *scenarios.read_manifests(settings.setup)]
     stage.check_deployment(settings, setup)
@@ -198,7 +198,7 @@ def _run(args: Namespace) -> int:
     outcome = Outcome(time.time(), settings.operator, may_be_incomplete=args.allow_incomplete)
     outcome.accepted = records.accepted(args.accept) if args.accept else []
     try:
-        _on_clusters(args, settings, setup, steps, outcome)
+        _sweep_on_new_clusters(args, settings, setup, steps, outcome)
     except KeyboardInterrupt:
         outcome.is_interrupted = True
         if not outcome.runs:
@@ -210,13 +210,13 @@ def _run(args: Namespace) -> int:
         outcome.seconds = round(time.time() - outcome.began, 1)
         for path, write in writers.items():
             path.write_text(write(outcome), encoding="utf-8")
-    _print(args, outcome, list(writers))
+    _print_outcome(args, outcome, list(writers))
     if state:
         _note_made(state, settings, outcome)
     return EXIT_INTERRUPTED if outcome.is_interrupted else outcome.status
 
 
-def _on_clusters(
+def _sweep_on_new_clusters(
     args: Namespace, settings: Settings, setup: Sequence[Manifest], steps: Sequence[Step], outcome: Outcome
 ) -> None:
     usual = {**ONE_OF_EACH, **SIMULATED_NODES, **({"nodes": 1} if settings.deployment else {})}
@@ -227,7 +227,7 @@ def _on_clusters(
                 stack.enter_context(run_command.temporary_cluster(args, usual)) for _ in range(args.jobs)
             ]
             with launch.interrupted_by_signals():
-                uvloop.run(_sweep(clusters, settings, setup, steps, outcome))
+                uvloop.run(_prepare_stages_and_sweep(clusters, settings, setup, steps, outcome))
     finally:
         process_table.kill_descendants(os.getpid())
 
@@ -242,7 +242,7 @@ def _note_made(state: Path, settings: Settings, outcome: Outcome) -> None:
         )
 
 
-def _settings(args: Namespace) -> Settings:
+def _settings_from_flags(args: Namespace) -> Settings:
     only = [each.strip() for each in args.only.split(",") if each.strip()]
     faults.check(only)
     for each in args.ignore:
@@ -278,7 +278,7 @@ def _writers(args: Namespace) -> dict[Path, Callable[[Outcome], str]]:
         raise BadPlan(str(error)) from error
 
 
-async def _sweep(
+async def _prepare_stages_and_sweep(
     clusters: Sequence[tuple[Home, Mapping[str, str]]],
     settings: Settings,
     setup: Sequence[Manifest],
@@ -340,7 +340,7 @@ def _replay(fault: str) -> str:
     return f"{hints.program()} {shlex.join([*words, '--only', fault] if fault else words)}"
 
 
-def _print(args: Namespace, outcome: Outcome, written: Sequence[Path]) -> None:
+def _print_outcome(args: Namespace, outcome: Outcome, written: Sequence[Path]) -> None:
     if args.output in output.FOR_PROGRAMS:
         whole = {"status": outcome.status, "runs": outcome.runs, **dataclasses.asdict(outcome)}
         whole["causes"] = [[each.fault for each in group] for group in outcome.by_cause()]
@@ -350,19 +350,19 @@ def _print(args: Namespace, outcome: Outcome, written: Sequence[Path]) -> None:
     print(*text.lines(outcome), *(f"wrote {each}" for each in written), sep="\n")
 
 
-def _duration(word: str) -> float:
+def _parse_positive_duration(word: str) -> float:
     if (seconds := parse_duration(word)) <= 0:
         raise ArgumentTypeError("must be longer than 0s")
     return seconds
 
 
-def _jobs(word: str) -> int:
+def _parse_jobs(word: str) -> int:
     if not (word.isdecimal() and 1 <= int(word) <= _MAX_JOBS):
         raise ArgumentTypeError(f"must be a number from 1 to {_MAX_JOBS}")
     return int(word)
 
 
-def _shard(word: str) -> tuple[int, int]:
+def _parse_shard(word: str) -> tuple[int, int]:
     own, _, count = word.partition("/")
     if not (own.isdecimal() and count.isdecimal() and 1 <= int(own) <= int(count)):
         raise ArgumentTypeError("must be a part and the number of parts, such as 2/8")

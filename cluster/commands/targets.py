@@ -21,7 +21,11 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
     if leader:
         if target not in leaders:
             electing = [name for name, each in COMPONENTS.items() if each.leader]
-            why = " at the moment" if target in electing else f"; components with a leader: {_list(electing)}"
+            why = (
+                " at the moment"
+                if target in electing
+                else f"; components with a leader: {_join_names(electing)}"
+            )
             raise NoSuchProcess(f"{target!r} has no leader{why}")
         return [leaders[target]]
     if target == "all":
@@ -29,7 +33,7 @@ def resolve(rows: Sequence[Row], target: str, leaders: Mapping[str, str], leader
     named = [row["name"] for row in rows if target in (row["name"], row["component"])]
     if not named:
         raise NoSuchProcess(
-            f"there is no process {target!r}; there are: {_list(row['name'] for row in rows)}"
+            f"there is no process {target!r}; there are: {_join_names(row['name'] for row in rows)}"
         )
     return named
 
@@ -54,5 +58,5 @@ def leaders(home: Home, spec: ClusterSpec, only: Collection[str] = COMPONENTS) -
     return {component: name for component, name in found.items() if name}
 
 
-def _list(names: Any) -> str:
+def _join_names(names: Any) -> str:
     return ", ".join(sorted(str(name) for name in names)) or "none"

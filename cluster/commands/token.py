@@ -54,7 +54,7 @@ def run(args: Namespace) -> int:
         raise ClusterError("machines cannot join a dual-stack cluster: only IPv4 passes between them")
     args.ttl = args.ttl or (CONTROL_PLANE_TTL_S if args.control_plane else TTL_S)
     if args.control_plane:
-        spec = _open_up(home, spec)
+        spec = _open_to_other_machines(home, spec)
     client = ClusterClient(home, spec)
     token, config = (
         health.guarded(home, lambda: invitation.create(client, args.ttl)),
@@ -78,7 +78,7 @@ def run(args: Namespace) -> int:
     return 0
 
 
-def _open_up(home: Home, spec: ClusterSpec) -> ClusterSpec:
+def _open_to_other_machines(home: Home, spec: ClusterSpec) -> ClusterSpec:
     from cluster.machines import autostart, servers  # these are slow to import
 
     health.require(home)

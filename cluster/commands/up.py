@@ -101,7 +101,7 @@ def settings_arguments(parser: ArgumentParser) -> None:
         groups[setting.group].add_argument(
             f"--{setting.name}",
             **optional,
-            type=partial(_parse, setting),
+            type=partial(_parse_setting_argument, setting),
             choices=[str(each) for each in setting.choices] or None,
             metavar=None if setting.choices else setting.metavar,
             help=f"{setting.help} (default: {setting.default})",
@@ -111,7 +111,7 @@ def settings_arguments(parser: ArgumentParser) -> None:
         "--flag",
         dest="flags",
         action="append",
-        type=_component_flag,
+        type=_parse_component_flag,
         metavar="COMPONENT=--FLAG[=VALUE]",
         help="add a flag to a component's own, as in apiserver=--audit-log-path=/tmp/audit.log; can be repeated",
     )
@@ -200,7 +200,7 @@ def run(args: Namespace) -> int:
             request,
             described,
             exec_=args.exec,
-            meanwhile=partial(_prepare_advice, home),
+            meanwhile=partial(_look_up_kubectl_early, home),
             started=started,
             wait_s=args.wait,
             contents=contents,
@@ -268,7 +268,7 @@ def _set_autostart(home: Home, is_wanted: bool | None, what: str) -> None:
         print(f"the {what} does not start after a reboot")
 
 
-def _prepare_advice(home: Home) -> None:
+def _look_up_kubectl_early(home: Home) -> None:
     if not spec_file.is_store_only(home):
         _kubectl()
 
@@ -327,14 +327,18 @@ def advice(home: Home) -> list[str]:
     kubectl = _kubectl()
     remarks = [f"# kubectl {kubectl.how}: {each}" for each in kubectl.but]
     if ":" in str(home.kubeconfig):
-        return [*remarks, "# KUBECONFIG is a list, and cannot hold a path with a colon", _with_flag(home)]
+        return [
+            *remarks,
+            "# KUBECONFIG is a list, and cannot hold a path with a colon",
+            _kubectl_example(home),
+        ]
     variables = {"KUBECONFIG": str(home.kubeconfig), **selection.variables(home)}
     assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items())
     same = as_typed('# eval "$(balsa env)" exports the same, and the variables of etcdctl')
     return [f"export {assignments}", *remarks, same, "kubectl get nodes"]
 
 
-def _with_flag(home: Home) -> str:
+def _kubectl_example(home: Home) -> str:
     return shlex.join(["kubectl", "--kubeconfig", str(home.kubeconfig), "get", "nodes"])
 
 
@@ -350,7 +354,7 @@ def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
         print(f"# {line}")
     for name in spec.at_most:
         print(f"# {name.replace('_', ' ')}: {spec.bounds(name)}, as the load needs; the fewest are shown")
-    print(f"# in short: {_in_short(spec)}")
+    print(f"# in short: {_summarize_spec(spec)}")
     if sys.stdout.isatty():  # the flags would push all this off the screen
         print("# add `| less` to see each process with its flags")
         return 0
@@ -361,7 +365,7 @@ def _dry_run(home: Home, request: ChangeRequest, of_file: list[str]) -> int:
     return 0
 
 
-def _in_short(spec: ClusterSpec) -> str:
+def _summarize_spec(spec: ClusterSpec) -> str:
     counts = (
         counted(spec.counts[each], each[:-1].replace("_", " "))
         for each in ("nodes", "hollow_nodes", "stores")
@@ -370,7 +374,7 @@ def _in_short(spec: ClusterSpec) -> str:
     return "; ".join([", ".join(counts), *(f"{each.name} {each.get(spec)}" for each in given)])
 
 
-def _component_flag(text: str) -> tuple[str, str]:
+def _parse_component_flag(text: str) -> tuple[str, str]:
     component, _, flag = text.partition("=")
     if component not in COMPONENTS or not flag.startswith("--"):
         raise ArgumentTypeError(f"{text!r} is not COMPONENT=--FLAG; components: {', '.join(COMPONENTS)}")
@@ -380,7 +384,7 @@ def _component_flag(text: str) -> tuple[str, str]:
 def _resettable(text: str) -> str:
     """Parse what is to be reset to its default: the name of a setting, or COMPONENT=--FLAG."""
     if "=" in text:
-        return "=".join(_component_flag(text))
+        return "=".join(_parse_component_flag(text))
     known = settings.by_key()
     if (key := text.removeprefix("--").replace("-", "_")) not in known:
         names = ", ".join(each.name for each in known.values())
@@ -388,7 +392,7 @@ def _resettable(text: str) -> str:
     return key
 
 
-def _parse(setting: Setting, text: str) -> Any:
+def _parse_setting_argument(setting: Setting, text: str) -> Any:
     try:
         return setting.parse(text)
     except ValueError as error:

@@ -46,20 +46,20 @@ def run(args: Namespace) -> int:
     if args.target and not name:
         raise target.UnknownTarget("name the object as KIND/NAME, such as deployment/web")
     if not args.target and spec_file.is_store_only(Home.find()):
-        return _print(args, _of_store(Home.find()), ())
+        return _print_cause(args, _explain_store(Home.find()), ())
     spec_file.require_api("`balsa why KIND/NAME`")
     state = source.find()
     namespace = args.namespace or source.default_namespace(state.home)
     if state.time_ms is not None:
         print(f"as of {history_text.local(state.time_ms)}:", file=sys.stderr)
-    explain = _of_known_kind if target.resource_of(kind) else _of_other_kind
+    explain = _explain_known_kind if target.resource_of(kind) else _explain_other_kind
     cause, world = state.ask(
-        partial(explain, state, kind, name, namespace) if name else partial(_of_all, state)
+        partial(explain, state, kind, name, namespace) if name else partial(_explain_whole_cluster, state)
     )
-    return _print(args, cause, world.complaints)
+    return _print_cause(args, cause, world.complaints)
 
 
-def _print(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
+def _print_cause(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
     if args.output in output.FOR_PROGRAMS:
         output.print_document(render.document(cause, complaints), args.output)
     else:
@@ -71,25 +71,25 @@ def _print(args: Namespace, cause: Cause, complaints: Sequence[str]) -> int:
     return 0 if cause.healthy else 1
 
 
-def _of_store(home: Home) -> Cause:
+def _explain_store(home: Home) -> Cause:
     rows = health.processes(home)
     return store.explain(rows, dict(health.store_statuses(home, rows)))
 
 
-def _of_all(state: Source) -> tuple[Cause, World]:
-    whole = _world(state, "")
+def _explain_whole_cluster(state: Source) -> tuple[Cause, World]:
+    whole = _fetch_world(state, "")
     spec = spec_file.load(state.home) if whole.is_present else None
     servers = machine_status.survey(ClusterClient(state.home, spec)) if spec and spec.role.is_server else []
     causes = machines.explain(servers)
     # With several machines, the survey covers the store.
     if spec and spec.store_names() and not spec.other_servers():
-        causes += [each for each in [_of_store(state.home)] if not each.healthy]
+        causes += [each for each in [_explain_store(state.home)] if not each.healthy]
     return namespaces.explain_all(fetch.by_namespace(whole), causes), whole
 
 
-def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:
+def _explain_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:
     resource = target.resource_of(kind)
-    world = _world(state, name if resource == "namespaces" else namespace)
+    world = _fetch_world(state, name if resource == "namespaces" else namespace)
     try:
         cause = target.explain(world, resource, name)
     except target.UnknownTarget as error:
@@ -102,7 +102,7 @@ def _of_known_kind(state: Source, kind: str, name: str, namespace: str) -> tuple
     return cause, world
 
 
-def _of_other_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:
+def _explain_other_kind(state: Source, kind: str, name: str, namespace: str) -> tuple[Cause, World]:
     api = ApiClient(state.config)
     served = lookup.kind(api, kind)
     obj = api.find(served.resource.path(namespace, name))
@@ -113,11 +113,11 @@ def _of_other_kind(state: Source, kind: str, name: str, namespace: str) -> tuple
     # Events about cluster-scoped objects are written to the namespace `default`.
     # The claims that a PersistentVolume may serve are in any namespace.
     outside = "" if served.kind == "PersistentVolume" else "default"
-    world = _world(state, namespace if served.resource.namespaced else outside)
+    world = _fetch_world(state, namespace if served.resource.namespaced else outside)
     return other_kinds.explain(world, obj, lookup.missing_owners(api, obj)), world
 
 
-def _world(state: Source, namespace: str) -> World:
+def _fetch_world(state: Source, namespace: str) -> World:
     at_s = state.time_ms / 1000 if state.time_ms is not None else None
     world = asyncio.run(fetch.fetch(state.home, state.config, namespace, at_s))
     world.last_lines = partial(attempts.last_lines, state.home)

@@ -62,7 +62,7 @@ def not_back(client: ClusterClient, process: str, component: str) -> str:
 
 def load(component: str) -> Callable[[list[str]], int]:
     """Import a component and return its `main(argv) -> exit status`."""
-    main: Callable[[list[str]], int] = _module(component).main
+    main: Callable[[list[str]], int] = _import_component(component).main
     return main
 
 
@@ -71,9 +71,9 @@ def preload(component: str) -> None:
     `parser()` and `preload()`.
     """
     for name in ("parser", "preload"):
-        if prepare := getattr(_module(component), name, None):
+        if prepare := getattr(_import_component(component), name, None):
             prepare()
 
 
-def _module(component: str) -> ModuleType:
+def _import_component(component: str) -> ModuleType:
     return importlib.import_module(AT_FIRST_USE.get(component) or COMPONENTS[component].module)

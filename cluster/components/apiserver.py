@@ -30,7 +30,7 @@ _FIRST_TIMEOUT_S = 1.0
 _UP = re.compile(r"^Up: (\d+) hr (\d+) min (\d+) sec", re.MULTILINE)
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     pki, spec = place.home.pki, place.spec
     address, port = place.advertise
     has_own = address == FABRIC_ADDRESS
@@ -85,7 +85,7 @@ def _store_flags(place: Place) -> list[str]:
     ]
 
 
-def _leaves(spec: ClusterSpec) -> list[Leaf]:
+def _leaf_certificates(spec: ClusterSpec) -> list[Leaf]:
     own = (addresses.of_api_server(number) for number in range(1, spec.bounds("apiservers").most + 1))
     outside = filter(None, (spec.outside()[0], *spec.tls_san.split(",")))
     names = (
@@ -130,11 +130,11 @@ COMPONENT = Component(
     name="apiserver",
     module="control_plane.apiserver.main",
     count=Count("apiservers", default=2, fewest=1, by_load=True),
-    flags=_flags,
+    flags=_command_line_flags,
     stop_phase=StopPhase.APISERVER,
     ports=lambda _: ("apiserver",),
     listen=("apiserver", "fabric", "outside"),
-    leaves=_leaves,
+    leaves=_leaf_certificates,
     ready=lambda client: Stage("apiserver ready", lambda: client.not_ready(client.spec.ports["apiserver"])),
     not_back=_not_back,
     parting_s=PARTING_S,

@@ -28,7 +28,7 @@ def range_in_use(spec: ClusterSpec) -> str:
     return load_balancer_range(spec) if spec.counts["cloud_controller_managers"] else spec.load_balancer_range
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     return (
         *leased.flags(place, NAME),
         f"--load-balancer-range={load_balancer_range(place.spec)}",
@@ -49,7 +49,7 @@ COMPONENT = Component(
     name=NAME,
     module="control_plane.cloud.main",
     count=Count("cloud_controller_managers", default=1),
-    flags=_flags,
+    flags=_command_line_flags,
     leaves=lambda _: [Leaf(NAME, "ca", f"balsa:{NAME}", sans=LOCAL, kubeconfig=True)],
     leader=leased.holder(NAME),
 )

@@ -114,5 +114,6 @@ class Component:
     uses_network: bool = False
 
     def processes(self, spec: ClusterSpec) -> list[str]:
+        """List the names of this component's processes in a cluster."""
         count = spec.count(self.count.setting)
         return self.names(count) if self.names else numbered(self.name, count)

@@ -7,7 +7,7 @@ from cluster.components import leased
 from cluster.components.component import Component, Count, Place, Stage
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     pki, spec = place.home.pki, place.spec
     gates = spec.flag_value("apiserver", "--feature-gates", "")
     return (
@@ -37,7 +37,7 @@ COMPONENT = Component(
     name="controller-manager",
     module="control_plane.controllers.main",
     count=Count("controller_managers", default=2),
-    flags=_flags,
+    flags=_command_line_flags,
     leaves=lambda _: [leased.leaf("controller-manager")],
     ready=_ready,
     leader=leased.holder("kube-controller-manager"),

@@ -10,7 +10,7 @@ PROCESS = "hollow-nodes"
 MAX_NODES = 10_000
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     pki = place.home.pki
     return (
         f"--kubeconfig={pki / PROCESS}.kubeconfig",
@@ -22,7 +22,7 @@ def _flags(place: Place) -> tuple[str, ...]:
     )
 
 
-def _leaves(spec: ClusterSpec) -> list[Leaf]:
+def _leaf_certificates(spec: ClusterSpec) -> list[Leaf]:
     if not spec.counts["hollow_nodes"]:
         return []
     return [Leaf(PROCESS, "ca", "balsa:hollow-nodes", sans=LOCAL, kubeconfig=True)]
@@ -47,8 +47,8 @@ COMPONENT = Component(
         most=MAX_NODES,
         help="add N simulated nodes; their pods start no real processes",
     ),
-    flags=_flags,
+    flags=_command_line_flags,
     names=lambda count: [PROCESS] if count else [],
-    leaves=_leaves,
+    leaves=_leaf_certificates,
     ready=_ready,
 )

@@ -11,7 +11,7 @@ from cluster.components.component import LOCAL, Component, Count, Leaf, Place
 NAME = "ingress-controller"
 
 
-def _ports(process: str) -> tuple[str, ...]:
+def _port_names(process: str) -> tuple[str, ...]:
     return f"{process}/http", f"{process}/https", process
 
 
@@ -34,7 +34,7 @@ def ports(spec: ClusterSpec) -> tuple[int, ...]:
     return tuple(int(chosen.get(f"--{each}-port") or port) for each, port in usual.items())
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     pki, ports = place.home.pki, place.spec.ports
     return (
         f"--kubeconfig={pki / NAME}.kubeconfig",
@@ -69,8 +69,8 @@ COMPONENT = Component(
         most=1,
         help="0 leaves Ingresses and Gateways to others; the process starts with the first of them",
     ),
-    flags=_flags,
-    ports=_ports,
+    flags=_command_line_flags,
+    ports=_port_names,
     leaves=lambda _: [Leaf(NAME, "ca", f"balsa:{NAME}", sans=LOCAL, kubeconfig=True)],
     not_back=lambda client, process: client.not_ready(client.spec.ports[process]),
     at_first_use=True,

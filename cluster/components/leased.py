@@ -10,6 +10,7 @@ from cluster.components.component import LOCAL, Leaf, Place
 
 
 def flags(place: Place, component: str) -> tuple[str, ...]:
+    """Return the flags that all components with leader election share."""
     pki = place.home.pki
     return (
         f"--kubeconfig={pki / component}.kubeconfig",

@@ -14,7 +14,7 @@ FOR_SERVERS = "server-agent"  # the certificate that the agent shows to other co
 FOR_ALL_NODES = ("--egress=", "--proxy-mode=", "--pull=", "--seccomp-default", "--quick-stop")
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     home, spec = place.home, place.spec
     address, port = spec.outside()
     chosen = [each for each in spec.flags.get("node", ()) if each.startswith(FOR_ALL_NODES)]
@@ -59,7 +59,7 @@ COMPONENT = Component(
     name=NAME,
     module="cluster.machines.agent",
     count=Count(COUNT, default=0, most=1, is_implied=True),
-    flags=_flags,
+    flags=_command_line_flags,
     leaves=_leaves,
     uses_network=True,
 )

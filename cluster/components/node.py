@@ -35,10 +35,10 @@ _RESERVED_LABEL = re.compile(r"([^/]*\.)?(kubernetes|k8s)\.io/")
 
 def pod_cidr(spec: ClusterSpec, number: int) -> str:
     """Return the pod CIDRs of node `number` (from 1), one for each IP family, separated by commas."""
-    return ",".join(_part(each, number) for each in spec.cluster_cidrs().split(","))
+    return ",".join(_node_subnet(each, number) for each in spec.cluster_cidrs().split(","))
 
 
-def _part(cidr: str, number: int) -> str:
+def _node_subnet(cidr: str, number: int) -> str:
     cluster = ipaddress.ip_network(cidr)
     subnets = cluster.subnets(new_prefix=PREFIX_OF_NODE[cluster.version])
     for index, subnet in enumerate(subnets):
@@ -47,7 +47,7 @@ def _part(cidr: str, number: int) -> str:
     raise ValueError(f"{cidr} has no range left for node {number}")
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     home, name, node = place.home, place.name, place.spec.node_of(place.name)
     return (
         f"--node-name={node}",
@@ -113,7 +113,7 @@ def _load_balancers(spec: ClusterSpec) -> list[str]:
     return [f"--load-balancer-range={found}"] if found else []
 
 
-def _names(spec: ClusterSpec) -> list[str]:
+def _node_names(spec: ClusterSpec) -> list[str]:
     return numbered("node", spec.counts["nodes"])
 
 
@@ -130,14 +130,14 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
             (spec.node_of(name), addresses.of_node(number), *LOCAL),
             kubeconfig=True,
         )
-        for number, name in enumerate(_names(spec), 1)
+        for number, name in enumerate(_node_names(spec), 1)
     ]
 
 
 def _ready(client: ClusterClient) -> Stage:
     """Return the readiness check of the nodes for a cluster's start. After a restart the Nodes are still
     Ready from before, so their agents are asked too."""
-    names = _names(client.spec)
+    names = _node_names(client.spec)
     starting = list(names)
 
     def missing() -> str:
@@ -160,7 +160,7 @@ COMPONENT = Component(
     name="node",
     module="node.agent.main",
     count=Count("nodes", default=3),
-    flags=_flags,
+    flags=_command_line_flags,
     leaves=_leaves,
     ready=_ready,
     uses_network=True,

@@ -51,7 +51,7 @@ def processes(
         return Place(home, spec, name, number, advertise, egress, node_flags)
 
     return [
-        _process(component, place(name, number))
+        _plan_process(component, place(name, number))
         for component in COMPONENTS.values()
         for number, name in enumerate(component.processes(spec), start=1)
     ]
@@ -63,7 +63,7 @@ def preview(spec: ClusterSpec, home: Home) -> list[Process]:
     return processes(spec, home, lambda _: (), (spec.service_address(), 443))
 
 
-def _process(component: Component, place: Place) -> Process:
+def _plan_process(component: Component, place: Place) -> Process:
     argv = (*component.flags(place), *place.spec.flags.get(component.name, ()))
     return Process(
         name=place.name,

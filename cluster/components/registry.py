@@ -16,7 +16,7 @@ def port(spec: ClusterSpec) -> int:
     return spec.ports.get(PROCESS, 0)
 
 
-def _not_ready(client: ClusterClient, _process: str = PROCESS) -> str:
+def _why_not_ready(client: ClusterClient, _process: str = PROCESS) -> str:
     url = f"http://127.0.0.1:{port(client.spec)}/v2/"
     try:
         status, _ = connection.request("GET", url, client.api_context, stretch=False)
@@ -30,6 +30,6 @@ COMPONENT = Component(
     module="node.registry.main",
     count=Count(COUNT, default=0, most=1, is_implied=True),
     flags=lambda place: (f"--port={place.port}",),
-    ready=lambda client: Stage(f"registry at localhost:{port(client.spec)}", lambda: _not_ready(client)),
-    not_back=_not_ready,
+    ready=lambda client: Stage(f"registry at localhost:{port(client.spec)}", lambda: _why_not_ready(client)),
+    not_back=_why_not_ready,
 )

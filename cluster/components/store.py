@@ -16,11 +16,11 @@ ELECTION_TIMEOUT_MS = 600
 _CRASHES = 3  # after this many crashes, `balsa up` names the reason
 
 
-def _ports(process: str) -> tuple[str, str]:
+def _port_names(process: str) -> tuple[str, str]:
     return f"{process}/client", f"{process}/peer"
 
 
-def _flags(place: Place) -> tuple[str, ...]:
+def _command_line_flags(place: Place) -> tuple[str, ...]:
     home, spec, name = place.home, place.spec, place.name
 
     def urls(member: str, listener: str, distance: int) -> list[str]:
@@ -71,7 +71,7 @@ def _known_as(spec: ClusterSpec, process: str) -> str:
     return member_name(spec.own_server()) if _is_shared(spec, process) else process
 
 
-def _leaves(spec: ClusterSpec) -> list[Leaf]:
+def _leaf_certificates(spec: ClusterSpec) -> list[Leaf]:
     def names(process: str) -> tuple[str, ...]:
         return (*LOCAL, spec.outside()[0]) if _is_shared(spec, process) else LOCAL
 
@@ -79,7 +79,7 @@ def _leaves(spec: ClusterSpec) -> list[Leaf]:
     return [*members, Leaf("store-client", "store-ca", "root")]
 
 
-def _ready(client: ClusterClient) -> Stage:
+def _leader_elected_stage(client: ClusterClient) -> Stage:
     def missing() -> str:
         reason = ""
         for name in client.spec.store_names():
@@ -127,15 +127,15 @@ COMPONENT = Component(
     name="store",
     module="store.api.main",
     count=Count("stores", default=3, fewest=1),
-    flags=_flags,
+    flags=_command_line_flags,
     stop_phase=StopPhase.STORE,
-    ports=_ports,
+    ports=_port_names,
     final={EXIT_REMOVED: "removed from the cluster"},
     first_flags=frozenset(
         {"--initial-cluster", "--initial-cluster-state", "--initial-cluster-token", "--stay-learner"}
     ),
-    leaves=_leaves,
-    ready=_ready,
+    leaves=_leaf_certificates,
+    ready=_leader_elected_stage,
     not_back=_not_back,
     leader=_leader,
     follower="follower",

@@ -36,6 +36,7 @@ class Page:
         self.woken = asyncio.Event()
 
     def take(self) -> list[Change]:
+        """Return the changes that wait to be sent to this page, and forget them."""
         self.woken.clear()
         taken = list(self.waiting.values())
         self.waiting.clear()
@@ -117,6 +118,7 @@ class Board:
             page.woken.set()
 
     def say(self, kind: str, state: str, message: str = "") -> None:
+        """Set the loading state of a kind, and tell the open pages if it has changed."""
         status = {"state": state, "message": message}
         if self.states.get(kind) != status:
             self.states[kind] = status

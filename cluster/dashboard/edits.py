@@ -72,34 +72,36 @@ class Edits:
         it out. Raises BadEdit, ClusterError, and the client's errors.
         """
         is_undo = asked.get("verb") == "undo"
-        place, earlier = _kept(self._undos, str(asked.get("id"))) if is_undo else (_place(asked), None)
-        seen = await self._find(place)
+        place, earlier = (
+            _look_up_change(self._undos, str(asked.get("id"))) if is_undo else (_place(asked), None)
+        )
+        seen = await self._fetch_object(place)
         if seen is None and not is_undo:
             raise ClusterError("the object is not there any more")
         if seen is not None and meta.is_deleting(seen):
             raise ClusterError("the object is being deleted; wait until it is gone")
-        proposal = _Proposal(place, seen, _wanted(asked, seen) if seen and not is_undo else earlier)
+        proposal = _Proposal(place, seen, _desired_object(asked, seen) if seen and not is_undo else earlier)
         before, after = await self._write(proposal, dry_run=True)
         differences = revert.changes(before, after) if before and after else []
         return {
-            "id": _keep(self._proposals, proposal),
+            "id": _store_under_new_id(self._proposals, proposal),
             "effect": "delete" if after is None else "create" if before is None else "update",
             "differences": [past.sides(each) for each in differences[:_MAX_DIFFERENCES]],
             "more": len(differences[_MAX_DIFFERENCES:]),
-            "warning": _warning(before, is_deletion=after is None) if before else "",
+            "warning": _warning_before_change(before, is_deletion=after is None) if before else "",
         }
 
     async def carry_out(self, id_: str) -> Object:
         """Carry out the edit that `propose` has dry-run under this ID, at most once, and return the ID by
         which it can be undone, or None if it cannot. Raises ClusterError, and the client's errors."""
-        proposal = _kept(self._proposals, id_)
+        proposal = _look_up_change(self._proposals, id_)
         del self._proposals[id_]
         before, after = await self._write(proposal, dry_run=False)
         if before is None or (after is None and (before["kind"] in _LOST or meta.controller_of(before))):
             return {"undo": None}
-        return {"undo": _keep(self._undos, (proposal.place, before))}
+        return {"undo": _store_under_new_id(self._undos, (proposal.place, before))}
 
-    async def _find(self, place: _Place) -> Object | None:
+    async def _fetch_object(self, place: _Place) -> Object | None:
         return await self._client.find(place.resource, place.name, place.namespace)
 
     async def _write(self, proposal: _Proposal, *, dry_run: bool) -> tuple[Object | None, Object | None]:
@@ -108,16 +110,16 @@ class Edits:
         present = proposal.seen
         for _ in range(_MAX_ATTEMPTS):
             try:
-                return present, await self._send(proposal.place, present, proposal.wanted, dry_run)
+                return present, await self._write_object(proposal.place, present, proposal.wanted, dry_run)
             except StatusError as error:
                 if error.code != 409 or present is None:
                     raise
-            if not revert.is_same(present, now := await self._find(proposal.place)):
+            if not revert.is_same(present, now := await self._fetch_object(proposal.place)):
                 break
             present = now
         raise ClusterError("nothing was written, since somebody else has just changed the object")
 
-    async def _send(
+    async def _write_object(
         self, place: _Place, present: Object | None, wanted: Object | None, dry_run: bool
     ) -> Object | None:
         body: Object
@@ -157,28 +159,28 @@ def _place(asked: Mapping[str, Any]) -> _Place:
     )
 
 
-def _wanted(asked: Mapping[str, Any], seen: Object) -> Object | None:
+def _desired_object(asked: Mapping[str, Any], seen: Object) -> Object | None:
     match asked.get("verb"):
         case "delete":
             return None
         case "scale" if type(asked.get("replicas")) is int and 0 <= asked["replicas"] < 2**31:
-            return _merged(seen, {"spec": {"replicas": asked["replicas"]}})
+            return _merge_patch(seen, {"spec": {"replicas": asked["replicas"]}})
         case "restart":
-            return _merged(seen, builds.restart_patch())
+            return _merge_patch(seen, builds.restart_patch())
         case "edit":
-            return _parsed(str(asked.get("yaml")), seen)
+            return _parse_edited_yaml(str(asked.get("yaml")), seen)
     raise BadEdit("expected scale with a whole number of replicas, restart, edit, delete or undo")
 
 
-def _merged(obj: Object, patch: Object) -> Object:
+def _merge_patch(obj: Object, patch: Object) -> Object:
     changed = {
-        name: _merged(obj.get(name) or {}, each) if isinstance(each, dict) else each
+        name: _merge_patch(obj.get(name) or {}, each) if isinstance(each, dict) else each
         for name, each in patch.items()
     }
     return obj | changed
 
 
-def _parsed(text: str, seen: Object) -> Object:
+def _parse_edited_yaml(text: str, seen: Object) -> Object:
     try:
         edited = yaml_text.load(text)
     except yaml.YAMLError as error:
@@ -192,7 +194,7 @@ def _parsed(text: str, seen: Object) -> Object:
     return dict(edited)
 
 
-def _warning(obj: Object, *, is_deletion: bool) -> str:
+def _warning_before_change(obj: Object, *, is_deletion: bool) -> str:
     if is_deletion and obj["kind"] in _LOST:
         return f"{_LOST[obj['kind']]} There is no undo."
     if owner := meta.controller_of(obj):
@@ -201,14 +203,14 @@ def _warning(obj: Object, *, is_deletion: bool) -> str:
     return ""
 
 
-def _keep(kept: dict[str, Any], value: object) -> str:
+def _store_under_new_id(kept: dict[str, Any], value: object) -> str:
     kept[id_ := secrets.token_urlsafe()] = value
     if len(kept) > _MAX_KEPT:
         del kept[next(iter(kept))]
     return id_
 
 
-def _kept(kept: Mapping[str, T], id_: str) -> T:
+def _look_up_change(kept: Mapping[str, T], id_: str) -> T:
     if id_ not in kept:
         raise ClusterError("this change is not known any more; begin it again")
     return kept[id_]

@@ -32,10 +32,10 @@ async def messages(board: Board, hello: Mapping[str, Any]) -> AsyncGenerator[byt
     try:
         yield _encoded({"hello": hello})
         for kind, items in snapshot.items():
-            for some in _parts(items):
+            for some in _split_into_messages(items):
                 yield _encoded({"rows": kind, "items": some})
         yield _encoded({"states": board.states})
-        for changes in _parts(past):
+        for changes in _split_into_messages(past):
             yield _encoded({"past": changes})
         while True:
             await page.woken.wait()
@@ -52,7 +52,7 @@ async def messages(board: Board, hello: Mapping[str, Any]) -> AsyncGenerator[byt
         board.close(page)
 
 
-def _parts(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
+def _split_into_messages(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
     return (items[at : at + ROWS_A_MESSAGE] for at in range(0, len(items), ROWS_A_MESSAGE))
 
 

@@ -25,7 +25,7 @@ class File:
 def load() -> dict[str, File]:
     """Load the dashboard's static files, keyed by their URL path. index.html has the key ""."""
     found = {
-        path.relative_to(ROOT).as_posix(): _read(path)
+        path.relative_to(ROOT).as_posix(): _read_static_file(path)
         for path in sorted(ROOT.rglob("*"))
         if path.suffix in TYPES
     }
@@ -33,6 +33,6 @@ def load() -> dict[str, File]:
     return found
 
 
-def _read(path: Path) -> File:
+def _read_static_file(path: Path) -> File:
     body = path.read_bytes()
     return File(body, TYPES[path.suffix], hashlib.sha256(body).hexdigest()[:20])

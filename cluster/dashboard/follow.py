@@ -45,13 +45,13 @@ class _Follower:
     async def run(self) -> None:
         while True:
             try:
-                await self._follow(await self._list())
+                await self._watch_from(await self._list())
             except StatusError as error:
-                await self._refused(error)
+                await self._handle_refusal(error)
             except ConnectionFailed:  # the machine's view says which process is missing
                 await asyncio.sleep(RETRY_S)
 
-    async def _refused(self, error: StatusError) -> None:
+    async def _handle_refusal(self, error: StatusError) -> None:
         if error.code == GONE:
             return
         if error.code == FORBIDDEN and not self._namespace and self._own_namespace:
@@ -84,14 +84,14 @@ class _Follower:
         self._is_loaded = True
         return page.resource_version
 
-    async def _follow(self, version: str) -> None:
+    async def _watch_from(self, version: str) -> None:
         self._board.say(self._kind, "live", self._namespace and f"only in {self._namespace}")
         watch = self._client.watch(self._what.gvr, self._namespace, resource_version=version)
         async with aclosing(watch) as events:
             async for event in events:
-                self._show(event)
+                self._put_event_on_board(event)
 
-    def _show(self, event: WatchEvent) -> None:
+    def _put_event_on_board(self, event: WatchEvent) -> None:
         if event.type == BOOKMARK:
             return
         id_ = meta.uid_of(event.object)

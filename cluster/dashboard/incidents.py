@@ -47,11 +47,13 @@ class Incidents:
             tenure.cause = causes.pop(tenure.row["name"], "") or tenure.cause
             leader = "" if leader and _is_stale(tenure, rows[leader], term) else leader
         found = {
-            f"{name} {now_ms}": _incident(now_ms, rows[name], what)
+            f"{name} {now_ms}": _incident_row(now_ms, rows[name], what)
             for name, what in causes.items()
             if what and name in rows
         }
-        found |= self._settle(now_ms) | (self._follow(now_ms, tenure, leader, term) if tenure else {})
+        found |= self._finish_leader_incident(now_ms) | (
+            self._follow(now_ms, tenure, leader, term) if tenure else {}
+        )
         self._rows = rows
         if leader:
             self._tenure = Leadership(rows[leader], term, now_ms)
@@ -66,24 +68,24 @@ class Incidents:
         tenure.is_interrupted |= is_elected or is_out or bool(tenure.cause)
         if not tenure.is_interrupted:
             return {}
-        incident = _incident(now_ms, tenure.row, tenure.cause)
+        incident = _incident_row(now_ms, tenure.row, tenure.cause)
         if is_elected or not leader:
             incident |= {"terms": [tenure.term, term if leader else tenure.term], "successor": leader}
         else:
             incident["cause"] = tenure.cause or "did not answer"
         if leader:
             self._unsettled = (tenure, incident, now_ms)
-        return self._measured(now_ms, tenure, incident)
+        return self._incident_with_gap(now_ms, tenure, incident)
 
-    def _settle(self, now_ms: int) -> dict[str, Row]:
+    def _finish_leader_incident(self, now_ms: int) -> dict[str, Row]:
         if self._unsettled is None:
             return {}
         tenure, incident, over_ms = self._unsettled
         if self._pulse.answered_ms >= over_ms:
             self._unsettled = None
-        return self._measured(now_ms, tenure, incident)
+        return self._incident_with_gap(now_ms, tenure, incident)
 
-    def _measured(self, now_ms: int, tenure: Leadership, incident: Row) -> dict[str, Row]:
+    def _incident_with_gap(self, now_ms: int, tenure: Leadership, incident: Row) -> dict[str, Row]:
         gap = self._pulse.longest_gap(tenure.seen_ms, now_ms)
         at_ms = gap.from_ms if gap else tenure.seen_ms
         return {f"leader {tenure.seen_ms}": incident | {"at": at_ms, "gap": gap}}
@@ -107,5 +109,5 @@ def _is_stale(tenure: Leadership, row: Row, term: int) -> bool:
     return term < tenure.term or (term == tenure.term and row["pid"] != tenure.row["pid"])
 
 
-def _incident(now_ms: int, row: Row, what: str) -> Row:
+def _incident_row(now_ms: int, row: Row, what: str) -> Row:
     return {"at": now_ms, "process": row["name"], "component": row["component"], "cause": what}

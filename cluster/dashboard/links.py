@@ -38,10 +38,10 @@ class Links:
         self._forget_old()
         if (known := self._known.get(candidate)) is None:
             if len(self._known) < _MAX_KNOWN:
-                self._known[candidate] = _Known(asyncio.create_task(self._try(candidate)))
+                self._known[candidate] = _Known(asyncio.create_task(self._probe_candidate(candidate)))
             return None
         if known.task.done() and self._now_s() - known.ended_s >= _FRESH_S:
-            known.task = asyncio.create_task(self._try(candidate))
+            known.task = asyncio.create_task(self._probe_candidate(candidate))
         return known.finding
 
     async def awaited(self, candidates: Iterable[Candidate]) -> list[Finding]:
@@ -52,7 +52,7 @@ class Links:
             await asyncio.wait(tasks)
         return list(dict.fromkeys(filter(None, map(self.latest, known))))
 
-    async def _try(self, candidate: Candidate) -> None:
+    async def _probe_candidate(self, candidate: Candidate) -> None:
         known = self._known[candidate]
         try:
             async with self._slots:

@@ -97,7 +97,7 @@ class Machine:
             self.board.say("processes", "broken", str(error))
             return
         logs = {each["name"]: logs[each["name"]] for each in found if each["name"] in logs}
-        gauges = await asyncio.to_thread(self._gauges, found, turn % SELDOM == 0)
+        gauges = await asyncio.to_thread(self._measure_memory_and_cpu, found, turn % SELDOM == 0)
         for name, log in logs.items():
             gauges[name]["log"] = log
         rows = {each["name"]: self._row(each, logs) for each in found}
@@ -197,7 +197,7 @@ class Machine:
             "lastExit": found["last_exit"],
         }
 
-    def _gauges(self, found: list[control.ProcessStatus], thoroughly: bool) -> dict[str, Row]:
+    def _measure_memory_and_cpu(self, found: list[control.ProcessStatus], thoroughly: bool) -> dict[str, Row]:
         if thoroughly:
             self.memory = {
                 each["name"]: process_table.pss_bytes(each["pid"]) for each in found if each["pid"]

@@ -134,10 +134,10 @@ def sides(difference: Difference) -> list[str | None]:
     """Return a changed field as its path, its old value and its new value, as text. A value that did not
     exist is None."""
     values = (difference.before, difference.after)
-    return [difference.path, *(None if each is None else _text(each) for each in values)]
+    return [difference.path, *(None if each is None else _format_value_briefly(each) for each in values)]
 
 
-def _text(value: Any) -> str:
+def _format_value_briefly(value: Any) -> str:
     text = value if isinstance(value, str) and value else orjson.dumps(value, default=str).decode()
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[: MAX_VALUE_CHARS - 1]}…"
 

@@ -13,10 +13,10 @@ LOCAL, USER = 1, 7  # columns of /proc/net/tcp
 
 def is_own(address: str, port: int, table: Path = TCP) -> bool:
     """Tell whether the socket with this address belongs to the user of this process."""
-    return _user_of(address, port, table) == os.geteuid()
+    return _find_socket_owner(address, port, table) == os.geteuid()
 
 
-def _user_of(address: str, port: int, table: Path) -> int | None:
+def _find_socket_owner(address: str, port: int, table: Path) -> int | None:
     number = int.from_bytes(socket.inet_aton(address), sys.byteorder)
     wanted = f"{number:08X}:{port:04X}"
     for line in table.read_text().splitlines()[1:]:

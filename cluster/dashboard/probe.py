@@ -62,7 +62,7 @@ async def while_watched(probe: Probe, board: Board, pulse: Pulse) -> None:
     async with asyncio.TaskGroup() as group:
         while board.is_watched:
             if ticks - sent_at >= len(waiting):
-                sent_at, task = ticks, group.create_task(_send(probe, board, pulse))
+                sent_at, task = ticks, group.create_task(_probe_and_record(probe, board, pulse))
                 waiting.add(task)
                 task.add_done_callback(waiting.discard)
             await asyncio.sleep(INTERVAL_S - time.monotonic() % INTERVAL_S + 0.001)
@@ -74,7 +74,7 @@ async def while_watched(probe: Probe, board: Board, pulse: Pulse) -> None:
     pulse.begin(board.now_ms())
 
 
-async def _send(probe: Probe, board: Board, pulse: Pulse) -> None:
+async def _probe_and_record(probe: Probe, board: Board, pulse: Pulse) -> None:
     began_s = time.monotonic()
     with contextlib.suppress(StoreError):  # a failure shows as a gap in the answers
         answer = await probe(KEY)

@@ -39,6 +39,7 @@ class Pulse:
         self.answered_ms = 0  # when the last answer came
 
     def answered(self, now_ms: int, latency_ms: float, revision: int) -> None:
+        """Record an answer of the store, with its latency and the gap since the one before."""
         if self.answered_ms:
             self._gaps.append(Gap(self.answered_ms, now_ms))
         self.answered_ms = now_ms

@@ -57,7 +57,7 @@ class Raft:
         """Return the data of the dashboard's Raft view: each store member's state, and whether the links
         between the members on this machine are cut. Raises ClusterError."""
         self._looked_until = time.monotonic() + _WATCHED_S
-        members = await asyncio.gather(*itertools.starmap(_member, self._clients.items()))
+        members = await asyncio.gather(*itertools.starmap(_fetch_member_view, self._clients.items()))
         faults = await asyncio.to_thread(_faults, self._home)
         for member in members:
             own = faults.get(member["name"])
@@ -82,15 +82,15 @@ class Raft:
 
     async def cut(self, names: Sequence[str]) -> dict[str, Any]:
         """Cut the link between two members, or one member off from all others. Raises ClusterError."""
-        return await asyncio.to_thread(_cut, self._home, names)
+        return await asyncio.to_thread(_cut_peer_links, self._home, names)
 
     async def heal(self, names: Sequence[str]) -> dict[str, Any]:
         """End the network partitions between store members: those that cut the link between two named
         members, any link of one named member, or with no name any link. Raises ClusterError."""
-        return await asyncio.to_thread(_heal, self._home, names)
+        return await asyncio.to_thread(_heal_peer_links, self._home, names)
 
 
-async def _member(name: str, client: StoreClient) -> dict[str, Any]:
+async def _fetch_member_view(name: str, client: StoreClient) -> dict[str, Any]:
     try:
         view = await client.raft_view(client.endpoints[0], _VIEW_TIMEOUT_S)
     except StoreError as error:
@@ -115,7 +115,7 @@ def _cuts(fault: str, victim: str, ends: Sequence[str]) -> bool:
     return victim in ends and fault in _ISOLATIONS | of_link
 
 
-def _cut(home: Home, names: Sequence[str]) -> dict[str, Any]:
+def _cut_peer_links(home: Home, names: Sequence[str]) -> dict[str, Any]:
     if "code" not in control.call(home, {"op": "status"}):  # an old supervisor would crash loading this code
         raise ClusterError(_EARLIER_RELEASE)
     if not 1 <= len(set(names)) == len(names) <= 2 or not set(names) <= _faults(home).keys():
@@ -135,15 +135,15 @@ def _cut(home: Home, names: Sequence[str]) -> dict[str, Any]:
     return {}
 
 
-def _heal(home: Home, names: Sequence[str]) -> dict[str, Any]:
+def _heal_peer_links(home: Home, names: Sequence[str]) -> dict[str, Any]:
     faults = _faults(home)
     links = [ends for ends in itertools.combinations(faults, 2) if set(names) <= set(ends)]
     if any(faults.values()):
         leases = control.call(home, {"op": "faults"})["faults"]
-        ids = [each["id"] for each in leases if any(_holds_cut(each, ends) for ends in links)]
+        ids = [each["id"] for each in leases if any(_lease_cuts_link(each, ends) for ends in links)]
         control.call(home, {"op": "heal", "ids": ids})
     return {}
 
 
-def _holds_cut(lease: control.Lease, ends: Sequence[str]) -> bool:
+def _lease_cuts_link(lease: control.Lease, ends: Sequence[str]) -> bool:
     return any(_cuts(lease["fault"], victim, ends) for victim in lease["processes"])

@@ -46,7 +46,7 @@ def explain(
     """
     known = {each.address: each for each in map(Pod.of, pods) if each}
     table = Table(policies, known.values(), {meta.name_of(each): meta.labels(each) for each in namespaces})
-    servers = list(_servers(slices))[:MAX_SERVERS]
+    servers = list(_endpoint_servers(slices))[:MAX_SERVERS]
     counts: dict[tuple[str, str], list[int]] = defaultdict(lambda: [0, 0])
     for pod in pods[:MAX_CLIENTS]:
         if client := Pod.of(pod):
@@ -60,7 +60,7 @@ def explain(
     return {"open": all(each["pods"] == each["admitted"] for each in groups), "clients": groups}
 
 
-def _servers(slices: Iterable[Object]) -> Iterator[Server]:
+def _endpoint_servers(slices: Iterable[Object]) -> Iterator[Server]:
     for each in slices:
         for endpoint in each.get("endpoints") or ():
             for port in each.get("ports") or ():

@@ -39,6 +39,7 @@ class Kind:
 
 
 def row(kind: str, obj: Object) -> Row:
+    """Reduce an object to the fields that the dashboard shows."""
     metadata = meta.metadata(obj)
     controller = meta.controller_of(obj)
     common = {
@@ -57,7 +58,7 @@ def _last_writer(metadata: Object) -> str:
     return str(managed[-1].get("manager") or "") if managed else ""
 
 
-def _pod(obj: Object) -> Row:
+def _pod_row(obj: Object) -> Row:
     spec, summary = obj.get("spec") or {}, pod_table.summarize(obj)
     sidecars = sum(each.get("restartPolicy") == "Always" for each in spec.get("initContainers") or ())
     holds_resources = meta.nested(obj, "status", "phase") not in ("Succeeded", "Failed")
@@ -88,7 +89,7 @@ def pod_tone(state: str, is_ready: bool) -> str:
     return "busy" if waits else "bad"
 
 
-def _node(obj: Object) -> Row:
+def _node_row(obj: Object) -> Row:
     status, ready = obj.get("status") or {}, meta.condition_is_true(obj, "Ready")
     cordoned = bool((obj.get("spec") or {}).get("unschedulable"))
     pressures = [each for each in PRESSURES if meta.condition_is_true(obj, each)]
@@ -106,19 +107,19 @@ def _node(obj: Object) -> Row:
     }
 
 
-def _namespace(obj: Object) -> Row:
+def _namespace_row(obj: Object) -> Row:
     phase = (obj.get("status") or {}).get("phase", "")
     return {"state": phase, "tone": "busy" if phase == "Terminating" else "ok"}
 
 
-def _replicated(obj: Object) -> Row:
+def _workload_row(obj: Object) -> Row:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     if "desiredNumberScheduled" in status:
-        return _counted(status.get("numberReady", 0), status["desiredNumberScheduled"])
-    return _counted(status.get("readyReplicas", 0), spec.get("replicas", 1))
+        return _ready_count_row(status.get("numberReady", 0), status["desiredNumberScheduled"])
+    return _ready_count_row(status.get("readyReplicas", 0), spec.get("replicas", 1))
 
 
-def _counted(ready: int, of: int) -> Row:
+def _ready_count_row(ready: int, of: int) -> Row:
     return {
         "state": f"{ready} of {of} ready" if of else "scaled to 0",
         "tone": "done" if not of else "ok" if ready >= of else "busy",
@@ -127,13 +128,13 @@ def _counted(ready: int, of: int) -> Row:
     }
 
 
-def _job(obj: Object) -> Row:
+def _job_row(obj: Object) -> Row:
     state = job_status(obj)
     tones = {"Complete": "done", "Failed": "bad"}
     return {"state": state, "tone": tones.get(state, "busy")}
 
 
-def _cron_job(obj: Object) -> Row:
+def _cron_job_row(obj: Object) -> Row:
     spec = obj.get("spec") or {}
     suspended = bool(spec.get("suspend"))
     return {
@@ -142,7 +143,7 @@ def _cron_job(obj: Object) -> Row:
     }
 
 
-def _service(obj: Object) -> Row:
+def _service_row(obj: Object) -> Row:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     points = (status.get("loadBalancer") or {}).get("ingress") or ()
     served = load_balancers.served({**obj, "spec": spec})
@@ -166,7 +167,7 @@ def _service(obj: Object) -> Row:
     }
 
 
-def _endpoint_slice(obj: Object) -> Row:
+def _endpoint_slice_row(obj: Object) -> Row:
     return {
         "service": meta.labels(obj).get("kubernetes.io/service-name", ""),
         "points": [
@@ -180,7 +181,7 @@ def _endpoint_slice(obj: Object) -> Row:
     }
 
 
-def _event(obj: Object) -> Row:
+def _event_row(obj: Object) -> Row:
     about, series = obj.get("involvedObject") or {}, obj.get("series") or {}
     source = obj.get("source") or {}
     return {
@@ -200,16 +201,16 @@ def _event(obj: Object) -> Row:
 
 
 KINDS: dict[str, Kind] = {  # in the order of loading
-    "nodes": Kind(gvr.NODES, _node),
-    "pods": Kind(gvr.PODS, _pod),
-    "deployments": Kind(gvr.DEPLOYMENTS, _replicated),
-    "replicasets": Kind(gvr.REPLICA_SETS, _replicated),
-    "statefulsets": Kind(gvr.STATEFUL_SETS, _replicated),
-    "daemonsets": Kind(gvr.DAEMON_SETS, _replicated),
-    "jobs": Kind(gvr.JOBS, _job),
-    "cronjobs": Kind(gvr.CRON_JOBS, _cron_job),
-    "services": Kind(gvr.SERVICES, _service),
-    "endpointslices": Kind(gvr.ENDPOINT_SLICES, _endpoint_slice),
-    "namespaces": Kind(gvr.NAMESPACES, _namespace),
-    "events": Kind(gvr.EVENTS, _event, from_now=True),
+    "nodes": Kind(gvr.NODES, _node_row),
+    "pods": Kind(gvr.PODS, _pod_row),
+    "deployments": Kind(gvr.DEPLOYMENTS, _workload_row),
+    "replicasets": Kind(gvr.REPLICA_SETS, _workload_row),
+    "statefulsets": Kind(gvr.STATEFUL_SETS, _workload_row),
+    "daemonsets": Kind(gvr.DAEMON_SETS, _workload_row),
+    "jobs": Kind(gvr.JOBS, _job_row),
+    "cronjobs": Kind(gvr.CRON_JOBS, _cron_job_row),
+    "services": Kind(gvr.SERVICES, _service_row),
+    "endpointslices": Kind(gvr.ENDPOINT_SLICES, _endpoint_slice_row),
+    "namespaces": Kind(gvr.NAMESPACES, _namespace_row),
+    "events": Kind(gvr.EVENTS, _event_row, from_now=True),
 }

@@ -86,48 +86,48 @@ class Server:
         self._edits = edits.Edits(self.client) if self.client else None
 
     def application(self) -> web.Application:
-        app = web.Application(middlewares=[self._guarded], client_max_size=MAX_REQUEST_BYTES)
-        app.on_response_prepare.append(self._protect)
-        app.router.add_post("/login", self._login)
-        app.router.add_get("/feed", self._feed)
-        app.router.add_get("/terminal", self._terminal)
-        app.router.add_get("/k8s/{path:.*}", self._read)
-        app.router.add_get("/why", self._why)
-        app.router.add_get("/reach", self._reach)
-        app.router.add_get("/applications", self._applications)
-        app.router.add_post("/edits", self._propose)
-        app.router.add_post("/edits/{id}", self._carry_out)
-        app.router.add_get("/changes", self._changes)
-        app.router.add_get("/history", self._history)
-        app.router.add_get("/rows", self._rows_at)
-        app.router.add_get("/past", self._object_at)
-        app.router.add_get("/log/{process}", self._log)
-        app.router.add_post("/machine/{process}/{verb}", self._signal)
-        app.router.add_get("/raft", self._raft)
+        app = web.Application(middlewares=[self._check_and_map_errors], client_max_size=MAX_REQUEST_BYTES)
+        app.on_response_prepare.append(self._add_security_headers)
+        app.router.add_post("/login", self._handle_login)
+        app.router.add_get("/feed", self._stream_board)
+        app.router.add_get("/terminal", self._serve_terminal)
+        app.router.add_get("/k8s/{path:.*}", self._forward_api_read)
+        app.router.add_get("/why", self._serve_why)
+        app.router.add_get("/reach", self._serve_reachability)
+        app.router.add_get("/applications", self._serve_applications)
+        app.router.add_post("/edits", self._propose_edit)
+        app.router.add_post("/edits/{id}", self._carry_out_edit)
+        app.router.add_get("/changes", self._serve_changes)
+        app.router.add_get("/history", self._serve_history)
+        app.router.add_get("/rows", self._serve_past_rows)
+        app.router.add_get("/past", self._serve_past_object)
+        app.router.add_get("/log/{process}", self._serve_process_log)
+        app.router.add_post("/machine/{process}/{verb}", self._signal_process)
+        app.router.add_get("/raft", self._serve_raft_views)
         app.router.add_post("/raft/{verb}", self._act_on_raft)
-        app.router.add_get("/{path:.*}", self._file)
+        app.router.add_get("/{path:.*}", self._serve_static_file)
         return app
 
     # Authorisation
 
     @web.middleware
-    async def _guarded(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def _check_and_map_errors(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         try:
             self._check(request)
             response = await handler(request)
         except web.HTTPException as error:
-            response = _message(error.status, error.text or error.reason)
+            response = _message_response(error.status, error.text or error.reason)
         except edits.BadEdit as error:
-            response = _message(400, str(error))
+            response = _message_response(400, str(error))
         except StatusError as error:
-            response = _message(error.code, error.message)
+            response = _message_response(error.code, error.message)
         except ConnectionFailed as error:
-            response = _message(503, f"no API server answers: {error}")
+            response = _message_response(503, f"no API server answers: {error}")
         except (ClusterError, BadJournal, NoKey) as error:
-            response = _message(409, str(error))
+            response = _message_response(409, str(error))
         return response
 
-    async def _protect(self, request: web.Request, response: web.StreamResponse) -> None:
+    async def _add_security_headers(self, request: web.Request, response: web.StreamResponse) -> None:
         response.headers.update(guard.headers(self.scheme, request.host))
 
     def _check(self, request: web.Request) -> None:
@@ -139,26 +139,26 @@ class Server:
             request.headers.get("Origin", ""), self.scheme, request.host
         ):
             raise web.HTTPForbidden(text="this request comes from another page")
-        open_to_all = request.match_info.handler in (self._file, self._login)
+        open_to_all = request.match_info.handler in (self._serve_static_file, self._handle_login)
         if not open_to_all and not is_socket:  # a WebSocket sends its key in its first message
-            self._admit(request, request.headers.get(KEY_HEADER, ""))
+            self._require_session(request, request.headers.get(KEY_HEADER, ""))
 
-    def _admit(self, request: web.Request, key: str) -> None:
+    def _require_session(self, request: web.Request, key: str) -> None:
         if not self.sessions.admits(request.cookies.get(_cookie(request), ""), key):
             raise web.HTTPUnauthorized(text="open the dashboard by a link of `balsa dashboard`")
 
-    async def _login(self, request: web.Request) -> web.Response:
-        code = str((await _document(request)).get("code"))
-        session = self.sessions.redeem(code, lambda: peers.is_own(*_peer(request)))
+    async def _handle_login(self, request: web.Request) -> web.Response:
+        code = str((await _read_json_object(request)).get("code"))
+        session = self.sessions.redeem(code, lambda: peers.is_own(*_peer_address(request)))
         if session is None:
-            return _message(401, "this link was used already, or is too old")
+            return _message_response(401, "this link was used already, or is too old")
         response = web.json_response({"key": session.key})
         response.set_cookie(
             _cookie(request), session.cookie, httponly=True, samesite="Strict", secure=self.scheme == "https"
         )
         return response
 
-    async def _file(self, request: web.Request) -> web.Response:
+    async def _serve_static_file(self, request: web.Request) -> web.Response:
         found = self.files.get(request.match_info["path"])
         if found is None:
             raise web.HTTPNotFound(text="there is no such page")
@@ -179,13 +179,13 @@ class Server:
         await socket.prepare(request)
         try:
             first = json.loads(await socket.receive_str(timeout=FIRST_MESSAGE_TIMEOUT_S))
-            self._admit(request, str(first["key"]))
+            self._require_session(request, str(first["key"]))
         except (ValueError, TypeError, KeyError, TimeoutError, web.HTTPUnauthorized):
             await socket.close(code=aiohttp.WSCloseCode.POLICY_VIOLATION, message=b"login")
             return socket, {}
         return socket, first
 
-    async def _feed(self, request: web.Request) -> web.StreamResponse:
+    async def _stream_board(self, request: web.Request) -> web.StreamResponse:
         socket, first = await self._open(request)
         if not first:
             return socket
@@ -203,7 +203,7 @@ class Server:
         await first_of(send(), until_closed())
         return socket
 
-    async def _terminal(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_terminal(self, request: web.Request) -> web.StreamResponse:
         terminals = forward.Terminals(_of_api(self.config))
         socket, first = await self._open(request)
         if not first:
@@ -216,47 +216,49 @@ class Server:
         await socket.close()
         return socket
 
-    async def _read(self, request: web.Request) -> web.StreamResponse:
+    async def _forward_api_read(self, request: web.Request) -> web.StreamResponse:
         target_ = request.raw_path.removeprefix("/k8s")
         if not forward.is_readable(target_):
             raise web.HTTPForbidden(text="the dashboard does not read this")
         return await forward.read(_of_api(self.client), request, target_)
 
-    async def _why(self, request: web.Request) -> web.Response:
+    async def _serve_why(self, request: web.Request) -> web.Response:
         resource, name = target.parse([request.query.get("kind", ""), request.query.get("name", "")])
         namespace = name if resource == "namespaces" else request.query.get("ns") or "default"
-        world = await self._world(namespace)
+        world = await self._fetch_world(namespace)
         found = render.document(target.explain(world, resource, name), world.complaints)
         if resource in urls.RESOURCES and (obj := world.get(resource, name)):
             listed = urls.candidates(world, spec_file.load(self.home), resource, obj)[: urls.MAX_TRIED]
             found["urls"] = [each._asdict() for each in await self._links.awaited(listed)]
-        return _json(found)
+        return _json_response(found)
 
-    async def _applications(self, _: web.Request) -> web.Response:
+    async def _serve_applications(self, _: web.Request) -> web.Response:
         if len(self.board.rows["pods"]) > applications.MAX_PODS:
             raise ClusterError("in a cluster of this size, only `balsa why` looks for causes")
-        return _json(applications.document(await self._world(""), spec_file.load(self.home), self._links))
+        return _json_response(
+            applications.document(await self._fetch_world(""), spec_file.load(self.home), self._links)
+        )
 
-    async def _world(self, namespace: str) -> World:
+    async def _fetch_world(self, namespace: str) -> World:
         world = await why.fetch(self.home, _of_api(self.config), namespace)
         if self.is_owner:  # logs are read from files, which bypasses RBAC
             world.last_lines = partial(attempts.last_lines, self.home)
             world.recent_lines = partial(attempts.recent_lines, self.home)
         return world
 
-    async def _reach(self, request: web.Request) -> web.Response:
-        return _json(
+    async def _serve_reachability(self, request: web.Request) -> web.Response:
+        return _json_response(
             await reach.ask(_of_api(self.client), request.query.get("ns", ""), request.query.get("name", ""))
         )
 
     # Changes
 
-    async def _propose(self, request: web.Request) -> web.Response:
-        asked = await _document(request.clone(client_max_size=_MAX_EDIT_BYTES))
-        return _json(await _of_api(self._edits).propose(asked))
+    async def _propose_edit(self, request: web.Request) -> web.Response:
+        asked = await _read_json_object(request.clone(client_max_size=_MAX_EDIT_BYTES))
+        return _json_response(await _of_api(self._edits).propose(asked))
 
-    async def _carry_out(self, request: web.Request) -> web.Response:
-        return _json(await _of_api(self._edits).carry_out(request.match_info["id"]))
+    async def _carry_out_edit(self, request: web.Request) -> web.Response:
+        return _json_response(await _of_api(self._edits).carry_out(request.match_info["id"]))
 
     # The past
 
@@ -269,32 +271,40 @@ class Server:
             )
         return journals.of_cluster(self.home)
 
-    async def _changes(self, request: web.Request) -> web.Response:
-        last = _number(request, "since")
-        since = Moment(revision=last) if last else Moment(time_ms=_number(request, "from"))
-        return _json(await asyncio.to_thread(past.authored, self._journal(), since, _moment(request)))
+    async def _serve_changes(self, request: web.Request) -> web.Response:
+        last = _number_from_query(request, "since")
+        since = Moment(revision=last) if last else Moment(time_ms=_number_from_query(request, "from"))
+        return _json_response(
+            await asyncio.to_thread(past.authored, self._journal(), since, _moment_from_query(request))
+        )
 
-    async def _object_at(self, request: web.Request) -> web.Response:
-        found = await asyncio.to_thread(past.object_at, self._journal(), _target(request), _moment(request))
+    async def _serve_past_object(self, request: web.Request) -> web.Response:
+        found = await asyncio.to_thread(
+            past.object_at, self._journal(), _object_from_query(request), _moment_from_query(request)
+        )
         if found is None:
             raise web.HTTPNotFound(text="there is no such object at this moment")
-        return _json(found)
+        return _json_response(found)
 
-    async def _history(self, request: web.Request) -> web.Response:
-        return _json(await asyncio.to_thread(past.history, self._journal(), _target(request)))
+    async def _serve_history(self, request: web.Request) -> web.Response:
+        return _json_response(
+            await asyncio.to_thread(past.history, self._journal(), _object_from_query(request))
+        )
 
-    async def _rows_at(self, request: web.Request) -> web.Response:
-        return _json(await asyncio.to_thread(past.rows_at, self._journal(), _moment(request)))
+    async def _serve_past_rows(self, request: web.Request) -> web.Response:
+        return _json_response(
+            await asyncio.to_thread(past.rows_at, self._journal(), _moment_from_query(request))
+        )
 
     # The machine
 
-    async def _log(self, request: web.Request) -> web.Response:
+    async def _serve_process_log(self, request: web.Request) -> web.Response:
         if not self.is_owner:
             raise web.HTTPForbidden(text="the logs of processes are open to the cluster's owner only")
         text = await asyncio.to_thread(machine.end_of_log, self.home, request.match_info["process"])
         return web.Response(body=text, content_type="text/plain", charset="utf-8")
 
-    async def _signal(self, request: web.Request) -> web.Response:
+    async def _signal_process(self, request: web.Request) -> web.Response:
         process, verb = request.match_info["process"], request.match_info["verb"]
         if verb not in machine.SIGNALS:
             raise web.HTTPNotFound(text=f"a process cannot be told to {verb}")
@@ -302,10 +312,10 @@ class Server:
             raise web.HTTPForbidden(
                 text="this dashboard was started with --kubeconfig, and shows processes only"
             )
-        return _json(await asyncio.to_thread(machine.signal, self.home, process, verb))
+        return _json_response(await asyncio.to_thread(machine.signal, self.home, process, verb))
 
-    async def _raft(self, _: web.Request) -> web.Response:
-        return _json(await self.raft.look())
+    async def _serve_raft_views(self, _: web.Request) -> web.Response:
+        return _json_response(await self.raft.look())
 
     async def _act_on_raft(self, request: web.Request) -> web.Response:
         verbs = {"cut": self.raft.cut, "heal": self.raft.heal, "write": self.raft.write}
@@ -315,10 +325,10 @@ class Server:
             raise web.HTTPForbidden(
                 text="this dashboard was started with --kubeconfig, and only shows the store"
             )
-        names = (await _document(request)).get("members")
+        names = (await _read_json_object(request)).get("members")
         if not isinstance(names, list) or not all(isinstance(each, str) for each in names):
             raise web.HTTPBadRequest(text="members: this is no list of names")
-        return _json(await verbs[verb](names))
+        return _json_response(await verbs[verb](names))
 
 
 def _of_api(part: _Part | None) -> _Part:
@@ -335,12 +345,12 @@ def _cookie(request: web.Request) -> str:
     return f"balsa-dashboard-{request.host.rpartition(':')[2]}"
 
 
-def _peer(request: web.Request) -> tuple[str, int]:
+def _peer_address(request: web.Request) -> tuple[str, int]:
     address, port = request.transport.get_extra_info("peername") if request.transport else ("0.0.0.0", 0)
     return address, port
 
 
-async def _document(request: web.Request) -> dict[str, Any]:
+async def _read_json_object(request: web.Request) -> dict[str, Any]:
     try:
         document = orjson.loads(await request.read())
     except orjson.JSONDecodeError:
@@ -350,24 +360,24 @@ async def _document(request: web.Request) -> dict[str, Any]:
     return document
 
 
-def _target(request: web.Request) -> Reference:
+def _object_from_query(request: web.Request) -> Reference:
     return past.reference(*(request.query.get(each, "") for each in ("kind", "ns", "name")))
 
 
-def _moment(request: web.Request) -> Moment:
-    return Moment(time_ms=_number(request, "at")) if "at" in request.query else Moment()
+def _moment_from_query(request: web.Request) -> Moment:
+    return Moment(time_ms=_number_from_query(request, "at")) if "at" in request.query else Moment()
 
 
-def _number(request: web.Request, name: str) -> int:
+def _number_from_query(request: web.Request, name: str) -> int:
     text = request.query.get(name, "0")
     if not (text.isascii() and text.isdigit()):
         raise web.HTTPBadRequest(text=f"{name}: {text!r} is not a number")
     return int(text)
 
 
-def _json(document: Any) -> web.Response:
+def _json_response(document: Any) -> web.Response:
     return web.Response(body=orjson.dumps(document), content_type="application/json")
 
 
-def _message(status: int, text: str) -> web.Response:
+def _message_response(status: int, text: str) -> web.Response:
     return web.json_response({"message": text}, status=status)

@@ -28,7 +28,7 @@ async def run(client: Client, board: Board) -> None:
     await board.loaded.wait()
     while True:
         if board.is_watched:
-            metrics = await _ask(client, board)
+            metrics = await _fetch_pod_metrics(client, board)
             board.put(
                 "usage", "nodes", None if metrics is None else by_node(metrics, board.rows["pods"].values())
             )
@@ -38,7 +38,7 @@ async def run(client: Client, board: Board) -> None:
         await asyncio.sleep(INTERVAL_S if board.is_watched else UNWATCHED_S)
 
 
-async def _ask(client: Client, board: Board) -> list[dict[str, Any]] | None:
+async def _fetch_pod_metrics(client: Client, board: Board) -> list[dict[str, Any]] | None:
     if len(board.rows["nodes"]) > MAX_NODES or len(board.rows["pods"]) > MAX_PODS:
         return None
     try:

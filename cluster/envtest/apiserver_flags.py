@@ -106,7 +106,7 @@ def _feature_gates(items: Sequence[str], result: Translation) -> None:
     _pass_on("feature-gates", kept, result)
 
 
-def _runtime_config(items: Sequence[str], result: Translation) -> None:
+def _translate_runtime_config(items: Sequence[str], result: Translation) -> None:
     kept = []
     for name, value in dict(each.partition("=")[::2] for each in items).items():
         flag, is_wanted = f"--runtime-config={name}={value or 'true'}", value.lower() not in FALSE
@@ -137,7 +137,7 @@ def _api_of(name: str) -> tuple[str, str]:
     return group, rest.partition("/")[0]
 
 
-def _enable_plugins(items: Sequence[str], result: Translation) -> None:
+def _translate_enabled_plugins(items: Sequence[str], result: Translation) -> None:
     for name in (each for each in items if each not in PLUGINS):
         if name == "AlwaysAdmit":
             result.ignored[f"admission plugin {name}"] = "it does nothing"
@@ -146,7 +146,7 @@ def _enable_plugins(items: Sequence[str], result: Translation) -> None:
     _pass_on("enable-admission-plugins", [each for each in items if each in PLUGINS], result)
 
 
-def _disable_plugins(items: Sequence[str], result: Translation) -> None:
+def _translate_disabled_plugins(items: Sequence[str], result: Translation) -> None:
     for name in (each for each in items if each not in PLUGINS):
         result.ignored[f"--disable-admission-plugins={name}"] = "Balsa does not have this plugin"
     _pass_on("disable-admission-plugins", [each for each in items if each in PLUGINS], result)
@@ -155,8 +155,8 @@ def _disable_plugins(items: Sequence[str], result: Translation) -> None:
 def _only_plugins(items: Sequence[str], result: Translation) -> None:
     """Translate kube-apiserver's `--admission-control`, which names all admission plugins that run, into
     flags that enable those and disable all others."""
-    _enable_plugins(items, result)
-    _disable_plugins([each for each in PLUGINS if each not in items], result)
+    _translate_enabled_plugins(items, result)
+    _translate_disabled_plugins([each for each in PLUGINS if each not in items], result)
 
 
 def _limit(name: str, items: Sequence[str], result: Translation) -> None:
@@ -184,9 +184,9 @@ TABLE = Table(
     LISTS.split(),
     {
         "feature-gates": _feature_gates,
-        "runtime-config": _runtime_config,
-        "enable-admission-plugins": _enable_plugins,
-        "disable-admission-plugins": _disable_plugins,
+        "runtime-config": _translate_runtime_config,
+        "enable-admission-plugins": _translate_enabled_plugins,
+        "disable-admission-plugins": _translate_disabled_plugins,
         "admission-control": _only_plugins,
         **{
             each: partial(_limit, each)

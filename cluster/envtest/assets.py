@@ -30,7 +30,7 @@ COMPONENTS = {"etcd": "store", "kube-apiserver": "apiserver"}
 def ensure(extras: Extras) -> Path:
     """Write the directory for KUBEBUILDER_ASSETS, with scripts that run Balsa as envtest's `etcd` and
     `kube-apiserver`, and return its path. Raises OSError."""
-    scripts = {program: _script(program, extras) for program in COMPONENTS}
+    scripts = {program: _launcher_script(program, extras) for program in COMPONENTS}
     digest = hashlib.sha256(b"".join(scripts.values())).hexdigest()[:12]
     directory = user_directories.cache() / "envtest" / digest
     directory.mkdir(parents=True, exist_ok=True)
@@ -40,7 +40,7 @@ def ensure(extras: Extras) -> Path:
     return directory
 
 
-def _script(program: str, extras: Extras) -> bytes:
+def _launcher_script(program: str, extras: Extras) -> bytes:
     words = [*children.interpreter(BOOT), program, *extras.words()]
     return SCRIPT.format(program=program, component=COMPONENTS[program], command=shlex.join(words)).encode()
 

@@ -39,11 +39,11 @@ def running(wanted: Mapping[str, Sequence[str]]) -> Iterator[None]:
     nothing to save.
     """
     with ExitStack() as stack:
-        (_fork if sys.platform == "linux" else _spawn)(wanted, stack)
+        (_fork_components if sys.platform == "linux" else _spawn_components)(wanted, stack)
         yield
 
 
-def _fork(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
+def _fork_components(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
     from cluster.supervisor import fork
 
     for name in wanted:
@@ -54,7 +54,7 @@ def _fork(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
         stack.callback(os.kill, pid, signal.SIGKILL)
 
 
-def _spawn(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
+def _spawn_components(wanted: Mapping[str, Sequence[str]], stack: ExitStack) -> None:
     for name, flags in wanted.items():
         command = [*interpreter(BOOT.format(module="children")), name, *flags]
         child = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, process_group=0))

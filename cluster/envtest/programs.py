@@ -38,10 +38,12 @@ class Extras:
     nodes: int = 0
 
     def words(self) -> list[str]:
+        """Encode the extras as arguments, which `of` reads."""
         return [self.controllers, str(int(self.scheduler)), str(self.nodes)]
 
     @classmethod
     def of(cls, words: Sequence[str]) -> Extras:
+        """Decode the arguments that `words` has made."""
         return cls(words[0], bool(int(words[1])), int(words[2]))
 
 
@@ -52,13 +54,13 @@ class Refused(StartFailed):
 def main(argv: list[str]) -> int:
     program, extras, words = argv[0], Extras.of(argv[1:4]), argv[4:]
     try:
-        return _etcd(words) if program == "etcd" else _apiserver(words, extras)
+        return _run_as_etcd(words) if program == "etcd" else _run_as_kube_apiserver(words, extras)
     except StartFailed as error:
         failures.report(program, list(error.args))
         return EXIT_USAGE if isinstance(error, Refused) else 1
 
 
-def _etcd(words: list[str]) -> int:
+def _run_as_etcd(words: list[str]) -> int:
     from cluster.envtest.etcd_flags import TABLE
     from store.api.main import main as store
     from store.api.main import parser
@@ -67,7 +69,7 @@ def _etcd(words: list[str]) -> int:
     return _serve("store", store, flags)
 
 
-def _apiserver(words: list[str], extras: Extras) -> int:
+def _run_as_kube_apiserver(words: list[str], extras: Extras) -> int:
     from cluster.supervisor import fork
 
     fork.import_aiohttp()

@@ -46,7 +46,7 @@ class Cable:
             return
         self._state = None
         try:
-            run_in(Fabric.attach(self._directory).path, lambda: self._rewire(wanted))
+            run_in(Fabric.attach(self._directory).path, lambda: self._rewire_port(wanted))
         except (NetworkError, OSError) as error:
             raise ClusterError(f"the node's network cannot be changed: {error}") from error
         self._state = state
@@ -55,7 +55,7 @@ class Cable:
         """Make the next `set` rewire the link, which somebody else may have changed."""
         self._state = None
 
-    def _rewire(self, wanted: Faults) -> None:
+    def _rewire_port(self, wanted: Faults) -> None:
         with Rtnetlink() as ip:
             self._stop_copying(ip)
             if wanted.network:

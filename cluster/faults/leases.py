@@ -94,22 +94,23 @@ class Leases:
         """Answer a request from the control socket. Raises ClusterError, and then no fault was injected."""
         try:
             if request["op"] == "inject":
-                return {"id": self._inject(msgspec.convert(request, Injection))}
+                return {"id": self._start_lease(msgspec.convert(request, Injection))}
             ids = msgspec.convert(request.get("ids", list(self._held)), list[int])
         except msgspec.ValidationError as error:
             raise ClusterError(f"the request is malformed: {error}") from error
         chosen = [lease for lease in self._held.values() if lease.id in ids]
         if request["op"] == "heal":
             for lease in chosen:
-                self._end(lease)
+                self._end_lease(lease)
         return {"faults": [lease.as_json() for lease in chosen]}
 
     def of(self, process: str) -> list[str]:
-        return [str(lease.fault) for lease in self._on(process)]
+        """List the faults that are in force on a process."""
+        return [str(lease.fault) for lease in self._leases_on(process)]
 
     def is_cut_off(self, process: str) -> bool:
         return any(
-            each.fault.kind.endswith("partition") and not each.fault.peer for each in self._on(process)
+            each.fault.kind.endswith("partition") and not each.fault.peer for each in self._leases_on(process)
         )
 
     def ids(self) -> list[int]:
@@ -118,10 +119,10 @@ class Leases:
     def heal_unknown(self) -> None:
         """End the faults that a previous supervisor injected but did not hand over."""
         for name in self._children():
-            if (self._home.faults / name).exists() and not self._on(name):
+            if (self._home.faults / name).exists() and not self._leases_on(name):
                 if self._has_cables and self._children()[name].process.component == "node":
-                    self._cable(self._children()[name].process).forget_state()
-                self._heal(name)
+                    self._cable_of_node(self._children()[name].process).forget_state()
+                self._try_heal_process(name)
 
     def due(self) -> list[float]:
         """Return the times at which `expire` has to be called."""
@@ -129,18 +130,19 @@ class Leases:
         return [*ends, time.monotonic() + POLL_INTERVAL_S] if self._held or self._unhealed else []
 
     def expire(self, everything: bool = False) -> None:
+        """End the faults whose time is over, or all of them, and retry those that could not be ended."""
         for name in list(self._unhealed):
-            self._heal(name)
+            self._try_heal_process(name)
         for lease in list(self._held.values()):
             if everything or lease.is_over(time.monotonic()):
-                self._end(lease)
+                self._end_lease(lease)
 
-    def _inject(self, asked: Injection) -> int:
+    def _start_lease(self, asked: Injection) -> int:
         if asked.fault.kind in KINDS and KINDS[asked.fault.kind].component == MACHINE:
             asked = replace(
                 asked, processes=tuple(name for name, each in self._children().items() if each.pid)
             )
-        self._check(asked)
+        self._validate_request(asked)
         try:
             holder = linux.pidfd_open(asked.holder) if asked.holder else None
         except (OSError, OverflowError) as error:
@@ -151,16 +153,16 @@ class Leases:
         try:
             for name in lease.processes:
                 self._apply(name)
-                self._strike(name, lease.fault.kind)
+                self._pause_or_kill(name, lease.fault.kind)
             if KINDS[lease.fault.kind].of_link:
                 process = link.Link(self._home, lease.id, lease.fault, asked.for_s)
                 self._held[lease.id] = replace(lease, link_process=process)
         except (OSError, ClusterError) as error:
-            self._end(lease)
+            self._end_lease(lease)
             raise ClusterError(f"cannot inject {lease.fault}: {error}") from error
         return lease.id
 
-    def _check(self, asked: Injection) -> None:
+    def _validate_request(self, asked: Injection) -> None:
         kind = asked.fault.kind
         if kind not in KINDS or not KINDS[kind].is_leased or not asked.processes:
             raise ClusterError(f"{kind!r} is no fault of processes, or none is named")
@@ -174,7 +176,7 @@ class Leases:
                 raise ClusterError(f"{kind} is a fault of a {KINDS[kind].component}, and {name} is none")
             if asked.fault.peer:
                 self._check_link(asked.fault, name)
-            if any(_identity(each.fault) == _identity(asked.fault) for each in self._on(name)):
+            if any(_identity(each.fault) == _identity(asked.fault) for each in self._leases_on(name)):
                 raise ClusterError(f"{name} has the fault {kind} already; `balsa chaos heal` ends it")
         if kind == POD_PAUSE:
             self._check_pods(asked)
@@ -190,7 +192,7 @@ class Leases:
             raise ClusterError(f"{_MAX_LINKS} links have a fault already; `balsa chaos heal` ends them")
 
     def _check_pods(self, asked: Injection) -> None:
-        roots = (self._root_of(self._children()[name].process) for name in asked.processes)
+        roots = (self._node_root_directory(self._children()[name].process) for name in asked.processes)
         if not asked.fault.pods or set(asked.fault.pods).difference(*map(pausing.running, roots)):
             raise ClusterError("only running pods of the built-in runtime can be paused")
 
@@ -199,7 +201,7 @@ class Leases:
         if fault != Fault("partition", peer=fault.peer) or len({name, fault.peer} & members) != 2:
             raise ClusterError("only a partition between two members of the store has a peer")
 
-    def _strike(self, name: str, kind: str) -> None:
+    def _pause_or_kill(self, name: str, kind: str) -> None:
         process = self._children()[name].process
         if _takes_requests(process) and KINDS[kind].component == MACHINE:
             return
@@ -208,9 +210,9 @@ class Leases:
         elif KINDS[kind].kills:
             self._signal(name, "SIGKILL")
         if KINDS[kind].ends_pods and process.component == "node":
-            end_pods(self._root_of(process))
+            end_pods(self._node_root_directory(process))
 
-    def _end(self, lease: Lease) -> None:
+    def _end_lease(self, lease: Lease) -> None:
         del self._held[lease.id]
         if lease.holder is not None:
             os.close(lease.holder)
@@ -220,7 +222,7 @@ class Leases:
             except (OSError, NetworkError) as error:
                 log.error("cannot remove the rules of a fault", id=lease.id, reason=error)
         for name in lease.processes:
-            self._heal(name)
+            self._try_heal_process(name)
             if (child := self._children().get(name)) is None:
                 continue
             # The fault caused its crashes, so there is no backoff.
@@ -230,7 +232,7 @@ class Leases:
                 self._signal(name, "SIGKILL" if reboots else "SIGCONT")
         log.info("fault ends", id=lease.id, fault=str(lease.fault), processes=",".join(lease.processes))
 
-    def _heal(self, name: str) -> None:
+    def _try_heal_process(self, name: str) -> None:
         try:
             self._apply(name)
         except (OSError, ClusterError) as error:
@@ -244,7 +246,7 @@ class Leases:
         """Apply to a process exactly the faults that its leases hold. It may have left the cluster. Raises OSError,
         ClusterError.
         """
-        leases, child = self._on(name), self._children().get(name)
+        leases, child = self._leases_on(name), self._children().get(name)
         hooks = {key: value for lease in leases for key, value in lease.fault.hooks().items()}
         if peers := [lease.fault.peer for lease in leases if lease.fault.peer]:
             hooks["cut_peers"] = peers
@@ -253,22 +255,24 @@ class Leases:
                 (each.ends_at for each in leases if KINDS[each.fault.kind].kills), default=0.0
             )
             if self._has_cables and child.process.component == "node":
-                self._cable(child.process)
+                self._cable_of_node(child.process)
         self._home.faults.mkdir(mode=0o700, exist_ok=True)
         faults.tell(self._home.faults / name, child.pid if child else 0, hooks)
         if child is not None and child.process.component == "node":
-            pausing.pause_only(self._root_of(child.process), hooks.get("paused_pods", ()))
+            pausing.pause_only(self._node_root_directory(child.process), hooks.get("paused_pods", ()))
         if name in self._cables:
             self._cables[name].set(faults.Faults(**hooks))
 
-    def _on(self, process: str) -> list[Lease]:
+    def _leases_on(self, process: str) -> list[Lease]:
         return [lease for lease in self._held.values() if process in lease.processes]
 
-    def _root_of(self, node: Process) -> Path:
-        return Path(_flag(node, "--root-dir") or self._home.nodes / node.name)
+    def _node_root_directory(self, node: Process) -> Path:
+        return Path(_flag_value(node, "--root-dir") or self._home.nodes / node.name)
 
-    def _cable(self, node: Process) -> Cable:
-        return self._cables.setdefault(node.name, Cable(self._home, _flag(node, "--node-name") or node.name))
+    def _cable_of_node(self, node: Process) -> Cable:
+        return self._cables.setdefault(
+            node.name, Cable(self._home, _flag_value(node, "--node-name") or node.name)
+        )
 
 
 def _identity(fault: Fault) -> tuple[object, ...]:
@@ -280,10 +284,10 @@ def _takes_requests(process: Process) -> bool:
     """Tell whether a process is the machine agent through which other machines end a fault. A partition cuts it off
     only from the cluster.
     """
-    return bool(_flag(process, "--state-directory"))
+    return bool(_flag_value(process, "--state-directory"))
 
 
-def _flag(process: Process, name: str) -> str:
+def _flag_value(process: Process, name: str) -> str:
     return next(
         (value for flag, _, value in (each.partition("=") for each in process.argv) if flag == name), ""
     )

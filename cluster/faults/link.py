@@ -98,10 +98,10 @@ def remove_rules(home: Home, lease: int) -> None:
     with suppress(HolderGone):  # the network has ended
         for namespace in HolderClient(home.network).list("pod/").values():
             with suppress(HolderGone):  # the pod has ended
-                run_in(namespace.path, partial(_delete, table_of(lease)))
+                run_in(namespace.path, partial(_delete_nft_table, table_of(lease)))
 
 
-def _delete(table: str) -> None:
+def _delete_nft_table(table: str) -> None:
     for family in (socket.AF_INET, socket.AF_INET6):
         if table in tables(family):
             batch = Batch(family)

@@ -42,20 +42,22 @@ def main(root: str, lease: str, fault: str, for_s: str) -> None:
     """Hold a fault, given as JSON, in the cluster with this state directory."""
     home = Home(Path(root))
     try:
-        asyncio.run(_run(home, int(lease), msgspec.json.decode(fault, type=Fault), float(for_s)))
+        asyncio.run(
+            _hold_until_parent_ends(home, int(lease), msgspec.json.decode(fault, type=Fault), float(for_s))
+        )
     finally:
         link.remove_rules(home, int(lease))
 
 
-async def _run(home: Home, lease: int, fault: Fault, for_s: float) -> None:
+async def _hold_until_parent_ends(home: Home, lease: int, fault: Fault, for_s: float) -> None:
     async with Client(KubeConfig.load(home.admin), "balsa-chaos") as client:
-        holding = asyncio.create_task(_hold(client, home, lease, fault, for_s))
+        holding = asyncio.create_task(_keep_filters_current(client, home, lease, fault, for_s))
         asyncio.get_running_loop().add_reader(_LIFELINE, holding.cancel)
         with suppress(asyncio.CancelledError):
             await holding
 
 
-async def _hold(client: Client, home: Home, lease: int, fault: Fault, for_s: float) -> None:
+async def _keep_filters_current(client: Client, home: Home, lease: int, fault: Fault, for_s: float) -> None:
     informers, changed = InformerFactory(client), asyncio.Event()
     sides = [_follow(informers, each, changed) for each in fault.between]
     try:
@@ -116,11 +118,11 @@ class _Filters:
         for name, namespace in namespaces.items():
             if (others := wanted.get(local[name], frozenset())) != self._applied.get(name, frozenset()):
                 with suppress(HolderGone):  # the pod has ended
-                    self._filter(name, namespace.path, others)
+                    self._install_pod_rules(name, namespace.path, others)
         addresses = set(local.values())
         return [each for each in (*first.pods, *second.pods) if not link_rules.pod_ips(each) & addresses]
 
-    def _filter(self, name: str, path: str, others: frozenset[str]) -> None:
+    def _install_pod_rules(self, name: str, path: str, others: frozenset[str]) -> None:
         hooks = (Hook.INPUT, Hook.OUTPUT) if self._fault.kind == LINK_CUT else (Hook.INPUT,)
         if self._fault.kind != LINK_CUT and name not in self._delays:
             queue = run_in(path, partial(HeldPackets, self._queue, _MAX_HELD_PACKETS))
@@ -149,13 +151,13 @@ class _Delay:
         self._queue, self._delay_s = queue, delay_s
         self._held: deque[Held] = deque()
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(queue.socket, self._take)
+        self._loop.add_reader(queue.socket, self._hold_queued_packets)
 
     def close(self) -> None:
         self._loop.remove_reader(self._queue.socket)
         self._queue.close()
 
-    def _take(self) -> None:
+    def _hold_queued_packets(self) -> None:
         for each in self._queue.receive():
             self._held.append(each)
             self._loop.call_later(self._delay_s, self._release_oldest)

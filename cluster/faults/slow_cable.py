@@ -26,6 +26,7 @@ class Way:
         self._held_bytes = 0
 
     def take(self) -> None:
+        """Read one frame and hold it for the delay. It is dropped if too much is held already."""
         with contextlib.suppress(OSError):  # the interface is being removed
             frame = os.read(self.source, MAX_FRAME_BYTES)
             if self._held_bytes + len(frame) <= MAX_HELD_BYTES:
@@ -33,6 +34,7 @@ class Way:
                 self._held_bytes += len(frame)
 
     def send(self, now: float) -> None:
+        """Write the held frames that are due."""
         while self.held and self.held[0][0] <= now:
             _, frame = self.held.popleft()
             self._held_bytes -= len(frame)
@@ -41,6 +43,7 @@ class Way:
 
 
 def copy(ways: list[Way]) -> None:
+    """Forward frames in each direction after its delay, until the parent ends."""
     ready: list[int] = []
     while LIFELINE not in ready:
         waits_s = [max(0.0, way.held[0][0] - time.monotonic()) for way in ways if way.held]

@@ -191,7 +191,7 @@ def _minority(home: Home, members: Mapping[str, str]) -> str:
     if skews:
         return f"The machines' clocks differ: {min(skews)}. Set the wrong clock, and type `balsa up` there."
     return (
-        f"The store has no majority: no answer from {_listed(sorted(silent))}. "
+        f"The store has no majority: no answer from {_join_with_and(sorted(silent))}. "
         "Start their machines with `balsa up`; if they are lost, see docs/guides/high-availability.md."
     )
 
@@ -201,14 +201,16 @@ def etcd_trouble(etcd: StoreAccess) -> str:
     on other machines, a missing answer is the only evidence there is."""
     answers: queue.SimpleQueue[str] = queue.SimpleQueue()
     for url in etcd.endpoints:
-        threading.Thread(target=lambda url=url: answers.put(_unhealthy(etcd, url)), daemon=True).start()
+        threading.Thread(
+            target=lambda url=url: answers.put(_why_etcd_unhealthy(etcd, url)), daemon=True
+        ).start()
     causes = list(takewhile(bool, (answers.get() for _ in etcd.endpoints)))
     return (
         f"The etcd cannot answer: {'; '.join(sorted(causes))}." if len(causes) == len(etcd.endpoints) else ""
     )
 
 
-def _unhealthy(etcd: StoreAccess, url: str) -> str:
+def _why_etcd_unhealthy(etcd: StoreAccess, url: str) -> str:
     try:  # a member with an alarm, such as that of a full disk, still serves reads
         status, _ = client.request(
             "GET", f"{url}/health?exclude=NOSPACE", etcd.context(), timeout_s=ETCD_TIMEOUT_S
@@ -276,7 +278,9 @@ def leaderless(rows: Sequence[Row], statuses: Mapping[str, Mapping[str, Any]]) -
     others = sum(not absence(each) for each in members) - len(lost)
     if not lost or others > len(members) // 2:
         return ""
-    return f"The store has no leader: none is known to {_listed(lost)}. `balsa logs store` may say why."
+    return (
+        f"The store has no leader: none is known to {_join_with_and(lost)}. `balsa logs store` may say why."
+    )
 
 
 def store_rows(rows: Sequence[Row]) -> list[Row]:
@@ -290,7 +294,7 @@ def _absent(rows: Sequence[Row]) -> str:
     for row in filter(absence, rows):
         groups.setdefault((absence(row), remedy(row)), []).append(row["name"])
     return " ".join(
-        f"{_listed(names)} {'are' if len(names) > 1 else 'is'} {state}; {advice}."
+        f"{_join_with_and(names)} {'are' if len(names) > 1 else 'is'} {state}; {advice}."
         for (state, advice), names in groups.items()
     )
 
@@ -306,5 +310,5 @@ def remedy(row: Row) -> str:
     return f"`balsa resume {row['component']}` ends that"
 
 
-def _listed(names: Sequence[str]) -> str:
+def _join_with_and(names: Sequence[str]) -> str:
     return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))

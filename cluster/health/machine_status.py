@@ -68,7 +68,12 @@ def survey(cluster: ClusterClient) -> list[Machine]:
         (other_servers.members(cluster, urls[each.name]) for each in servers if found[each, True]), []
     )
     return [
-        _machine(each, found[each, False], _role(found[each, True]) if urls else "", _votes(each, members))
+        _machine_from_report(
+            each,
+            found[each, False],
+            _member_role(found[each, True]) if urls else "",
+            _count_voters_on(each, members),
+        )
         for each in servers
     ]
 
@@ -120,7 +125,9 @@ def second_cluster(machines: Sequence[Machine]) -> str:
     )
 
 
-def _machine(server: Server, report: Report | ClocksDiffer | None, role: str, votes: int) -> Machine:
+def _machine_from_report(
+    server: Server, report: Report | ClocksDiffer | None, role: str, votes: int
+) -> Machine:
     if isinstance(report, ClocksDiffer):
         return Machine(server.name, server.address, OTHER_CLOCK, role, votes, {}, [str(report)])
     rows = report["processes"] if report else []
@@ -136,7 +143,7 @@ def _machine(server: Server, report: Report | ClocksDiffer | None, role: str, vo
     return Machine(server.name, server.address, state, role, votes, dict(parts), problems, rivals)
 
 
-def _role(status: Mapping[str, Any] | None) -> str:
+def _member_role(status: Mapping[str, Any] | None) -> str:
     if status is None:
         return SILENT
     if not int(status.get("leader") or 0):
@@ -146,5 +153,5 @@ def _role(status: Mapping[str, Any] | None) -> str:
     )
 
 
-def _votes(server: Server, members: Sequence[Mapping[str, Any]]) -> int:
+def _count_voters_on(server: Server, members: Sequence[Mapping[str, Any]]) -> int:
     return sum(is_member_of(each.get("name", ""), server) for each in members if not each.get("isLearner"))

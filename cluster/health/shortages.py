@@ -36,7 +36,7 @@ def measure(home: Home) -> list[str]:
     """Return a message, with the remedy, for each resource that the cluster lacks now: its state directory,
     disk space, file descriptors or PIDs."""
     found: list[str] = []
-    for check in (_of_directory, _of_disk, _of_descriptors, _of_pids):
+    for check in (_directory_problems, _disk_problems, _of_descriptors, _of_pids):
         with suppress(OSError, ValueError):  # the process has just ended, or this kernel does not tell
             found += check(home)
     return found
@@ -45,7 +45,7 @@ def measure(home: Home) -> list[str]:
 def is_disk_short(home: Home) -> bool:
     """Report whether the state directory's disk is read-only, or has too little room for a store member."""
     with suppress(OSError):
-        return any(_of_disk(home))
+        return any(_disk_problems(home))
     return False
 
 
@@ -69,22 +69,22 @@ def noticing_deletion(home: Home) -> Iterator[None]:
         yield
     except Exception as error:
         if os.fstat(directory).st_nlink == 0:
-            raise ClusterError(_deleted(home)) from error
+            raise ClusterError(_deleted_directory_message(home)) from error
         raise
     finally:
         os.close(directory)
 
 
-def _deleted(home: Home) -> str:
+def _deleted_directory_message(home: Home) -> str:
     return f"the state directory {home.root} was deleted while its cluster ran, and so the cluster ends"
 
 
-def _of_directory(home: Home) -> Iterator[str]:
+def _directory_problems(home: Home) -> Iterator[str]:
     if stop.homeless(home):
-        yield _deleted(home)
+        yield _deleted_directory_message(home)
 
 
-def _of_disk(home: Home) -> Iterator[str]:
+def _disk_problems(home: Home) -> Iterator[str]:
     disk = os.statvfs(next(each for each in (home.root, *home.root.parents) if each.exists()))
     free_bytes = disk.f_bavail * disk.f_frsize
     subject, remedy = f"the disk of {home.root}", REMEDIES[Shortage.DISK]
@@ -101,7 +101,7 @@ def _of_disk(home: Home) -> Iterator[str]:
 def _of_descriptors(home: Home) -> Iterator[str]:
     """Yield a message, with the remedy, if the supervisor or any of its children has run out of file
     descriptors."""
-    if not (supervisor := _supervisor(home)):
+    if not (supervisor := _supervisor_pid(home)):
         return
     children = Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()
     if pids := [pid for pid in (str(supervisor), *children) if _is_out_of_descriptors(pid)]:
@@ -123,12 +123,12 @@ def _of_pids(home: Home) -> Iterator[str]:
     """Yield a message for each cgroup at its PID limit, among the supervisor's (or else this process's) and those
     above it.
     """
-    group = cgroup_of(_supervisor(home) or os.getpid(), "pids")
+    group = cgroup_of(_supervisor_pid(home) or os.getpid(), "pids")
     for each in (group, *group.parents):
         with suppress(FileNotFoundError, ValueError):  # no controller there, or "max"
             if int((each / "pids.current").read_text()) >= int((each / "pids.max").read_text()):
                 yield f"the cgroup {each} is {describe(Shortage.PIDS)}"
 
 
-def _supervisor(home: Home) -> int:
+def _supervisor_pid(home: Home) -> int:
     return home.supervisor_pid() if home.is_running() else 0

@@ -32,11 +32,13 @@ def make(record: Path, changes: Sequence[Change]) -> None:
     """Run the changes' commands until one fails. Raises ClusterError."""
     _require_sudo()
     for change in changes:
-        _write(record, [*(each for each in recorded(record) if each.effect != change.effect), change])
+        _write_undo_record(
+            record, [*(each for each in recorded(record) if each.effect != change.effect), change]
+        )
         for command in change.do:
             if status := _run(command):
                 raise ClusterError(
-                    f"{_failed(command, status)}; `balsa doctor --undo` takes back what was done"
+                    f"{_failure_message(command, status)}; `balsa doctor --undo` takes back what was done"
                 )
 
 
@@ -45,11 +47,11 @@ def undo(record: Path) -> None:
     _require_sudo()
     failures, kept = [], list[Change]()
     for change in reversed(recorded(record)):
-        failed = [_failed(each, status) for each in change.undo if (status := _run(each))]
+        failed = [_failure_message(each, status) for each in change.undo if (status := _run(each))]
         if failed:
             failures += failed
             kept.insert(0, change)
-    _write(record, kept)
+    _write_undo_record(record, kept)
     if failures:
         raise ClusterError(f"{'; '.join(failures)}; if that change was never made, delete {record}")
 
@@ -76,7 +78,7 @@ def recorded(record: Path) -> list[Change]:
         ) from error
 
 
-def _write(record: Path, changes: Sequence[Change]) -> None:
+def _write_undo_record(record: Path, changes: Sequence[Change]) -> None:
     entries = [{"effect": each.effect, "undo": each.undo} for each in changes if each.undo]
     try:
         if entries:
@@ -108,5 +110,5 @@ def _run(command: Command) -> int:
         raise ClusterError(f"cannot run {command.words[0]}: {error.strerror}") from error
 
 
-def _failed(command: Command, status: int) -> str:
+def _failure_message(command: Command, status: int) -> str:
     return f"`{shlex.join(_as_root(command))}` failed with status {status}"

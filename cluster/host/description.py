@@ -50,7 +50,7 @@ class Host:
 
 def describe() -> Host:
     """Describe this machine. The process must have one thread. Raises ClusterError."""
-    allowed, isolation = fabric.capabilities(), _isolation()
+    allowed, isolation = fabric.capabilities(), _probe_isolation()
     is_root = os.geteuid() == 0
     return Host(
         distributions=distributions(),
@@ -88,6 +88,6 @@ def routes() -> tuple[Route, ...]:
     return ()
 
 
-def _isolation() -> Isolation:
+def _probe_isolation() -> Isolation:
     with tempfile.TemporaryDirectory(prefix="balsa-host-") as directory:
         return Isolation(**fork.call_in_child(lambda: probe(directory)))

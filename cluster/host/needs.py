@@ -17,7 +17,7 @@ def unmet(objects: Iterable[Object], has_stand_in: Callable[[str], bool]) -> Ite
         if each.get("kind") not in _WAITED_FOR or _runs_no_pod(each):
             continue
         pod = meta.nested(each, "spec", "template", "spec")
-        if need := next(_needs_of(pod, has_stand_in), "") if isinstance(pod, dict) else "":
+        if need := next(_isolation_needs_of(pod, has_stand_in), "") if isinstance(pod, dict) else "":
             yield f"{each['kind'].lower()}/{meta.name_of(each)} needs {need}"
 
 
@@ -30,7 +30,7 @@ def _runs_no_pod(workload: Object) -> bool:
     )
 
 
-def _needs_of(pod: Object, has_stand_in: Callable[[str], bool]) -> Iterator[str]:
+def _isolation_needs_of(pod: Object, has_stand_in: Callable[[str], bool]) -> Iterator[str]:
     empty = [each.get("name") for each in _listed(pod, "volumes") if "emptyDir" in each]
     for container in (*_listed(pod, "initContainers"), *_listed(pod, "containers")):
         if not container.get("command") and not has_stand_in(image := str(container.get("image"))):

@@ -65,7 +65,7 @@ class Obstacle(NamedTuple):
 
 def find(host: Host) -> list[Obstacle]:
     """List all obstacles at once, also those that would show only after the first is gone."""
-    return [*_of_namespaces(host), *_of_overlays(host), *_of_users(host)]
+    return [*_namespace_obstacles(host), *_overlay_obstacles(host), *_user_mapping_obstacles(host)]
 
 
 def summary(obstacles: Sequence[Obstacle]) -> list[str]:
@@ -84,15 +84,15 @@ def summary(obstacles: Sequence[Obstacle]) -> list[str]:
 
 def installation(distributions: Sequence[str], what: str) -> str:
     """Return the command that installs `what`, or a plain request on a distribution that we do not know."""
-    family = _family(distributions)
+    family = _distribution_family(distributions)
     return f"sudo {_INSTALL[family]} {_PACKAGES[what][family]}" if family else f"install {what}"
 
 
-def _family(distributions: Sequence[str]) -> str:
+def _distribution_family(distributions: Sequence[str]) -> str:
     return next((each for each in distributions if each in _INSTALL), "")
 
 
-def _of_namespaces(host: Host) -> Iterator[Obstacle]:
+def _namespace_obstacles(host: Host) -> Iterator[Obstacle]:
     if not host.without_namespaces:
         if host.without_network:
             yield Obstacle(host.without_network, _NO_NETWORK, advice="`balsa doctor` has more.")
@@ -106,23 +106,24 @@ def _of_namespaces(host: Host) -> Iterator[Obstacle]:
     for name, value in host.restrictions.items():
         if name != APPARMOR_RESTRICTION:
             yield Obstacle(
-                f"user namespaces are switched off ({name} = {value})", change=_sysctl(name, value)
+                f"user namespaces are switched off ({name} = {value})",
+                change=_lift_sysctl_restriction(name, value),
             )
         elif host.has_apparmor_4:
             yield Obstacle("AppArmor restricts user namespaces", change=_profile(host.uid))
         else:
-            yield Obstacle("AppArmor restricts user namespaces", change=_sysctl(name, value))
+            yield Obstacle("AppArmor restricts user namespaces", change=_lift_sysctl_restriction(name, value))
 
 
-def _of_overlays(host: Host) -> Iterator[Obstacle]:
+def _overlay_obstacles(host: Host) -> Iterator[Obstacle]:
     if host.without_overlays:
         rootless = "" if host.is_root else "; Linux must be 5.11 or newer"
         advice = f"Load the module with `sudo modprobe overlay`{rootless}."
         yield Obstacle(f"overlays cannot be mounted ({host.without_overlays})", advice=advice)
 
 
-def _of_users(host: Host) -> Iterator[Obstacle]:
-    if not host.has_id_helpers and (family := _family(host.distributions)):
+def _user_mapping_obstacles(host: Host) -> Iterator[Obstacle]:
+    if not host.has_id_helpers and (family := _distribution_family(host.distributions)):
         yield Obstacle(f"{_PACKAGES['newuidmap'][family]} is missing", _ONE_USER, _id_helpers(family))
     elif not host.has_id_helpers:
         yield Obstacle(
@@ -132,7 +133,7 @@ def _of_users(host: Host) -> Iterator[Obstacle]:
         yield Obstacle("you have no subordinate UIDs", _ONE_USER, _subordinate_ids(*host.lacking_ids))
 
 
-def _sysctl(name: str, forbidding: str) -> Change:
+def _lift_sysctl_restriction(name: str, forbidding: str) -> Change:
     file, setting = f"/etc/sysctl.d/99-balsa-{name.partition('.')[2]}.conf", f"{name}={RESTRICTIONS[name][1]}"
     return Change(
         "let every program of this machine make user namespaces",

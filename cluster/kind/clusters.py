@@ -30,7 +30,7 @@ def listed() -> list[Cluster]:
 
 def find(name: str) -> Cluster | None:
     """Return the cluster of this name if `balsa kind` has made it. Raises ClusterError if its files are damaged."""
-    if (home := _home(name)) is None or intents.is_deleting(home):
+    if (home := _home_if_valid_name(name)) is None or intents.is_deleting(home):
         return None
     spec = spec_file.load(home)
     return Cluster(home, spec) if spec is not None and spec.is_of_kind else None
@@ -41,16 +41,18 @@ def check_free(name: str) -> None:
     if find(name) is not None:
         raise ClusterError(f"node(s) already exist for a cluster with the name {quoted(name)}")
     if _is_of_another(home := Home.named(name)):
-        raise ClusterError(f"{_foreign(home)}; choose another name")
+        raise ClusterError(f"{_foreign_cluster_message(home)}; choose another name")
 
 
 def to_delete(name: str) -> Home | None:
     """Return the directory that deleting this cluster removes, which may hold only the logs of a failed start; None
     if there is none. Raises ClusterError for a cluster that `balsa kind` is not known to have made."""
-    if (home := _home(name)) is None or not layout.is_removable(home):
+    if (home := _home_if_valid_name(name)) is None or not layout.is_removable(home):
         return None
     if find(name) is None and _is_of_another(home):
-        raise ClusterError(f"{_foreign(home)}, so it was kept; to delete it: balsa down --delete")
+        raise ClusterError(
+            f"{_foreign_cluster_message(home)}, so it was kept; to delete it: balsa down --delete"
+        )
     return home
 
 
@@ -73,11 +75,11 @@ def _is_of_another(home: Home) -> bool:
     return False
 
 
-def _foreign(home: Home) -> str:
+def _foreign_cluster_message(home: Home) -> str:
     return f"Balsa has a cluster {quoted(home.name)} that was not made by `balsa kind`"
 
 
-def _home(name: str) -> Home | None:
+def _home_if_valid_name(name: str) -> Home | None:
     try:
         return Home.named(name)
     except ClusterError:  # no cluster can have such a name

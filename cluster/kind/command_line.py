@@ -49,6 +49,7 @@ class Command:
         return (*self.own_flags, *_GLOBAL)
 
     def below(self, name: str) -> Command | None:
+        """Return the subcommand with this name."""
         return next((each for each in self.commands if each.name == name), None)
 
 
@@ -67,15 +68,15 @@ def quoted(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
-def _none(path: str, words: Sequence[str]) -> str:
+def _no_args(path: str, words: Sequence[str]) -> str:
     return f"unknown command {quoted(words[0])} for {quoted(path)}" if words else ""
 
 
-def _at_most_one(_: str, words: Sequence[str]) -> str:
+def _max_one_arg(_: str, words: Sequence[str]) -> str:
     return f"accepts at most 1 arg(s), received {len(words)}" if words[1:] else ""
 
 
-def _some(complaint: str) -> Callable[[str, Sequence[str]], str]:
+def _require_arguments(complaint: str) -> Callable[[str, Sequence[str]], str]:
     return lambda _, words: "" if words else complaint
 
 
@@ -100,7 +101,7 @@ _OF_BUILD = tuple(
     Flag(each, "", "string", "has no effect") for each in ("arch", "base-image", "image", "type")
 )
 _DELETE = (
-    Command("cluster", "delete a cluster with its data, if it exists", (_NAME, _KUBECONFIG), check=_none),
+    Command("cluster", "delete a cluster with its data, if it exists", (_NAME, _KUBECONFIG), check=_no_args),
     Command(
         "clusters",
         "delete several clusters",
@@ -109,17 +110,19 @@ _DELETE = (
     ),
 )
 _EXPORT = (
-    Command("kubeconfig", "make a cluster kubectl's context", (_NAME, _KUBECONFIG, _INTERNAL), check=_none),
-    Command("logs", "write logs and objects to a directory", (_NAME,), arguments="[DIR]", check=_at_most_one),
+    Command(
+        "kubeconfig", "make a cluster kubectl's context", (_NAME, _KUBECONFIG, _INTERNAL), check=_no_args
+    ),
+    Command("logs", "write logs and objects to a directory", (_NAME,), arguments="[DIR]", check=_max_one_arg),
 )
 _GET = (
-    Command("clusters", "list the clusters that `balsa kind` has made", check=_none),
-    Command("kubeconfig", "print a cluster's kubeconfig", (_NAME, _INTERNAL), check=_none),
+    Command("clusters", "list the clusters that `balsa kind` has made", check=_no_args),
+    Command("kubeconfig", "print a cluster's kubeconfig", (_NAME, _INTERNAL), check=_no_args),
     Command(
         "nodes",
         "list a cluster's nodes",
         (_NAME, Flag("all-clusters", "A", "bool", "those of all clusters")),
-        check=_none,
+        check=_no_args,
     ),
 )
 _LOAD = (
@@ -128,17 +131,17 @@ _LOAD = (
         "load images from Docker",
         (_NAME, _NODES),
         arguments="IMAGE...",
-        check=_some("a list of image names is required"),
+        check=_require_arguments("a list of image names is required"),
     ),
     Command(
         "image-archive",
         "load images from files of `docker save`",
         (_NAME, _NODES),
         arguments="FILE...",
-        check=_some("name of image archive is required"),
+        check=_require_arguments("name of image archive is required"),
     ),
 )
-_SHELLS = tuple(Command(each, f"for {each}", check=_none) for each in ("bash", "fish", "zsh"))
+_SHELLS = tuple(Command(each, f"for {each}", check=_no_args) for each in ("bash", "fish", "zsh"))
 ROOT = Command(
     "kind",
     "run kind's commands, as `balsa kind`, on clusters whose nodes are processes and need no Docker",
@@ -150,7 +153,7 @@ ROOT = Command(
             "create",
             "create a cluster",
             commands=(
-                Command("cluster", "create a cluster, and make it the context", _OF_CREATE, check=_none),
+                Command("cluster", "create a cluster, and make it the context", _OF_CREATE, check=_no_args),
             ),
         ),
         Command("delete", "delete clusters", commands=_DELETE),
@@ -167,13 +170,13 @@ def parse(words: Sequence[str]) -> Invocation:
     """Parse what is typed after `kind`. Raises ClusterError."""
     found, rest = find(words)
     if found.command is ROOT and (at := _first_word(ROOT, rest)) is not None:
-        raise ClusterError(_none(found.path, rest[at:]))
+        raise ClusterError(_no_args(found.path, rest[at:]))
     remaining = iter(rest)
     for word in remaining:
         if word == "--":
             found.arguments += remaining
         elif word.startswith("--"):
-            _long_flag(found, word, remaining)
+            _parse_long_flag(found, word, remaining)
         elif word.startswith("-") and word != "-":
             _short_flags(found, word[1:], remaining)
         else:
@@ -216,7 +219,7 @@ def _first_word(command: Command, words: Sequence[str]) -> int | None:
     return None
 
 
-def _long_flag(found: Invocation, word: str, remaining: Iterator[str]) -> None:
+def _parse_long_flag(found: Invocation, word: str, remaining: Iterator[str]) -> None:
     name, equals, text = word[2:].partition("=")
     if name[:1] in ("", "-"):
         raise ClusterError(f"bad flag syntax: {word}")
@@ -224,7 +227,7 @@ def _long_flag(found: Invocation, word: str, remaining: Iterator[str]) -> None:
         raise ClusterError(f"unknown flag: --{name}")
     if not equals:
         text = "true" if flag.type == "bool" else _next_value(remaining, word)
-    _set(found, flag, text)
+    _store_flag_value(found, flag, text)
 
 
 def _short_flags(found: Invocation, letters: str, remaining: Iterator[str]) -> None:
@@ -239,7 +242,7 @@ def _short_flags(found: Invocation, letters: str, remaining: Iterator[str]) -> N
             text, letters = "true", rest
         else:
             text, letters = rest or _next_value(remaining, where), ""
-        _set(found, flag, text)
+        _store_flag_value(found, flag, text)
 
 
 def _next_value(remaining: Iterator[str], where: str) -> str:
@@ -248,7 +251,7 @@ def _next_value(remaining: Iterator[str], where: str) -> str:
     return text
 
 
-def _set(found: Invocation, flag: Flag, text: str) -> None:
+def _store_flag_value(found: Invocation, flag: Flag, text: str) -> None:
     try:
         value = _convert(flag.type, text)
     except ValueError as error:

@@ -30,7 +30,7 @@ def describe(name: str, config: str, image: str) -> Description:
     except ValueError as error:
         raise ClusterError(str(error)) from None
     if image:
-        _take_image(image, found)
+        _set_version_from_image(image, found)
     shapes = found.chosen["node_shapes"]
     found.chosen |= {
         "is_of_kind": True,
@@ -54,7 +54,7 @@ def _top(config: str) -> entries.Entry:
     return entries.parse(raw, "standard input" if config == "-" else config)
 
 
-def _take_image(image: str, found: Description) -> None:
+def _set_version_from_image(image: str, found: Description) -> None:
     release, remark = kind.release_of(image)
     found.chosen.pop(settings.KUBERNETES_VERSION.key, None)
     if release:

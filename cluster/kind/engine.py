@@ -18,7 +18,7 @@ _PROGRAMS = ("docker", "podman", "nerdctl")
 def image_id(name: str) -> str:
     """Return an image's ID in the local container engine, such as Docker. Raises ClusterError if the engine
     does not have the image."""
-    done = _run("image", "inspect", "-f", "{{ .Id }}", name)
+    done = _run_engine("image", "inspect", "-f", "{{ .Id }}", name)
     if done.returncode:
         raise ClusterError(f"image: {quoted(name)} not present locally\n{done.stderr.strip()}".strip())
     return done.stdout.strip()
@@ -26,13 +26,13 @@ def image_id(name: str) -> str:
 
 def save(name: str, file: Path) -> None:
     """Export an image from the local container engine, such as Docker, to a tar archive. Raises ClusterError."""
-    if (done := _run("save", "-o", str(file), name)).returncode:
+    if (done := _run_engine("save", "-o", str(file), name)).returncode:
         raise ClusterError(f"`{done.args[0]} save {name}` failed: {done.stderr.strip()}")
 
 
-def _run(*words: str) -> subprocess.CompletedProcess[str]:
+def _run_engine(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [_program(), *words],
+        [_find_engine_program(), *words],
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
@@ -41,7 +41,7 @@ def _run(*words: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def _program() -> str:
+def _find_engine_program() -> str:
     chosen = os.environ.get("KIND_EXPERIMENTAL_PROVIDER")
     names: Sequence[str] = [chosen] if chosen in _PROGRAMS else _PROGRAMS
     if (found := next(filter(shutil.which, names), None)) is None:

@@ -25,7 +25,7 @@ def create(client: ClusterClient) -> Iterator[str]:
     """Create the placeholders in a new cluster, and yield a warning for each that could not be created."""
     namespace: Object = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": _STORAGE}}
     objects = [("/api/v1/namespaces", namespace)] + [
-        (f"/apis/apps/v1/namespaces/{place}/{kind.lower()}s", _workload(kind, name, labels))
+        (f"/apis/apps/v1/namespaces/{place}/{kind.lower()}s", _placeholder_workload(kind, name, labels))
         for kind, place, name, labels in _WORKLOADS
     ]
     for path, each in objects:
@@ -37,7 +37,7 @@ def create(client: ClusterClient) -> Iterator[str]:
             yield f"scripts cannot wait for {each['metadata']['name']}, which was not created: {why}"
 
 
-def _workload(kind: str, name: str, labels: dict[str, str]) -> Object:
+def _placeholder_workload(kind: str, name: str, labels: dict[str, str]) -> Object:
     container: Object = {"name": name, "image": "registry.k8s.io/pause:3.10"}
     if name == "coredns":  # a ready pod with its label would take over DNS, should a script scale it up
         container["readinessProbe"] = {"httpGet": {"path": "/ready", "port": 8181}}

@@ -28,11 +28,11 @@ def help_text(of: Invocation) -> str:
     )
     lines = [f"{command.help[0].upper()}{command.help[1:]}.", "", "Usage:", f"  {line}"]
     if command.commands:
-        lines += ["", "Available Commands:", *_columns((each.name, each.help) for each in command.commands)]
+        lines += ["", "Available Commands:", *_tabulate((each.name, each.help) for each in command.commands)]
     flags = (
         (str(each) if each.type == "bool" else f"{each} {each.type}", each.help) for each in command.flags
     )
-    return "\n".join([*lines, "", "Flags:", *_columns(flags)])
+    return "\n".join([*lines, "", "Flags:", *_tabulate(flags)])
 
 
 def completions(words: Sequence[str]) -> list[str]:
@@ -47,7 +47,7 @@ def completions(words: Sequence[str]) -> list[str]:
     return [*found, _WITHOUT_FILES if offers else _WITH_FILES]
 
 
-def _columns(pairs: Iterable[tuple[str, str]]) -> list[str]:
+def _tabulate(pairs: Iterable[tuple[str, str]]) -> list[str]:
     rows = list(pairs)
     width = max(len(name) for name, _ in rows)
     return [f"  {name:<{width}}  {text}" for name, text in rows]

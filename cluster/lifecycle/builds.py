@@ -83,10 +83,10 @@ def is_outdated(workload: dict[str, Any], rebuilt: Collection[str]) -> bool:
 
 def uses(workload: dict[str, Any], images: Collection[str]) -> bool:
     """Say whether the template of a workload's pods has one of these images. Pure."""
-    return any(each in images for each in _images(workload))
+    return any(each in images for each in _image_names_of(workload))
 
 
-def _images(workload: dict[str, Any]) -> Iterator[str]:
+def _image_names_of(workload: dict[str, Any]) -> Iterator[str]:
     pod = meta.nested(workload, "spec", "template", "spec", default={})
     for container in (*(pod.get("initContainers") or ()), *(pod.get("containers") or ())):
         with suppress(InvalidName):

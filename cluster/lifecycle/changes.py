@@ -48,7 +48,7 @@ def apply(spec: ClusterSpec, wish: ChangeRequest) -> ClusterSpec:
     for setting, old, new in _changed_settings(spec, changed):
         if why := setting.refusal(old, new):
             raise ClusterError(why)
-        if why := _refusal_of_server(spec, changed, setting):
+        if why := _why_server_refuses_setting(spec, changed, setting):
             raise ClusterError(f"--{setting.name}: {why}; nothing was changed")
     return changed
 
@@ -63,7 +63,7 @@ def _refusal_of_kind(spec: ClusterSpec, changed: ClusterSpec) -> str:
     return "--store-only: this is a whole cluster, whose store `balsa env` leads to"
 
 
-def _refusal_of_server(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:
+def _why_server_refuses_setting(spec: ClusterSpec, changed: ClusterSpec, setting: Setting) -> str:
     if spec.role is Role.JOINED_SERVER and setting.key in _OF_FIRST_MACHINE:
         instead = ", and `balsa join` on another machine adds a node" if setting.key == "nodes" else ""
         return f"only the cluster's first machine has this setting{instead}"
@@ -104,7 +104,7 @@ def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
         yield f"{setting.name}: {old if old != '' else setting.default} → {new if new != '' else setting.default}"
     for number in range(1, after.counts["nodes"] + 1):
         if (old_shape := before.node_shape(number)) != (new_shape := after.node_shape(number)):
-            yield f"labels and taints of node-{number}: {_shown(old_shape)} → {_shown(new_shape)}"
+            yield f"labels and taints of node-{number}: {_shape_text(old_shape)} → {_shape_text(new_shape)}"
     old_flags, new_flags = map(settings.further_flags, (before, after))
     for component in sorted({*old_flags, *new_flags}):
         old, new = (" ".join(each.get(component, [])) or "none" for each in (old_flags, new_flags))
@@ -112,7 +112,7 @@ def differences(before: ClusterSpec, after: ClusterSpec) -> Iterator[str]:
             yield f"flags of {component}: {old} → {new}"
 
 
-def _shown(shape: NodeShape) -> str:
+def _shape_text(shape: NodeShape) -> str:
     return " ".join([*map("=".join, shape.labels.items()), *shape.taints]) or "none"
 
 

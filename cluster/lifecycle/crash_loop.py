@@ -25,7 +25,7 @@ _AWAITS_REPAIR = re.compile(
 def failing(home: Home) -> dict[str, str]:
     """Map the name of each crash-looping process to its last error. The map is empty while the supervisor
     does not answer."""
-    return {row["name"]: last_words(home, row["name"]) for row in rows(home) if _fails(row)}
+    return {row["name"]: last_words(home, row["name"]) for row in rows(home) if _is_crash_looping(row)}
 
 
 def silent_members(home: Home) -> dict[str, str]:
@@ -50,15 +50,15 @@ def hopeless(home: Home) -> str:
     """Say why the cluster cannot become ready: all processes of a component crash, most of the store's do, or one
     keeps running out of something. Return "" while it still can."""
     processes = rows(home)
-    if short := health.short_of_something(list(filter(_fails, processes))):
+    if short := health.short_of_something(list(filter(_is_crash_looping, processes))):
         return short
     by_component: dict[str, list[health.Row]] = defaultdict(list)
     for row in processes:
         by_component[row["component"]].append(row)
-    if any(map(_fails, by_component.get("store", ()))) and _has_other_members(home):
+    if any(map(_is_crash_looping, by_component.get("store", ()))) and _has_other_members(home):
         del by_component["store"]
     for alike in by_component.values():
-        if all(map(_fails, alike)):
+        if all(map(_is_crash_looping, alike)):
             first = alike[0]["name"]
             return f"{first} cannot start: {last_words(home, first)}"
     return _most_fail(home, by_component.get("store", []))
@@ -66,7 +66,7 @@ def hopeless(home: Home) -> str:
 
 def _most_fail(home: Home, members: list[health.Row]) -> str:
     """Say why the store can have no majority, or return ""."""
-    failed = [row["name"] for row in members if _fails(row)]
+    failed = [row["name"] for row in members if _is_crash_looping(row)]
     if not failed or 2 * len(failed) < len(members):
         return ""
     reasons = silent_members(home)
@@ -87,7 +87,7 @@ def last_words(home: Home, process: str) -> str:
         return "it did not write a log"
     for line in reversed(lines):
         if " ERROR " in line and (found := _REASON.search(line)):
-            return _unquoted(found[1])[:MAX_WORDS]
+            return _unquote_log_value(found[1])[:MAX_WORDS]
     printed = [line.strip() for line in reversed(lines) if line.strip()] or [SILENT]
     return next((line for line in printed if not _REPORT.match(line)), printed[0])[:MAX_WORDS]
 
@@ -101,18 +101,19 @@ def _last_lines(home: Home, process: str) -> list[str] | None:
         return None
 
 
-def _unquoted(text: str) -> str:
+def _unquote_log_value(text: str) -> str:
     try:
         return str(json.loads(text))
     except ValueError:
         return text.strip('"')
 
 
-def _fails(row: health.Row) -> bool:
+def _is_crash_looping(row: health.Row) -> bool:
     return row["restarts"] >= RESTARTS and health.has_crashed(row)
 
 
 def rows(home: Home) -> list[health.Row]:
+    """Return the supervisor's status of each process, or nothing if it does not answer."""
     try:
         return control.call(home, {"op": "status"})["processes"]
     except (ClusterError, KeyError):

@@ -35,9 +35,9 @@ def publish(home: Home, before: ClusterSpec | None, spec: ClusterSpec) -> None:
     try:
         if any(each.node_shapes for each in specs):
             for number, name in enumerate(numbered("node", spec.counts["nodes"]), 1):
-                _shape_node(client, spec.node_of(name), spec.node_shape(number))
+                _apply_labels_and_taints(client, spec.node_of(name), spec.node_shape(number))
         if any(map(registry.port, specs)):
-            _announce(client, registry.port(spec))
+            _announce_local_registry(client, registry.port(spec))
     except FAILURES as error:
         raise ClusterError(f"the API server does not answer: {error}") from error
     if not spec.is_store_only:
@@ -52,7 +52,7 @@ def _offer_coredns(client: ClusterClient) -> None:
             client.change("POST", _SYSTEM_DEPLOYMENTS, coredns.deployment())
 
 
-def _shape_node(client: ClusterClient, name: str, shape: NodeShape) -> None:
+def _apply_labels_and_taints(client: ClusterClient, name: str, shape: NodeShape) -> None:
     path = f"/api/v1/nodes/{name}"
     for _ in range(TRIES):
         node, why = client.api(path)
@@ -78,8 +78,8 @@ def node_patch(node: Object, shape: NodeShape) -> Object | None:
         previous = NodeShape()
     if previous == shape:
         return None
-    replaced = {_identity(taint(each)) for each in (*previous.taints, *shape.taints)}
-    others = [each for each in node["spec"].get("taints") or () if _identity(each) not in replaced]
+    replaced = {_taint_identity(taint(each)) for each in (*previous.taints, *shape.taints)}
+    others = [each for each in node["spec"].get("taints") or () if _taint_identity(each) not in replaced]
     metadata = {
         "resourceVersion": node["metadata"]["resourceVersion"],
         "labels": {**dict.fromkeys(previous.labels), **shape.labels},
@@ -95,11 +95,11 @@ def taint(text: str) -> Object:
     return {"key": key, "value": value, "effect": effect}
 
 
-def _identity(of: Object) -> tuple[str, str]:
+def _taint_identity(of: Object) -> tuple[str, str]:
     return of["key"], of["effect"]
 
 
-def _announce(client: ClusterClient, port: int) -> None:
+def _announce_local_registry(client: ClusterClient, port: int) -> None:
     path = f"{PUBLIC_CONFIG_MAPS}/{HOSTING}"
     if not port:
         client.change("DELETE", path)

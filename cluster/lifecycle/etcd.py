@@ -55,6 +55,7 @@ def ask(access: StoreAccess, work: Callable[[StoreClient], Awaitable[T]]) -> T:
 
 
 def explained(access: StoreAccess, error: StoreError) -> str:
+    """Return an error's message together with its likely cause."""
     if isinstance(error, PermissionDenied) and "permission denied" in error.message:
         own = f" and {FORMAT_KEY.decode()}" if access.prefix == ETCD_PREFIX else ""
         return f"its user needs readwrite on the prefix {access.prefix}, and on {compactor.KEY.decode()}{own}"
@@ -190,6 +191,7 @@ def members(access: StoreAccess) -> list[dict[str, object]]:
 
 
 def shown(member: dict[str, object]) -> str:
+    """Describe a member of the etcd in one line."""
     if not member["role"]:
         return f"{member['endpoint']} does not answer: {member['error']}"
     alarms = f", and reports: {member['alarms']}" if "alarms" in member else ""

@@ -17,11 +17,11 @@ def check(processes: Iterable[Process], components: Iterable[str]) -> None:
     ClusterError."""
     first = {each.component: each for each in reversed(list(processes))}
     for component in components:
-        if component in first and (complaint := _complaint(first[component])):
+        if component in first and (complaint := _flag_parse_error(first[component])):
             raise ClusterError(f"{component} does not accept these flags: {complaint}; nothing was changed")
 
 
-def _complaint(process: Process) -> str:
+def _flag_parse_error(process: Process) -> str:
     module = importlib.import_module(COMPONENTS[process.component].module)
     if not hasattr(module, "parser"):  # a component needs only `main`
         return ""

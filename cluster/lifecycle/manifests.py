@@ -54,7 +54,7 @@ def read(paths: Iterable[Path]) -> list[Manifest]:
     """Read files and directories of manifests; namespaces and definitions come first. Raises ClusterError."""
     found: list[Manifest] = []
     for path in paths:
-        if not (own := [each for file, text in _texts(path) for each in _manifests(file, text)]):
+        if not (own := [each for file, text in _read_texts(path) for each in _parse_manifests(file, text)]):
             raise ClusterError(f"{path} has no objects to apply")
         found += own
     return sorted(found, key=lambda each: not each.is_first)
@@ -89,10 +89,10 @@ def of_release(source: Path, text: bytes, namespace: str) -> list[Manifest]:
     Raises ClusterError."""
     named = (
         each
-        for each in _documents(source, text)
+        for each in _parse_yaml_documents(source, text)
         if not meta.nested(each, "metadata", "generateName") or meta.nested(each, "metadata", "name")
     )
-    found = [Manifest(source, each) for each in _objects(named, source)]
+    found = [Manifest(source, each) for each in _flatten_to_objects(named, source)]
     for each in found:
         each.content["metadata"]["namespace"] = each.content["metadata"].get("namespace") or namespace
     return found
@@ -110,7 +110,7 @@ def files_of(path: Path) -> list[Path]:
         raise ClusterError(f"cannot read {error.filename}: {error.strerror}") from error
 
 
-def _texts(path: Path) -> list[tuple[Path, bytes]]:
+def _read_texts(path: Path) -> list[tuple[Path, bytes]]:
     if is_kustomization(path):
         return [(path, tools.kustomized(path))]
     if (path / "Chart.yaml").is_file():
@@ -118,15 +118,15 @@ def _texts(path: Path) -> list[tuple[Path, bytes]]:
     return [(each, bounded.read(each)) for each in files_of(path)]
 
 
-def _manifests(file: Path, text: bytes) -> list[Manifest]:
+def _parse_manifests(file: Path, text: bytes) -> list[Manifest]:
     documents, doubt = _checked_documents(file, text)
-    return [Manifest(file, each, doubt) for each in _objects(documents, file)]
+    return [Manifest(file, each, doubt) for each in _flatten_to_objects(documents, file)]
 
 
 def _checked_documents(file: Path, text: bytes) -> tuple[list[Any], str]:
     """Return a file's documents, and a remark on its first repeated key. Raises ClusterError."""
     lines: dict[str, int] = {}
-    documents = _documents(file, text, lambda line, key: lines.update({key: lines.get(key, line)}))
+    documents = _parse_yaml_documents(file, text, lambda line, key: lines.update({key: lines.get(key, line)}))
     if lines.keys() >= _OF_EVERY_OBJECT:
         line = min(lines[each] for each in _OF_EVERY_OBJECT)
         raise MissingSeparator(
@@ -136,18 +136,20 @@ def _checked_documents(file: Path, text: bytes) -> tuple[list[Any], str]:
     return documents, brief(next(remarks, ""))
 
 
-def _documents(file: Path, text: bytes, repeated: Callable[[int, str], None] = lambda *_: None) -> list[Any]:
+def _parse_yaml_documents(
+    file: Path, text: bytes, repeated: Callable[[int, str], None] = lambda *_: None
+) -> list[Any]:
     try:
         return [each for each in yaml_text.load_all(text, repeated) if each is not None]
     except yaml.YAMLError as error:
         raise ClusterError(brief(f"{file}: {error}")) from error
 
 
-def _objects(documents: Iterable[Any], file: Path) -> list[dict[str, Any]]:
-    return [_checked(each, file) for document in documents for each in shared.flattened(document)]
+def _flatten_to_objects(documents: Iterable[Any], file: Path) -> list[dict[str, Any]]:
+    return [_validated(each, file) for document in documents for each in shared.flattened(document)]
 
 
-def _checked(document: Any, file: Path) -> dict[str, Any]:
+def _validated(document: Any, file: Path) -> dict[str, Any]:
     match document:
         case {"apiVersion": str(), "kind": str(), "metadata": {"name": str(name)}} if name:
             own = {key: value for key, value in document["metadata"].items() if key not in OF_AN_EXPORT}

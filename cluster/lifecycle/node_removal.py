@@ -114,13 +114,13 @@ def _evict(client: ClusterClient, pod: Object) -> str:
 
 def _delete_volumes(client: ClusterClient, node: str) -> None:
     """Delete the node's local volumes while its agent still runs, which removes their data."""
-    volumes = [each for each in _items(client, "/api/v1/persistentvolumes") if _hostname(each) == node]
+    volumes = [each for each in _items(client, "/api/v1/persistentvolumes") if _host_of_volume(each) == node]
     for volume in volumes:
         if claim := volume["spec"].get("claimRef"):
             _delete_claim(client, claim, volume["metadata"]["name"])
         client.change("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
     for _ in Polls(VOLUME_TIMEOUT_S, POLL_INTERVAL_S):
-        if not any(_hostname(each) == node for each in _items(client, "/api/v1/persistentvolumes")):
+        if not any(_host_of_volume(each) == node for each in _items(client, "/api/v1/persistentvolumes")):
             return
 
 
@@ -135,7 +135,7 @@ def _delete_claim(client: ClusterClient, reference: Object, volume: str) -> None
             client.change("DELETE", f"{path}/{metadata['name']}", {"preconditions": {"uid": metadata["uid"]}})
 
 
-def _hostname(volume: Object) -> str:
+def _host_of_volume(volume: Object) -> str:
     if first := shared_volumes.machine_of(volume):
         return first
     terms = volume["spec"].get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms", [])

@@ -78,33 +78,39 @@ class Objects:
     def find(self, obj: Object) -> Object | None:
         """Return the live object with the same kind, namespace and name as `obj`, in any API version that is
         served, or None if there is none."""
-        return self._retrying(obj, lambda: self._find(obj))
+        return self._retry_transient_refusals(obj, lambda: self._get_in_served_version(obj))
 
     def list(self, version: str, kind: str, resource: str, namespace: str = "") -> list[Object]:
         """List the objects of a built-in kind in one namespace, or by default in all."""
         typed = {"apiVersion": version, "kind": kind}
         place = f"/namespaces/{quote(namespace, safe='')}" if namespace else ""
         path = f"{discovery.root(version)}{place}/{resource}"
-        found = self._retrying(typed | {"metadata": {"name": ""}}, lambda: self._send("GET", path)[1])
+        found = self._retry_transient_refusals(
+            typed | {"metadata": {"name": ""}}, lambda: self._send_request("GET", path)[1]
+        )
         return [typed | each for each in found["items"]]
 
     def apply(self, obj: Object, manager: str = MANAGER, *, dry_run: bool = False) -> tuple[Object, bool]:
         """Apply an object by server-side apply. Return the resulting object, and whether it was newly
         created."""
         query = QUERY.replace(MANAGER, manager) + ("&dryRun=All" if dry_run else "")
-        status, made = self._retrying(obj, lambda: self._send("PATCH", f"{self._path(obj)}?{query}", obj))
+        status, made = self._retry_transient_refusals(
+            obj, lambda: self._send_request("PATCH", f"{self._api_path(obj)}?{query}", obj)
+        )
         return made, status == _CREATED
 
     def update(self, changed: Object) -> None:
         """Write a changed copy of a live object."""
         query = f"fieldManager={MANAGER}"
-        self._retrying(changed, lambda: self._send("PUT", f"{self._path(changed)}?{query}", changed))
+        self._retry_transient_refusals(
+            changed, lambda: self._send_request("PUT", f"{self._api_path(changed)}?{query}", changed)
+        )
 
     def check_creation(self, obj: Object) -> None:
         """Raise Refusal unless the object could be created once the present one of its name is gone."""
         try:
-            path = f"{self._path(obj).rpartition('/')[0]}?dryRun=All&fieldValidation=Strict"
-            self._retrying(obj, lambda: self._send("POST", path, obj))
+            path = f"{self._api_path(obj).rpartition('/')[0]}?dryRun=All&fieldValidation=Strict"
+            self._retry_transient_refusals(obj, lambda: self._send_request("POST", path, obj))
         except Refusal as error:
             is_port = error.fields and all("already allocated" in each for each in error.fields.values())
             if error.status != _CONFLICT and not is_port:
@@ -117,14 +123,14 @@ class Objects:
         options |= {"preconditions": {"uid": uid}} if (uid := meta.uid_of(obj)) else {}
 
         def send() -> None:
-            path = self._path(obj)
+            path = self._api_path(obj)
             try:
-                self._send("DELETE", path, options or None)
+                self._send_request("DELETE", path, options or None)
             except Refusal as error:
                 if error.status not in (_NOT_FOUND, _CONFLICT):
                     raise
 
-        self._retrying(obj, send)
+        self._retry_transient_refusals(obj, send)
 
     def await_gone(self, live: Object) -> None:
         """Wait until an object that is being deleted is gone."""
@@ -133,7 +139,7 @@ class Objects:
                 return
         raise ClusterError(f"{Key.of(live)} is still being deleted, so it cannot be made again yet")
 
-    def _retrying(self, obj: Object, work: Callable[[], T]) -> T:
+    def _retry_transient_refusals(self, obj: Object, work: Callable[[], T]) -> T:
         for _ in Polls(WAIT_S, POLL_S):
             self._waiting(f"{obj['kind']} {obj['metadata']['name']}")
             try:
@@ -144,39 +150,41 @@ class Objects:
                 refusal = error
         raise refusal
 
-    def _find(self, obj: Object) -> Object | None:
+    def _get_in_served_version(self, obj: Object) -> Object | None:
         version, group = obj["apiVersion"], Key.of(obj).group
-        if not self._resource(version, obj["kind"]):
-            listed = (self._get(f"/apis/{quote(group)}") or {}).get("versions", ()) if group else ()
+        if not self._discover_resource(version, obj["kind"]):
+            listed = (self._get_or_none(f"/apis/{quote(group)}") or {}).get("versions", ()) if group else ()
             others = (each["groupVersion"] for each in listed)
-            if not (version := next((each for each in others if self._resource(each, obj["kind"])), "")):
+            if not (
+                version := next((each for each in others if self._discover_resource(each, obj["kind"])), "")
+            ):
                 return None
-        return self._get(self._path({**obj, "apiVersion": version}))
+        return self._get_or_none(self._api_path({**obj, "apiVersion": version}))
 
-    def _path(self, obj: Object) -> str:
+    def _api_path(self, obj: Object) -> str:
         version, key = obj["apiVersion"], Key.of(obj)
-        if (resource := self._resource(version, key.kind)) is None:
+        if (resource := self._discover_resource(version, key.kind)) is None:
             # No CRD adds a kind to a built-in group. If discovery lists nothing, the server is still starting.
             is_listed = bool(self._resources[version]) or (key.group, version.rpartition("/")[2]) not in TABLE
             status = HOPELESS if key.group in BUILT_IN_GROUPS and is_listed else _NOT_FOUND
             raise Refusal(status, f'no matches for kind "{key.kind}" in version "{version}"')
         return resource.path(key.namespace, key.name)
 
-    def _resource(self, version: str, kind: str) -> discovery.Kind | None:
+    def _discover_resource(self, version: str, kind: str) -> discovery.Kind | None:
         if kind not in self._resources.get(version, ()):
-            served = discovery.of_version(version, self._get(discovery.root(version)))
+            served = discovery.of_version(version, self._get_or_none(discovery.root(version)))
             self._resources[version] = {each.name: each for each in served}
         return self._resources[version].get(kind)
 
-    def _get(self, path: str) -> Object | None:
+    def _get_or_none(self, path: str) -> Object | None:
         try:
-            return self._send("GET", path)[1]
+            return self._send_request("GET", path)[1]
         except Refusal as error:
             if error.status != _NOT_FOUND:
                 raise
             return None
 
-    def _send(self, method: str, path: str, body: Object | None = None) -> tuple[int, Object]:
+    def _send_request(self, method: str, path: str, body: Object | None = None) -> tuple[int, Object]:
         headers = {"Content-Type": _APPLY if method == "PATCH" else "application/json"}
         url, data = f"{self._api.spec.server()}{path}", orjson.dumps(body) if body else None
         try:
@@ -185,11 +193,11 @@ class Objects:
         except (*client.FAILURES, orjson.JSONDecodeError) as error:
             raise Refusal(_UNAVAILABLE, f"no answer ({error})") from error
         if status >= HOPELESS:
-            raise _refusal(method, status, answer)
+            raise _refusal_from_status(method, status, answer)
         return status, answer
 
 
-def _refusal(method: str, status: int, answer: Object) -> Refusal:
+def _refusal_from_status(method: str, status: int, answer: Object) -> Refusal:
     details = answer.get("details") or {}
     causes = details.get("causes") or ()
     if (method, status, details.get("kind")) == ("PATCH", _NOT_FOUND, "namespaces"):

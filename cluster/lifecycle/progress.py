@@ -33,9 +33,9 @@ class MovingLine:
 
     def clear(self) -> None:
         """Erase the terminal's progress line, so that other text can be printed."""
-        self._replace("")
+        self._replace_line("")
 
-    def _replace(self, text: str) -> None:
+    def _replace_line(self, text: str) -> None:
         if self._moves:
             self._write(f"{_CLEAR_LINE}{text}")
 
@@ -55,9 +55,10 @@ class Progress(MovingLine):
         self._write(f"{text}\n")
 
     def waiting(self, name: str) -> None:
+        """Show on the moving line what is awaited, and for how long the command has run."""
         seconds = time.monotonic() - self.began_s
         frame = FRAMES[int(seconds * FRAMES_PER_S) % len(FRAMES)]
-        self._replace(f"  {self._paint(_DIM, self._line(frame, name, seconds))}")
+        self._replace_line(f"  {self._paint(_DIM, self._format_stage_line(frame, name, seconds))}")
 
     @contextmanager
     def during(self, name: str | Callable[[], str]) -> Iterator[None]:
@@ -81,8 +82,9 @@ class Progress(MovingLine):
             self.clear()
 
     def reached(self, name: str, seconds: float) -> None:
+        """Print that a stage was reached after so many seconds."""
         self.clear()
-        self._write(f"  {self._line(self._paint(_GREEN, '✓'), name, seconds)}\n")
+        self._write(f"  {self._format_stage_line(self._paint(_GREEN, '✓'), name, seconds)}\n")
 
     def done(self, name: str) -> None:
         """Print a line that shows the stage `name` as completed, with the time since the command began."""
@@ -92,7 +94,7 @@ class Progress(MovingLine):
         self.clear()
         self._write(f"  {self._paint(_YELLOW, '!')} {manual.located(text)}\n")
 
-    def _line(self, mark: str, name: str, seconds: float) -> str:
+    def _format_stage_line(self, mark: str, name: str, seconds: float) -> str:
         return f"{mark} {name:<{NAME_WIDTH}} {seconds:5.1f} s"
 
     def _paint(self, colour: str, text: str) -> str:

@@ -20,7 +20,7 @@ async def plan(access: StoreAccess, before: ClusterSpec, after: ClusterSpec) -> 
     try:
         async with access.client(TIMEOUT_S) as client:
             for prefix in (relocation.SERVICES, relocation.NODES, *relocation.OF_RANGES):
-                values |= await _read(client, prefix)
+                values |= await _read_prefix(client, prefix)
         moved = relocation.moved(values, old, new)
     except StoreError as error:
         raise ClusterError(f"its store cannot be read: {error}") from error
@@ -39,6 +39,6 @@ async def write(access: StoreAccess, changes: _Changes) -> None:
         raise ClusterError(f"cannot change the cluster's addresses: {error}; `balsa up` goes on") from error
 
 
-async def _read(client: StoreClient, prefix: bytes) -> dict[bytes, bytes]:
+async def _read_prefix(client: StoreClient, prefix: bytes) -> dict[bytes, bytes]:
     found = pages.read(client, prefix, prefix_end(prefix), most=PAGE)
     return {each.key: each.value async for page in found for each in page.kvs}

@@ -36,19 +36,19 @@ def check_possible(home: Home) -> None:
 def roll(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> None:
     """Start, restart or end the cluster's processes one at a time until they match the specification, and
     print each step. Raises ClusterError, and the remaining changes then stay pending."""
-    with _with_last_words(home):
+    with _report_crash_with_log(home):
         for done in rolling.replace_pending(ClusterClient(home, spec), progress.waiting):
             progress.reached(done, time.monotonic() - began)
 
 
 def wait(home: Home, ask: ClusterClient, name: str, progress: Progress) -> str:
     """Wait until a process is ready or gone, and return "started" or "ended". Raises StartFailed."""
-    with _with_last_words(home):
+    with _report_crash_with_log(home):
         return rolling.wait(ask, name, progress.waiting)
 
 
 @contextmanager
-def _with_last_words(home: Home) -> Iterator[None]:
+def _report_crash_with_log(home: Home) -> Iterator[None]:
     try:
         yield
     except rolling.Crashed as error:

@@ -105,7 +105,7 @@ def on_trial(home: Home, stored: ClusterSpec, request: ChangeRequest) -> Iterato
     before = shared_settings.of(stored)
     leaves_shared = found is None and shared_settings.of(changes.apply(stored, request)) == before
     previous = found.previous if found and found.generation == generation else msgspec.to_builtins(before)
-    typed = Trial(command=_command(stored), generation=generation, previous=previous, holder=os.getpid())
+    typed = Trial(command=_command_id(stored), generation=generation, previous=previous, holder=os.getpid())
     typed.write(home)
     try:
         yield
@@ -162,12 +162,12 @@ def share(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progr
     after = shared_settings.of(changes.apply(shared_settings.adopted(home, spec, before), request))
     if after == before:
         return
-    offer = trial.Request(_command(spec), record.roster.generation, before, after)
+    offer = trial.Request(_command_id(spec), record.roster.generation, before, after)
     client = ClusterClient(home, spec)
     servers = _participants(client, progress)
     try:
         _try_in_turn(client, servers, offer, progress)
-        _commit(home, spec, offer, after)
+        _commit_shared_settings(home, spec, offer, after)
     except Unavailable as error:  # the commit may have been written, and then the machines keep the settings
         raise ClusterError(
             f"{error}. All machines have the same settings once it answers; type this command again then"
@@ -181,7 +181,7 @@ def share(home: Home, spec: ClusterSpec, request: ChangeRequest, progress: Progr
         _await_followers(client, servers, offer.generation + 1, progress)
 
 
-def _command(spec: ClusterSpec) -> str:
+def _command_id(spec: ClusterSpec) -> str:
     return f"{spec.own_server().uid}/{os.getpid()}"
 
 
@@ -222,7 +222,7 @@ def _try_in_turn(
                 time.sleep(_POLL_S)
 
 
-def _commit(home: Home, spec: ClusterSpec, offer: trial.Request, settings: Shared) -> None:
+def _commit_shared_settings(home: Home, spec: ClusterSpec, offer: trial.Request, settings: Shared) -> None:
     def changed(record: Record | None) -> Record:
         if record is not None and record.shared(home) == settings:
             return record
@@ -244,14 +244,14 @@ def _withdraw(client: ClusterClient, servers: list[Server], offer: trial.Request
     while heard_at and not deadline.has_passed():
         if time.monotonic() - max(heard_at.values()) > settings_trial.SILENCE_S:
             break
-        progress.waiting(f"restarts on {_names(heard_at)}")
+        progress.waiting(f"restarts on {_join_server_names(heard_at)}")
         for server, verdict in _ask(client, heard_at, withdrawal).items():
             heard_at[server] = time.monotonic()
             if verdict.state is State.PASSED:
                 del heard_at[server]
         time.sleep(_POLL_S)
     progress.clear()
-    return _names(heard_at)
+    return _join_server_names(heard_at)
 
 
 def _ask(client: ClusterClient, servers: Iterable[Server], request: trial.Request) -> dict[Server, Verdict]:
@@ -287,7 +287,7 @@ def _await_followers(
                 continue
             if not report["is_changing"]:
                 waited_for.discard(server)
-        if not (names := _names(waited_for)):
+        if not (names := _join_server_names(waited_for)):
             progress.clear()
             return
         progress.waiting(f"restarts on {names}")
@@ -296,5 +296,5 @@ def _await_followers(
     )
 
 
-def _names(servers: Iterable[Server]) -> str:
+def _join_server_names(servers: Iterable[Server]) -> str:
     return ", ".join(sorted(each.name for each in servers))

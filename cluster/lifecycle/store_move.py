@@ -55,7 +55,7 @@ def move(home: Home, before: ClusterSpec, wanted: ClusterSpec, progress: Progres
         pki.ensure(home, after)
         if not after.etcd_servers:
             _set_aside(home, after, progress)
-            _found_store(home, after, etcd.ask(StoreAccess.of(home, before), _revision))
+            _found_store(home, after, etcd.ask(StoreAccess.of(home, before), _read_current_revision))
         for spec in (before, after):
             stack.enter_context(running_members(home, spec))
         try:
@@ -177,14 +177,14 @@ async def _copy(source: StoreAccess, target: StoreAccess) -> tuple[int, int]:
         return count, behind
 
 
-async def _revision(client: StoreClient) -> int:
+async def _read_current_revision(client: StoreClient) -> int:
     return (await client.range(migration.MARKER, count_only=True)).revision
 
 
 async def _raise_revision(client: StoreClient, wanted: int) -> int:
     """Raise a store's revision to `wanted` by dummy writes, and return 0. If that would take more than
     MAX_RAISE writes, make none and return their number."""
-    behind = wanted - await _revision(client)
+    behind = wanted - await _read_current_revision(client)
     if behind > MAX_RAISE:
         return behind
     writes = iter(range(behind))

@@ -38,7 +38,7 @@ def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Pr
     rollout.check_possible(home)
     intents.Resize(stores=count).write(home)
     try:
-        spec = _resize(home, spec, count, began, progress)
+        spec = _resize_store(home, spec, count, began, progress)
     except ClusterError:
         intents.Resize.clear(home)  # otherwise every later `balsa up` would fail in the same way
         raise
@@ -46,11 +46,11 @@ def resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Pr
     return spec
 
 
-def _resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
+def _resize_store(home: Home, spec: ClusterSpec, count: int, began: float, progress: Progress) -> ClusterSpec:
     for name in spec.joining:  # the join of these members was interrupted
         spec = _join(home, spec, name, began, progress)
     while spec.counts["stores"] < count:
-        spec = _add(home, spec, began, progress)
+        spec = _add_member(home, spec, began, progress)
     while spec.counts["stores"] > count:
         spec = remove_last(home, spec, began, progress)
     rollout.roll(home, spec, began, progress)
@@ -58,7 +58,7 @@ def _resize(home: Home, spec: ClusterSpec, count: int, began: float, progress: P
     return spec
 
 
-def _add(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
+def _add_member(home: Home, spec: ClusterSpec, began: float, progress: Progress) -> ClusterSpec:
     number = spec.counts["stores"] + 1
     name = f"store-{number}"
     larger = spec_file.completed(
@@ -83,7 +83,7 @@ def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Prog
     it."""
     client = ClusterClient(home, spec)
     for _ in Polls(TIMEOUT_S, POLL_INTERVAL_S):
-        if not (missing := _not_joined(client, name)):
+        if not (missing := _why_not_joined(client, name)):
             break
         progress.waiting(f"{name} joins the store")
     else:
@@ -94,9 +94,9 @@ def _join(home: Home, spec: ClusterSpec, name: str, began: float, progress: Prog
     return joined
 
 
-def _not_joined(client: ClusterClient, name: str) -> str:
+def _why_not_joined(client: ClusterClient, name: str) -> str:
     try:
-        member = next((each for each in _members(client, name) if each.get("name") == name), None)
+        member = next((each for each in _list_members(client, name) if each.get("name") == name), None)
     except ClusterError as error:
         return str(error)
     if member is None:
@@ -112,7 +112,7 @@ def remove_last(home: Home, spec: ClusterSpec, began: float, progress: Progress)
     client = ClusterClient(home, spec)
     _delete(home, f"store-{number + 1}", progress)  # if its removal was interrupted
     peer_url = f"https://127.0.0.1:{spec.ports[f'{name}/peer']}"
-    for member in (members := _members(client, name)):
+    for member in (members := _list_members(client, name)):
         if peer_url in member.get("peerURLs", []):
             if not member.get("isLearner"):
                 _require_majority(client, name, [each for each in members if each is not member], progress)
@@ -169,7 +169,7 @@ def _delete(home: Home, name: str, progress: Progress) -> None:
         (home.pki / f"{name}.{ending}").unlink(missing_ok=True)
 
 
-def _members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
+def _list_members(client: ClusterClient, besides: str) -> list[dict[str, Any]]:
     found: list[dict[str, Any]] = _ask(client, besides, "member/list", {"linearizable": True})["members"]
     return found
 

@@ -47,7 +47,7 @@ def kustomized(directory: Path) -> bytes:
     except ClusterError as error:
         if "--enable-helm" not in str(error):
             raise
-    _require(str(directory), "helm")
+    _require_program(str(directory), "helm")
     with tempfile.TemporaryDirectory(prefix="balsa-helm-") as scratch:
         (helm := Path(scratch, "helm")).write_text(_HELM_FOR_KUSTOMIZE)
         helm.chmod(0o700)
@@ -59,7 +59,7 @@ def templated(chart: Chart) -> bytes:
     """Run `helm template` on a chart, and return the YAML that it would install, without its test hooks.
     Raises ClusterError."""
     with _chart_arguments(chart) as arguments:
-        return _OF_THE_REGISTRY.sub(b"", _helm(chart, "template", "--skip-tests", *arguments))
+        return _OF_THE_REGISTRY.sub(b"", _run_helm(chart, "template", "--skip-tests", *arguments))
 
 
 def install(home: Home, chart: Chart, flags: Iterable[str] = (), inherited: Iterable[int] = ()) -> bytes:
@@ -73,10 +73,10 @@ def install(home: Home, chart: Chart, flags: Iterable[str] = (), inherited: Iter
         f"--kubeconfig={home.admin}",
     )
     with _chart_arguments(chart) as arguments:
-        return _helm(chart, "upgrade", *usual, *flags, *arguments, inherited=inherited)
+        return _run_helm(chart, "upgrade", *usual, *flags, *arguments, inherited=inherited)
 
 
-def _helm(chart: Chart, *arguments: str, inherited: Iterable[int] = ()) -> bytes:
+def _run_helm(chart: Chart, *arguments: str, inherited: Iterable[int] = ()) -> bytes:
     return run(str(chart), "helm", *arguments, inherited=inherited, hidden=_passwords(chart))
 
 
@@ -84,13 +84,13 @@ def _passwords(chart: Chart) -> Iterator[str]:
     """Yield those of a chart's values whose keys tell of a secret. Helm's errors may quote any value."""
     for each in chart.values:
         with suppress(ClusterError, yaml.YAMLError):
-            yield from secret_values(list(yaml_text.load_all(_values(each))))
+            yield from secret_values(list(yaml_text.load_all(_read_values(each))))
 
 
 def digest(chart: Chart) -> str:
     """Return a digest of a chart's files and of its values. Raises ClusterError."""
     found = hashlib.sha256()
-    for name, content in (*_files(chart), *(("", _values(each)) for each in chart.values)):
+    for name, content in (*_files(chart), *(("", _read_values(each)) for each in chart.values)):
         found.update(hashlib.sha256(os.fsencode(name)).digest() + hashlib.sha256(content).digest())
     return found.hexdigest()[:16]
 
@@ -146,12 +146,14 @@ def _files(chart: Chart) -> Iterator[tuple[str, bytes]]:
     source = Path(chart.source)
     try:
         if not (_is_local(chart) and source.is_dir()):
-            yield from _unpacked(".tgz", bounded.read(source) if _is_local(chart) else _pulled(chart))
+            yield from _unpack_nested_charts(
+                ".tgz", bounded.read(source) if _is_local(chart) else _pulled(chart)
+            )
             return
         for each in _below(source):
             size = each.stat().st_size  # Helm refuses a huge file, unless .helmignore names it
             content = bounded.read(each) if size <= bounded.MAX_FILE_BYTES else str(size).encode()
-            yield from _unpacked(str(each.relative_to(source)), content)
+            yield from _unpack_nested_charts(str(each.relative_to(source)), content)
     except (OSError, EOFError, tarfile.TarError) as error:
         raise ClusterError(f"cannot read {chart}: {error}") from error
 
@@ -170,7 +172,7 @@ def _below(top: Path) -> Iterator[Path]:
         yield from filter(Path.is_file, (Path(directory, name) for name in sorted(names)))
 
 
-def _unpacked(name: str, content: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
+def _unpack_nested_charts(name: str, content: bytes, depth: int = 0) -> Iterator[tuple[str, bytes]]:
     is_chart = name == ".tgz" or (name.endswith(".tgz") and Path(name).parent.name == "charts")
     if not is_chart or depth > _MAX_SUBCHART_DEPTH:
         yield name, content
@@ -180,10 +182,10 @@ def _unpacked(name: str, content: bytes, depth: int = 0) -> Iterator[tuple[str, 
             if member.offset_data + member.size > bounded.MAX_FILE_BYTES:
                 raise tarfile.TarError(f"an archive unpacks to more than {bounded.MAX_FILE_BYTES >> 20} MiB")
             if member.isfile() and (file := archive.extractfile(member)):
-                yield from _unpacked(f"{name}/{member.name}", file.read(), depth + 1)
+                yield from _unpack_nested_charts(f"{name}/{member.name}", file.read(), depth + 1)
 
 
-def _values(given: Path | str) -> bytes:
+def _read_values(given: Path | str) -> bytes:
     return bounded.read(given) if isinstance(given, Path) else given.encode()
 
 
@@ -198,7 +200,7 @@ def run(
     """Run one of the user's programs, such as helm or docker, and return its standard output. It inherits the
     descriptors `inherited`, and `what` names the task in error messages, which mask the `hidden` values. Raises
     ClusterError."""
-    _require(what, program)
+    _require_program(what, program)
     # These would send helm to another server or context than its kubeconfig has.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("HELM_KUBE")}
     try:
@@ -214,6 +216,6 @@ def run(
     return done.stdout
 
 
-def _require(what: str, program: str) -> None:
+def _require_program(what: str, program: str) -> None:
     if not shutil.which(program):
         raise ClusterError(f"{what} needs {program}, which is not on the PATH")

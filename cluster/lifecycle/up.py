@@ -101,11 +101,11 @@ def up(
         upgrade.upgrade(home, began, progress, check=lambda: specification(home, request))
         _renew_running(home, progress)
         _choose_store(home, request, progress)
-        with _on_trial(home, request):
+        with _shared_settings_trial(home, request):
             return _start_or_join(home, request, exec_, began, progress, meanwhile)
 
 
-def _on_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
+def _shared_settings_trial(home: Home, request: ChangeRequest) -> contextlib.AbstractContextManager[None]:
     if not home.role().is_server or (stored := spec_file.load(home)) is None or not stored.other_servers():
         return contextlib.nullcontext()
     from cluster.lifecycle import shared
@@ -139,7 +139,7 @@ def _start_or_join(
         if isinstance(error, KeyboardInterrupt):
             raise Interrupted("interrupted; the cluster was stopped again") from None
         if isinstance(error, OSError) and error.errno in NO_ROOM:
-            raise _no_space(home) from error
+            raise _disk_full_error(home) from error
         raise
     for each in () if spec.is_store_only else inherited.lasting():
         progress.warn(each)
@@ -239,7 +239,7 @@ def _join(home: Home, request: ChangeRequest, began: float, progress: Progress) 
             rollout.roll(home, spec, began, progress)
     health.require_unless_starting(home)
     _require_majority(home, grown, home.is_running, progress)
-    reached = _wait(home, grown, home.is_running, began, progress)
+    reached = _wait_for_stages(home, grown, home.is_running, began, progress)
     _finish(home, spec, grown, request, began, progress)
     return reached
 
@@ -312,7 +312,7 @@ def _start(
         meanwhile()
         _require_majority(home, spec, supervisor.is_alive, progress)
         with _kept_unless_started(home, stored, spec):
-            reached = _wait(home, spec, supervisor.is_alive, began, progress)
+            reached = _wait_for_stages(home, spec, supervisor.is_alive, began, progress)
     except Waiting:
         raise
     except BaseException:
@@ -412,7 +412,7 @@ def _prepare(home: Home, spec: ClusterSpec) -> None:
             f"mv {shlex.quote(str(home.pki))} {shlex.quote(f'{home.pki}.old')}"
         ) from error
     except OSError as error:
-        raise _explain(home, error) from error
+        raise _explain_write_error(home, error) from error
     if spec.role.is_server:
         from cluster.lifecycle import shared
 
@@ -452,17 +452,17 @@ def specification(home: Home, wish: ChangeRequest) -> ClusterSpec:
     return spec
 
 
-def _explain(home: Home, error: OSError) -> ClusterError:
+def _explain_write_error(home: Home, error: OSError) -> ClusterError:
     if error.errno in NO_ROOM:
-        return _no_space(home)
+        return _disk_full_error(home)
     return ClusterError(f"cannot write to {home.root}: {error.strerror or error}")
 
 
-def _no_space(home: Home) -> ClusterError:
+def _disk_full_error(home: Home) -> ClusterError:
     return ClusterError(f"the disk of {home.root} is full; free some space and try again")
 
 
-def _wait(
+def _wait_for_stages(
     home: Home, spec: ClusterSpec, is_alive: Callable[[], bool], began: float, progress: Progress
 ) -> dict[str, float]:
     reached: dict[str, float] = {}
@@ -478,7 +478,7 @@ def _wait(
         if time.monotonic() >= look_at:
             look_at = time.monotonic() + POLL_INTERVAL_S
             if why := crash_loop.hopeless(home):
-                raise _no_space(home) if _is_full(home) or NO_SPACE in why else StartFailed(why)
+                raise _disk_full_error(home) if _is_full(home) or NO_SPACE in why else StartFailed(why)
         return is_alive()
 
     try:
@@ -487,7 +487,7 @@ def _wait(
             progress.reached(stage.name, reached[stage.name])
     except (ConnectionError, TimeoutError) as error:
         if _is_full(home):
-            raise _no_space(home) from error
+            raise _disk_full_error(home) from error
         if isinstance(error, TimeoutError):
             why = f"not ready after {timeout_s:.0f} s: {error}; the logs are in {home.logs}"
             raise StartFailed(why) from error

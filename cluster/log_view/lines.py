@@ -53,10 +53,10 @@ def of_container(line: bytes) -> Part:
     if record is None:
         return Part("", line)
     time = record.timestamp.decode(errors="replace")
-    return Part(time if time.endswith("Z") else _in_utc(time), record.content, record.partial)
+    return Part(time if time.endswith("Z") else _timestamp_in_utc(time), record.content, record.partial)
 
 
-def _in_utc(time: str) -> str:
+def _timestamp_in_utc(time: str) -> str:
     try:
         return datetime.fromisoformat(time).astimezone(UTC).isoformat().replace("+00:00", "Z")
     except ValueError:
@@ -154,6 +154,7 @@ class _Enough:
         self._newlines = 0
 
     def with_block(self, block: bytes) -> bool:
+        """Count one more block that was read backwards, and tell whether enough of the log has been read."""
         self._newlines += block.count(b"\n")
         if self._tail is not None and self._newlines > self._tail:
             return True

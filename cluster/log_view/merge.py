@@ -44,7 +44,7 @@ class Span:
 def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespace) -> None:
     """Print the chosen logs as the flags `previous`, `follow`, `grep` and `timestamps` say. Raises ClusterError."""
     if (client := remote.client_of(home)) is None:
-        _show(home, selection, span, find, args, lambda wanted: wanted)
+        _print_merged_logs(home, selection, span, find, args, lambda wanted: wanted)
         return
     with tempfile.TemporaryDirectory(prefix="balsa-logs-", ignore_cleanup_errors=True) as directory:
         mirror = remote.Mirror(client, Path(directory), args.follow, _print_note)
@@ -53,10 +53,10 @@ def show(home: Home, selection: Selection, span: Span, find: Find, args: Namespa
             mirror.fill(wanted.takes)
             return replace(wanted, mirror=Path(directory))
 
-        _show(home, selection, span, find, args, mirrored)
+        _print_merged_logs(home, selection, span, find, args, mirrored)
 
 
-def _show(
+def _print_merged_logs(
     home: Home,
     selection: Selection,
     span: Span,
@@ -78,13 +78,13 @@ def _show(
     tail = None if args.grep or span.until else span.of_all if span.of_each is None else span.of_each
     found = []
     for each in logs:
-        found.append(printer.matching(_recent(each, tail, span.since)))
+        found.append(printer.matching(_read_recent_lines(each, tail, span.since)))
         if not (args.follow and sources.is_live(each.path)):
             each.close()
     printer(_merged(found, span))
     if args.follow:
         live = [each for each in logs if sources.is_live(each.path)]
-        _follow(home, map(mirrored, _renewed(selection, wanted, find)), live, printer)
+        _follow_logs(home, map(mirrored, _renewed(selection, wanted, find)), live, printer)
 
 
 def _print_note(text: str) -> None:
@@ -99,11 +99,11 @@ def _merged(logs: Iterable[list[Line]], span: Span) -> list[Line]:
     for line in heapq.merge(*logs, key=lambda line: line.time):
         if line.time >= span.since and (not span.until or line.time <= span.until):
             by_source.setdefault(line.source, []).append(line)
-    ends = (_last(each, span.of_each) for each in by_source.values())
-    return _last(list(heapq.merge(*ends, key=lambda line: line.time)), span.of_all)
+    ends = (_last_lines(each, span.of_each) for each in by_source.values())
+    return _last_lines(list(heapq.merge(*ends, key=lambda line: line.time)), span.of_all)
 
 
-def _last(lines: list[Line], count: int | None) -> list[Line]:
+def _last_lines(lines: list[Line], count: int | None) -> list[Line]:
     return lines if count is None else lines[max(0, len(lines) - count) :]
 
 
@@ -117,14 +117,14 @@ def _renewed(selection: Selection, wanted: Wanted, find: Find) -> Iterator[Wante
         yield wanted
 
 
-def _follow(
+def _follow_logs(
     home: Home, wanted: Iterator[Wanted], logs: list[Log], show: Callable[[Iterable[Line]], None]
 ) -> None:
     known = {each.path for each in logs}
     look_at = time.monotonic() + NEW_LOGS_POLL_S
     while True:
         time.sleep(FOLLOW_INTERVAL_S)
-        show(sorted((line for each in logs for line in _more(each)), key=lambda line: line.time))
+        show(sorted((line for each in logs for line in _read_new_lines(each)), key=lambda line: line.time))
         if time.monotonic() >= look_at:
             new = [
                 each
@@ -134,22 +134,22 @@ def _follow(
             look_at = time.monotonic() + NEW_LOGS_POLL_S
             known |= {each.path for each in new}
             for gone in [each for each in logs if not each.path.exists()]:
-                show(_more(gone))
+                show(_read_new_lines(gone))
                 gone.close()
                 logs.remove(gone)
                 known.discard(gone.path)
             logs += new
-            show(line for each in new for line in _recent(each, None, ""))
+            show(line for each in new for line in _read_recent_lines(each, None, ""))
 
 
-def _recent(log: Log, tail: int | None, since: str) -> list[Line]:
+def _read_recent_lines(log: Log, tail: int | None, since: str) -> list[Line]:
     try:
         return log.recent(tail, since)
     except FileNotFoundError:  # its pod has just gone
         return []
 
 
-def _more(log: Log) -> list[Line]:
+def _read_new_lines(log: Log) -> list[Line]:
     try:
         return log.more()
     except OSError:
@@ -174,13 +174,13 @@ class _Printer:
         for line in self.matching(lines):
             is_told = not self._timestamps or line.text.startswith(line.time.encode())
             time = b"" if is_told else line.time.encode() + b" "
-            out.write(self._head(line.source) + time + line.text + b"\n")
+            out.write(self._source_prefix(line.source) + time + line.text + b"\n")
         out.flush()
 
     def matching(self, lines: Iterable[Line]) -> list[Line]:
         return [line for line in lines if self._pattern is None or self._pattern.search(line.text)]
 
-    def _head(self, source: str) -> bytes:
+    def _source_prefix(self, source: str) -> bytes:
         if source not in self._heads:
             head = f"[{source}]"
             coloured = f"\x1b[{next(self._colours)}m{head}\x1b[0m" if self._is_coloured else head

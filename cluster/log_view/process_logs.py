@@ -18,9 +18,9 @@ def run(args: Namespace) -> int:
     path = path_of(Home.find(), args.process)
     log = Log(path)
     try:
-        _write(_last_lines(log.read(), args.tail))
+        _write_to_stdout(_last_lines(log.read(), args.tail))
         while args.follow:
-            _write(log.read())
+            _write_to_stdout(log.read())
             time.sleep(FOLLOW_INTERVAL_S)
     except OSError as error:
         raise ClusterError(f"cannot read {path}: {error.strerror}") from error
@@ -60,6 +60,6 @@ def _last_lines(text: bytes, count: int) -> bytes:
     return b"".join(text.splitlines(keepends=True)[-count:]) if count else b""
 
 
-def _write(text: bytes) -> None:
+def _write_to_stdout(text: bytes) -> None:
     sys.stdout.buffer.write(text)
     sys.stdout.flush()

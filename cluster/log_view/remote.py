@@ -41,7 +41,7 @@ def client_of(home: Home) -> ClusterClient | None:
 def ended(ask: ClusterClient, pod: Object, container: Object, previous: bool) -> list[Line]:
     """Fetch through the API the lines of a container's run that has ended, unless the pod has changed since."""
     now, _ = ask.api(gvr.PODS.path(meta.namespace_of(pod), meta.name_of(pod)))
-    runs = {(each["name"], each.get("restartCount")) for each in _containers(now or {})}
+    runs = {(each["name"], each.get("restartCount")) for each in _container_statuses(now or {})}
     if (
         not now
         or meta.uid_of(now) != meta.uid_of(pod)
@@ -80,7 +80,7 @@ class Mirror:
     def _copy_pod(self, pod: Object, place: Path) -> None:
         place.mkdir(exist_ok=True)
         (place / ended_logs.ABOUT).write_bytes(orjson.dumps({"labels": meta.labels(pod)}))
-        for container in (each for each in _containers(pod) if each.get("containerID")):
+        for container in (each for each in _container_statuses(pod) if each.get("containerID")):
             path = place / container["name"] / f"{container.get('restartCount', 0)}.log"
             if path.exists():
                 continue
@@ -105,7 +105,7 @@ class Mirror:
         return time
 
 
-def _containers(pod: Object) -> list[Object]:
+def _container_statuses(pod: Object) -> list[Object]:
     status = pod.get("status") or {}
     return [each for key in ("initContainerStatuses", "containerStatuses") for each in status.get(key) or ()]
 

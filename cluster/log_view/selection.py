@@ -49,7 +49,7 @@ class Selection:
     def wanted(self, find: Find, warn: Callable[[str], None] = lambda _: None) -> Wanted:
         """Resolve the names, workloads and label selector given to `balsa logs` into a filter that says which
         processes' and pods' logs to show. Raises ClusterError."""
-        names, chosen = set(), [_parsed(self.selector)] if self.selector else []
+        names, chosen = set(), [_parse_selector(self.selector)] if self.selector else []
         for each in self.names:
             kind, name = object_names.split([each]) if "/" in each else (PODS[0], each)
             if object_names.means(kind, PODS, ""):
@@ -120,7 +120,7 @@ class Selection:
         return found
 
 
-def _parsed(selector: str) -> LabelSelector:
+def _parse_selector(selector: str) -> LabelSelector:
     try:
         return selectors.parse_labels(selector)
     except SelectorError as error:

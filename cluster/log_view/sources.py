@@ -52,13 +52,14 @@ class Wanted:
 
 
 def find(home: Home, wanted: Wanted) -> Iterator[Log]:
+    """Yield the wanted logs of the cluster's processes and containers."""
     for path in processes(home).values():
         if wanted.names & {path.stem, component_of(path.stem)} or wanted.processes:
             rotated = [each for each in (path.with_suffix(".log.1"),) if each.exists()]
             yield Log(path.stem, path, rotated, lines.of_process)
     for pod in pods(home, mirror=wanted.mirror):
         if wanted.takes(pod):
-            yield from _of_pod(pod, wanted)
+            yield from _logs_of_pod(pod, wanted)
 
 
 def component_of(process: str) -> str:
@@ -82,14 +83,14 @@ def pods(home: Home, pattern: str = "*_*_*", mirror: Path | None = None) -> Iter
     for root, place in (*((home.root, each) for each in places), *([(mirror, ".")] if mirror else [])):
         for directory in sorted(root.glob(f"{place}/{pattern}")):
             namespace, name, rest = directory.name.split("_", 2)
-            yield Pod(namespace, name, rest.partition(".")[0], directory, _labels(directory))
+            yield Pod(namespace, name, rest.partition(".")[0], directory, _read_stored_labels(directory))
 
 
 def _is_export(home: Home) -> bool:
     return (home.root / EXPORTED_PROCESSES).is_dir() and not (home.spec.exists() or home.pki.exists())
 
 
-def _labels(directory: Path) -> Mapping[str, str]:
+def _read_stored_labels(directory: Path) -> Mapping[str, str]:
     try:
         labels: dict[str, str] = orjson.loads((directory / ended_logs.ABOUT).read_bytes())["labels"]
     except (OSError, ValueError, KeyError):  # it is just being written, or removed
@@ -97,7 +98,7 @@ def _labels(directory: Path) -> Mapping[str, str]:
     return labels
 
 
-def _of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
+def _logs_of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
     for path in sorted(pod.directory.glob("*/*.log")):
         container = path.stem if path.parent.name == ended_logs.EARLIER else path.parent.name
         if wanted.container in ("", container):
@@ -106,6 +107,7 @@ def _of_pod(pod: Pod, wanted: Wanted) -> Iterator[Log]:
 
 
 def of_container(source: str, path: Path) -> Log:
+    """Return a container's log together with its rotated files."""
     return Log(source, path, sorted(path.parent.glob(f"{path.name}.*")), lines.of_container)
 
 

@@ -14,7 +14,7 @@ from node.machine.servers import Servers
 
 
 def main(argv: list[str]) -> int:
-    return process.run(of_nodes.COMPONENT, parser(), argv, _main)
+    return process.run(of_nodes.COMPONENT, parser(), argv, _serve_machine)
 
 
 @cache
@@ -25,7 +25,7 @@ def parser() -> Parser:
     return flags
 
 
-async def _main(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
+async def _serve_machine(args: argparse.Namespace, lifecycle: Lifecycle) -> None:
     if args.state_directory is None:
         await of_nodes.serve(args, lifecycle, Servers())
         return

@@ -56,11 +56,11 @@ async def follow(home: Home, session: aiohttp.ClientSession, spec: Callable[[], 
                 urls = [f"{spec().url_of(each, MACHINE_AGENT)}/notes" for each in spec().other_servers()]
                 streams = {url: task for url, task in streams.items() if not task.done()}
                 for url in set(urls) - streams.keys():
-                    streams[url] = group.create_task(_receive(session, url, writer))
+                    streams[url] = group.create_task(_copy_notes_from_stream(session, url, writer))
                 await asyncio.sleep(_RETRY_S)
 
 
-async def _receive(session: aiohttp.ClientSession, url: str, writer: NoteWriter) -> None:
+async def _copy_notes_from_stream(session: aiohttp.ClientSession, url: str, writer: NoteWriter) -> None:
     with suppress(aiohttp.ClientError, OSError, ValueError):
         async with session.get(url) as answer:
             async for line in answer.content:

@@ -46,7 +46,7 @@ def enable(home: Home, what: str = "node") -> str:
     by_hand = BY_HAND.replace("node", what)
     if not scope.SYSTEMD_BOOTED.exists():
         return f"this machine does not run systemd; {by_hand}"
-    path = _path(home)
+    path = _unit_file_path(home)
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(unit(home, os.environ))
@@ -63,37 +63,40 @@ def enable(home: Home, what: str = "node") -> str:
 
 
 def disable(home: Home) -> None:
-    if (path := _path(home)).exists():
+    if (path := _unit_file_path(home)).exists():
         with suppress(OSError, subprocess.SubprocessError):
             _systemctl("disable", path.name)
         path.unlink(missing_ok=True)
 
 
 def unit(home: Home, environment: Mapping[str, str]) -> str:
+    """Return the text of the systemd unit that starts this machine's node at boot."""
     kept = {name: environment[name] for name in KEPT_VARIABLES if name in environment} | {
         HOME_VARIABLE: home.root
     }
     # SELinux lets systemd execute nothing in a home directory. A service, once it runs, may.
     command = ["/usr/bin/env", sys.executable, "-c", fork.BOOT, str(fork.SOURCE_ROOT)]
     return UNIT.format(
-        environment=" ".join(_quoted(f"{name}={value}") for name, value in kept.items()),
-        command=" ".join(map(_argument, command)),
-        directory=_argument(str(home.root)),  # where it has vanished, `up` would make a new cluster
+        environment=" ".join(_quote_for_systemd(f"{name}={value}") for name, value in kept.items()),
+        command=" ".join(map(_quote_exec_argument, command)),
+        directory=_quote_exec_argument(
+            str(home.root)
+        ),  # where it has vanished, `up` would make a new cluster
         target="default.target" if os.geteuid() else "multi-user.target",
     )
 
 
-def _argument(word: str) -> str:
-    return _quoted(word).replace("$", "$$")
+def _quote_exec_argument(word: str) -> str:
+    return _quote_for_systemd(word).replace("$", "$$")
 
 
-def _quoted(word: str) -> str:
+def _quote_for_systemd(word: str) -> str:
     for plain, escaped in (("\\", "\\\\"), ('"', '\\"'), ("\n", "\\n"), ("%", "%%")):
         word = word.replace(plain, escaped)
     return f'"{word}"'
 
 
-def _path(home: Home) -> Path:
+def _unit_file_path(home: Home) -> Path:
     config = Path(os.environ.get("XDG_CONFIG_HOME") or Path("~/.config").expanduser())
     directory = config / "systemd/user" if os.geteuid() else Path("/etc/systemd/system")
     return directory / f"balsa-node-{hashlib.sha256(bytes(home.root)).hexdigest()[:8]}.service"

@@ -39,13 +39,13 @@ def discover(server: str, token: str, pinned: str) -> KubeConfig:
     untrusted = KubeConfig(f"https://{server}", b"")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    data = _get(untrusted.server, CLUSTER_INFO, context).get("data") or {}
+    data = _fetch_json(untrusted.server, CLUSTER_INFO, context).get("data") or {}
     trusted = replace(untrusted, ca_data=authority(data, token, pinned), token=token)
     if (now := datetime.datetime.now(datetime.UTC)) not in ca.Validity.of(trusted.ca_data):
         raise ClusterError(
             f"the cluster's CA is not valid at {now:%Y-%m-%d %H:%M} UTC; set this machine's clock"
         )
-    check_version(_implemented(_get(trusted.server, "/version", trusted.ssl_context())))
+    check_version(_implemented(_fetch_json(trusted.server, "/version", trusted.ssl_context())))
     return trusted
 
 
@@ -103,7 +103,7 @@ def check_version(theirs: str, ours: str = version.GIT_VERSION) -> None:
         )
 
 
-def _get(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
+def _fetch_json(server: str, path: str, context: ssl.SSLContext) -> dict[str, Any]:
     try:
         status, body = client.request("GET", server + path, context)
         document = orjson.loads(body)

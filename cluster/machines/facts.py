@@ -29,7 +29,7 @@ def gather(client: ClusterClient, copy: Roster | None = None) -> Facts:
     own, copy = spec.own_server(), copy or roster.load(home)
     answers = _answers(client, [own, *copy.without(own).servers])
     may_answer = spec.etcd_servers or any(found >= Standing.SERVING for found, _ in answers.values())
-    record, members = _of_store(client) if may_answer else (None, [])
+    record, members = _read_roster_and_members(client) if may_answer else (None, [])
     if record is not None:
         answers |= _answers(client, [each for each in record.without(own).servers if each not in answers])
     return Facts(
@@ -53,14 +53,14 @@ def _answers(client: ClusterClient, servers: Sequence[Server]) -> _Answers:
     def look(asked: tuple[Server, bool]) -> Any:
         server, for_store = asked
         with suppress(CertsError):  # without its certificates, this machine can reach no other
-            return _member(client, server) if for_store else _agent(client, server)
+            return _ask_member_standing(client, server) if for_store else _ask_agent(client, server)
         return Standing.SILENT if for_store else (Standing.SILENT, None)
 
     found = dict(other_servers.together(look, [(each, store) for each in servers for store in (False, True)]))
     return {each: (max(found[each, False][0], found[each, True]), found[each, False][1]) for each in servers}
 
 
-def _agent(client: ClusterClient, server: Server) -> tuple[Standing, Roster | None]:
+def _ask_agent(client: ClusterClient, server: Server) -> tuple[Standing, Roster | None]:
     try:
         theirs = msgspec.convert(other_servers.ask(client, server, "/roster"), Roster)
     except ClocksDiffer:
@@ -72,10 +72,10 @@ def _agent(client: ClusterClient, server: Server) -> tuple[Standing, Roster | No
     return Standing.SERVING if client.spec.etcd_servers else Standing.AGENT, theirs
 
 
-def _member(client: ClusterClient, server: Server) -> Standing:
+def _ask_member_standing(client: ClusterClient, server: Server) -> Standing:
     if (
         client.spec.etcd_servers
-        or (status := other_servers.member_status(client, _url(client, server))) is None
+        or (status := other_servers.member_status(client, _member_url(client, server))) is None
     ):
         return Standing.SILENT
     if not int(status.get("leader") or 0):
@@ -83,13 +83,13 @@ def _member(client: ClusterClient, server: Server) -> Standing:
     return Standing.LEADING if status["leader"] == status["header"]["member_id"] else Standing.SERVING
 
 
-def _url(client: ClusterClient, server: Server) -> str:
+def _member_url(client: ClusterClient, server: Server) -> str:
     spec = client.spec
     is_own = server.uid == spec.own_server().uid
     return spec.store_members()[SHARED_MEMBER] if is_own else spec.url_of(server, STORE_CLIENTS)
 
 
-def _of_store(client: ClusterClient) -> tuple[Roster | None, list[MemberInfo]]:
+def _read_roster_and_members(client: ClusterClient) -> tuple[Roster | None, list[MemberInfo]]:
     async def read(store: StoreClient) -> tuple[Roster | None, list[MemberInfo]]:
         record = await store_record.read(store)
         return record.roster if record else None, [] if client.spec.etcd_servers else await store.members()
@@ -107,6 +107,6 @@ def _members_without_leader(client: ClusterClient, answers: _Answers) -> list[Me
         if found >= Standing.LEADERLESS and not client.spec.etcd_servers:
             return [
                 MemberInfo(0, each.get("name", ""), each.get("peerURLs", []), [], bool(each.get("isLearner")))
-                for each in other_servers.members(client, _url(client, server))
+                for each in other_servers.members(client, _member_url(client, server))
             ]
     return []

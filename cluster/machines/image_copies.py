@@ -77,9 +77,11 @@ class ImageCopies:
             await self._unpacker.close()
 
     async def names(self, _: web.Request) -> web.Response:
+        """Answer another machine with the images that this one offers."""
         return web.json_response(body=msgspec.json.encode(self._own()))
 
     async def archive(self, request: web.Request) -> web.StreamResponse:
+        """Send another machine the archive of an image."""
         name = self._store.name_of(request.match_info["name"])
         if name is None or (members := image_server.members_of(self._store, name)) is None:
             raise web.HTTPNotFound
@@ -121,14 +123,14 @@ class ImageCopies:
                         self._store.create()
                         # The lock keeps the archive from being removed.
                         async with locked(self._store.lock_file, fcntl.LOCK_SH):
-                            await self._copy(f"{root}/{quote(name, safe='')}", name, version)
+                            await self._download_image(f"{root}/{quote(name, safe='')}", name, version)
                     except ImagesError as error:
                         log.warning("cannot copy an image", image=name, machine=server.name, reason=error)
                         self._failed[name] = version
                         problems.append(f"{name}: {error}")
         return problems
 
-    async def _copy(self, url: str, name: str, version: Version) -> None:
+    async def _download_image(self, url: str, name: str, version: Version) -> None:
         self._in_transit = name
         file = self._store.spool()
         try:

@@ -35,8 +35,12 @@ def create(ask: ClusterClient, ttl_s: float) -> str:
     """Create a bootstrap token, and return it once kube-public/cluster-info is signed with it. Raises
     ClusterError.
     """
-    token_id, secret = (_random(length) for length in (6, 16))
-    apply(ask, *_for_all_tokens(outside_config(ask)), _secret(token_id, secret, time.time() + ttl_s))
+    token_id, secret = (_random_token_part(length) for length in (6, 16))
+    apply(
+        ask,
+        *_objects_shared_by_tokens(outside_config(ask)),
+        _bootstrap_token_secret(token_id, secret, time.time() + ttl_s),
+    )
     for _ in Polls(SIGNING_TIMEOUT_S, POLL_S):
         if SIGNATURE + token_id in (ask.api(CLUSTER_INFO)[0] or {}).get("data", ()):
             return f"{token_id}.{secret}"
@@ -49,13 +53,13 @@ def apply(ask: ClusterClient, *objects: Object) -> None:
 
 
 def binding(name: str, role: str, group: str, namespace: str = "", role_kind: str = "ClusterRole") -> Object:
-    return _of_rbac("RoleBinding", name, namespace) | {
+    return _rbac_object_stub("RoleBinding", name, namespace) | {
         "roleRef": {"apiGroup": RBAC, "kind": role_kind, "name": role},
         "subjects": [{"apiGroup": RBAC, "kind": "Group", "name": group}],
     }
 
 
-def _for_all_tokens(config: KubeConfig) -> Iterator[Object]:
+def _objects_shared_by_tokens(config: KubeConfig) -> Iterator[Object]:
     public = {"apiVersion": "v1", "kind": "Config", "clusters": config.document("", "")["clusters"]}
     metadata = {"name": "cluster-info", "namespace": "kube-public"}
     yield {
@@ -71,7 +75,7 @@ def _for_all_tokens(config: KubeConfig) -> Iterator[Object]:
         "resourceNames": ["cluster-info"],
         "verbs": ["get"],
     }
-    yield _of_rbac("Role", reader, "kube-public") | {"rules": [rule]}
+    yield _rbac_object_stub("Role", reader, "kube-public") | {"rules": [rule]}
     yield binding(reader, reader, "system:unauthenticated", "kube-public", "Role")
     yield binding("kubeadm:kubelet-bootstrap", "system:node-bootstrapper", machines.BOOTSTRAPPERS)
     yield binding("kubeadm:node-autoapprove-bootstrap", f"{CSR_ROLE}:nodeclient", machines.BOOTSTRAPPERS)
@@ -80,16 +84,16 @@ def _for_all_tokens(config: KubeConfig) -> Iterator[Object]:
     )
     rule = {"apiGroups": [""], "resources": ["nodes"], "verbs": ["list", "watch"]}
     health = {"apiGroups": [""], "resources": ["nodes/healthz"], "verbs": ["get"]}
-    yield _of_rbac("Role", machines.GROUP) | {"rules": [rule, health]}
+    yield _rbac_object_stub("Role", machines.GROUP) | {"rules": [rule, health]}
     yield binding(machines.GROUP, machines.GROUP, machines.GROUP)
 
 
-def _of_rbac(kind: str, name: str, namespace: str = "") -> Object:
+def _rbac_object_stub(kind: str, name: str, namespace: str = "") -> Object:
     metadata = {"name": name, **({"namespace": namespace} if namespace else {})}
     return {"apiVersion": f"{RBAC}/v1", "kind": kind if namespace else f"Cluster{kind}", "metadata": metadata}
 
 
-def _secret(token_id: str, secret: str, end_s: float) -> Object:
+def _bootstrap_token_secret(token_id: str, secret: str, end_s: float) -> Object:
     return {
         "apiVersion": "v1",
         "kind": "Secret",
@@ -106,5 +110,5 @@ def _secret(token_id: str, secret: str, end_s: float) -> Object:
     }
 
 
-def _random(length: int) -> str:
+def _random_token_part(length: int) -> str:
     return "".join(secrets.choice(string.ascii_lowercase + string.digits) for _ in range(length))

@@ -81,14 +81,14 @@ def join(
     own_config = _pending_config(home, bootstrap, wanted.name)
     requester = own_config if member.is_known(own_config, wanted.name) else bootstrap
     with ExitStack() as undo:
-        with closing(_probe(wanted)) as way:
+        with closing(_open_vxlan_probe(wanted)) as way:
             undo.callback(_give_up, home, own_config, wanted.name)
             _note_intent(home, own_config, wanted.name)
             own, pair = _admission(wanted, requester, own_config, _whereabouts(way, allowed))
             progress.done(f"admitted as {own.name}")
             _probe_path(way, own)
             progress.done("VXLAN passes")
-        _store(home, own, own_config, pair)
+        _write_membership_files(home, own, own_config, pair)
         _check_flags(home, own)
         if why := (start or member.start)(home, progress):
             raise ClusterError(why)
@@ -107,14 +107,14 @@ def rejoin(
     """Connect a machine that has already joined a cluster to the cluster at the address in `wanted`, keeping
     its volumes, and wait until its node is Ready. Raises ClusterError."""
     before = check_name(home, wanted.name)
-    allowed, wanted = _capabilities(), replace(wanted, node_flags=wanted.node_flags or before.own_flags)
+    allowed, wanted = (_require_netns(), replace(wanted, node_flags=wanted.node_flags or before.own_flags))
     _check_flags(home, replace_fields(before, own_flags=tuple(wanted.node_flags)))
     bootstrap = discovery.discover(f"{wanted.first}:{wanted.port}", wanted.token, wanted.pinned)
     progress.done("cluster trusted")
     own_config = _known_config(home, bootstrap, wanted.name) or _pending_config(home, bootstrap, wanted.name)
     is_known = member.is_known(own_config, wanted.name)
     stop.stop(home)  # the running agent holds the UDP port that the probe needs
-    with ExitStack() as undo, closing(_probe(wanted)) as way:
+    with ExitStack() as undo, closing(_open_vxlan_probe(wanted)) as way:
         if intents.Join.read(home) is None:  # a failure then leaves the files as they were
             undo.callback(intents.Join.clear, home)
         if not is_known:
@@ -125,7 +125,7 @@ def rejoin(
         progress.done(f"admitted as {own.name}")
         _probe_path(way, own)
         progress.done("VXLAN passes")
-        _store(home, own, own_config, pair)
+        _write_membership_files(home, own, own_config, pair)
         undo.pop_all()
     last_step()
     intents.Join.clear(home)
@@ -207,10 +207,10 @@ def check_machine(home: Home) -> fabric.Capabilities:
     if layout.holds_cluster(home):
         raise ClusterError(f"there is a cluster in {home.root}; join in another directory, or with --name")
     layout.check_usable(home)
-    return _capabilities()
+    return _require_netns()
 
 
-def _capabilities() -> fabric.Capabilities:
+def _require_netns() -> fabric.Capabilities:
     if not (allowed := fabric.capabilities()).netns:
         raise ClusterError(
             f"a machine needs network namespaces to join: {'; '.join(allowed.reasons)}; see `balsa doctor`"
@@ -218,7 +218,7 @@ def _capabilities() -> fabric.Capabilities:
     return allowed
 
 
-def _probe(wanted: Request) -> Probe:
+def _open_vxlan_probe(wanted: Request) -> Probe:
     try:
         return Probe(probe.source_towards(wanted.first), (wanted.first, wanted.port))
     except OSError as error:
@@ -298,7 +298,7 @@ def _probe_path(way: Probe, own: Membership) -> None:
     )
 
 
-def _store(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> None:
+def _write_membership_files(home: Home, own: Membership, config: KubeConfig, pair: KeyPair) -> None:
     files = joined.Files(home)
     try:
         write_atomic(files.ca, config.ca_data, PUBLIC_MODE)

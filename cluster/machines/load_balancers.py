@@ -72,7 +72,7 @@ class StandIn:
         async with Client(KubeConfig.load(path), user_agent=_CLOUD) as client, asyncio.TaskGroup() as group:
             identity = self._spec().qualified(f"{machine_agent.NAME}-1")
             elector = LeaderElector(client, _CLOUD, LOCK_NAMESPACE, identity)
-            wanted = [partial(_controller, IPv4Network(addresses))]
+            wanted = [partial(_build_service_controller, IPv4Network(addresses))]
             manager = Manager(client, Options(), wanted, may_write=elector.may_write)
             tasks = [
                 group.create_task(elector.keep_running(manager.run)),
@@ -84,7 +84,7 @@ class StandIn:
                 each.cancel()
 
 
-def _controller(addresses: IPv4Network, context: Context) -> ServiceController:
+def _build_service_controller(addresses: IPv4Network, context: Context) -> ServiceController:
     services = context.informers.informer(SERVICES)
     services.add_index("type", lambda each: [each["spec"].get("type", "")])
     return ServiceController(
@@ -97,11 +97,16 @@ class _KeptPorts(LocalLoadBalancers):
     between root and another user, and clients must not lose theirs because another machine has the Lease."""
 
     async def ensure(self, service: Object) -> Balancer:
+        """Return a Service's load balancer, and keep its present status if addresses and ports are unchanged."""
         found, present = await super().ensure(service), load_balancers.ingress(service)
-        return Balancer(present) if _requested(present) == _requested(found.ingress) else found
+        return (
+            Balancer(present)
+            if _addresses_and_ports(present) == _addresses_and_ports(found.ingress)
+            else found
+        )
 
 
-def _requested(ingress: list[Object]) -> list[tuple[str, int, str]]:
+def _addresses_and_ports(ingress: list[Object]) -> list[tuple[str, int, str]]:
     return [
         (each.get("ip", ""), port["port"], port["protocol"])
         for each in ingress

@@ -46,7 +46,7 @@ def start(home: Home, progress: Progress) -> str:
     may come back. Raises ClusterError."""
     name = joined.load(home).name
     if not home.is_running():
-        _credential(home)
+        _load_kubeconfig(home)
         with suppress(AlreadyRunning):
             _launch(home)
     config = config_of(home)  # this uses threads, so it must come after the fork
@@ -126,13 +126,13 @@ def forget(home: Home) -> list[str]:
 def config_of(home: Home) -> KubeConfig:
     """Return this joined machine's kubeconfig, pointed at an API server that is ready if there is one. Raises
     StateDamaged."""
-    config = _credential(home)
+    config = _load_kubeconfig(home)
     urls = failover.servers(home.api_servers, config)
     answers = other_servers.together(partial(_is_ready, config), urls if urls[1:] else ())
     return replace(config, server=next((url for url, is_ready in answers if is_ready), urls[0]))
 
 
-def _credential(home: Home) -> KubeConfig:
+def _load_kubeconfig(home: Home) -> KubeConfig:
     try:
         return KubeConfig.load(joined.Files(home).kubeconfig)
     except CertsError as error:
@@ -171,14 +171,14 @@ def _has_started(home: Home, config: KubeConfig) -> bool:
         for row in crash_loop.rows(home):
             if row["name"] == joined.NODE:
                 url = f"https://127.0.0.1:{row['port']}/healthz/started"
-                return client.request("GET", url, context, None, _bearer(config))[0] == HTTPStatus.OK
+                return client.request("GET", url, context, None, _bearer_header(config))[0] == HTTPStatus.OK
     return False
 
 
 def _node(config: KubeConfig, name: str, patch: Object | None = None) -> Object:
     """Return this joined machine's Node from the API server, after applying the merge patch `patch` if one is
     given. Raises ClusterError."""
-    headers = {**_bearer(config), "Content-Type": "application/merge-patch+json"}
+    headers = {**_bearer_header(config), "Content-Type": "application/merge-patch+json"}
     method, body = ("PATCH", orjson.dumps(patch)) if patch else ("GET", None)
     try:
         status, answer = client.request(
@@ -194,5 +194,5 @@ def _node(config: KubeConfig, name: str, patch: Object | None = None) -> Object:
     return node
 
 
-def _bearer(config: KubeConfig) -> dict[str, str]:
+def _bearer_header(config: KubeConfig) -> dict[str, str]:
     return {"Authorization": f"Bearer {config.token}"}

@@ -146,8 +146,8 @@ def leave(facts: Facts, *, is_forced: bool = False) -> Plan:
         retiring = _retire(facts.roster.without(facts.own), facts.has_data or not facts.hears_others)
         return [*retiring, Step(Act.RESIGN), Step(Act.DELETE_STATE)]
     if facts.is_alone:
-        return _last_copy("`balsa leave --force` leaves all the same, and sets its data aside")
-    return _then(_take_out(facts, facts.own), Step(Act.DELETE_STATE))
+        return _last_copy_refusal("`balsa leave --force` leaves all the same, and sets its data aside")
+    return _append_steps(_take_out(facts, facts.own), Step(Act.DELETE_STATE))
 
 
 def delete(facts: Facts, *, is_forced: bool = False) -> Plan:
@@ -159,8 +159,8 @@ def delete(facts: Facts, *, is_forced: bool = False) -> Plan:
     if not facts.others or overrides_refusal:
         return [Step(Act.STOP), Step(Act.DELETE_STATE)]
     if facts.is_alone:
-        return _last_copy("`balsa down --delete --force` deletes it all the same")
-    return _then(_take_out(facts, facts.own), Step(Act.DELETE_STATE))
+        return _last_copy_refusal("`balsa down --delete --force` deletes it all the same")
+    return _append_steps(_take_out(facts, facts.own), Step(Act.DELETE_STATE))
 
 
 def remove(facts: Facts, lost: Server, *, keeps_nodes: bool = False) -> Plan:
@@ -219,14 +219,14 @@ def _retire(roster: Roster, may_be_last_copy: bool) -> list[Step]:
     return [*steps, Step(Act.SET_ASIDE)] if may_be_last_copy else steps
 
 
-def _last_copy(remedy: str) -> Refusal:
+def _last_copy_refusal(remedy: str) -> Refusal:
     return Refusal(
         "too few control-plane machines answer, so this one may have the last copy of the cluster; nothing was "
         f"changed. Start them with `balsa up`. If they are gone for good, or are to be deleted too, {remedy}"
     )
 
 
-def _then(plan: Plan, *steps: Step) -> Plan:
+def _append_steps(plan: Plan, *steps: Step) -> Plan:
     return plan if isinstance(plan, Refusal) else [*plan, *steps]
 
 
@@ -262,7 +262,7 @@ def prepare_join(facts: Facts | None, invitation: Invitation, *, is_again: bool)
     retiring = _retire(
         invitation.roster.without(facts.own), facts.has_data or not invitation.is_of_own_cluster
     )
-    return _then(leaving, *retiring, Step(Act.TAKE_KEYS))
+    return _append_steps(leaving, *retiring, Step(Act.TAKE_KEYS))
 
 
 def _leave_before_join(facts: Facts, invitation: Invitation) -> Plan:
@@ -274,7 +274,7 @@ def _leave_before_join(facts: Facts, invitation: Invitation) -> Plan:
     if not facts.is_alone:
         return _take_out(facts, facts.own, keeps_nodes=True)
     if not invitation.is_of_own_cluster:
-        return _last_copy("type `balsa leave --force` first, which sets its data aside")
+        return _last_copy_refusal("type `balsa leave --force` first, which sets its data aside")
     if not facts.can_ask:
         return Refusal(
             f"{_CANNOT_ASK}, which may need this machine; nothing was changed. Start its machines with `balsa up`, "
@@ -293,7 +293,7 @@ def join(facts: Facts, *, has_node: bool) -> Plan:
     if not facts.can_ask:
         return Refusal(_CANNOT_ASK)
     steps, staying = list[Step](), facts.roster
-    for lost in _clashing(facts.roster, facts.own):
+    for lost in _servers_clashing_with(facts.roster, facts.own):
         is_own = has_node and (lost.name, bool(lost.number)) == (facts.own.name, bool(facts.own.number))
         if isinstance(removal := remove(facts, lost, keeps_nodes=is_own), Refusal):
             return Refusal(f"{removal.why}, and --node-name gives this machine another name")
@@ -308,7 +308,7 @@ def enlisted(roster: Roster, new: Server) -> Roster | Refusal:
     if its name or address is taken or the list is full. The machine that created the cluster keeps the number
     0."""
     others = roster.without(new).servers
-    for taken in _clashing(roster, new):
+    for taken in _servers_clashing_with(roster, new):
         return Refusal(f"the control-plane machine {taken.name} at {taken.address} has joined meanwhile")
     if len(others) >= MOST_SERVERS:
         return Refusal(f"the control plane has {len(others)} machines, and takes no more")
@@ -316,7 +316,7 @@ def enlisted(roster: Roster, new: Server) -> Roster | Refusal:
     return roster.with_server(replace(new, number=min(free) if new.number else 0))
 
 
-def _clashing(roster: Roster, new: Server) -> list[Server]:
+def _servers_clashing_with(roster: Roster, new: Server) -> list[Server]:
     others = roster.without(new).servers
     return [each for each in others if each.name == new.name or each.address == new.address]
 
@@ -329,7 +329,7 @@ def reset(facts: Facts) -> Plan:
     plane, or a refusal. The step that writes the new list of machines is the commit point."""
     if facts.is_resetting:
         return [Step(Act.STOP), Step(Act.INSTALL_STORE)]
-    if why := _against_reset(facts):
+    if why := _why_reset_is_refused(facts):
         return Refusal(f"--cluster-reset: {why}")
     roster = facts.roster.after_reset(facts.own)
     return [
@@ -340,7 +340,7 @@ def reset(facts: Facts) -> Plan:
     ]
 
 
-def _against_reset(facts: Facts) -> str:
+def _why_reset_is_refused(facts: Facts) -> str:
     def others(*standings: Standing) -> list[Server]:
         return [each for each in facts.others if facts.standing(each) in standings]
 
@@ -353,20 +353,22 @@ def _against_reset(facts: Facts) -> str:
             "`balsa leave MACHINE` removes a lost machine"
         )
     if skewed := others(Standing.OTHER_CLOCK):
-        return f"this machine has another time than {_names(skewed)}; set the clocks. Nothing was changed"
+        return (
+            f"this machine has another time than {_join_names(skewed)}; set the clocks. Nothing was changed"
+        )
     running, voting = (
         others(Standing.LEADERLESS, Standing.SERVING),
         voters.voting(facts.roster.servers, facts.members),
     )
     if running and sum(each.uid == facts.own.uid or each in running for each in voting) * 2 > len(voting) > 0:
         return (
-            f"this machine has a majority with {_names(running)}, and nothing was changed; `balsa up` starts it. "
-            "To go on without them all the same, type `balsa down` there first"
+            f"this machine has a majority with {_join_names(running)}, and nothing was changed; "
+            "`balsa up` starts it. To go on without them all the same, type `balsa down` there first"
         )
     return "" if facts.has_data else "this machine has no data of the store; nothing was changed"
 
 
-def _names(servers: Sequence[Server]) -> str:
+def _join_names(servers: Sequence[Server]) -> str:
     return ", ".join(each.name for each in servers)
 
 

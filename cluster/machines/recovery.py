@@ -44,8 +44,8 @@ _OF_CONTROL_PLANE = (
 def reset(home: Home, progress: Progress) -> None:
     """Make this machine the only one of the control plane, with a new one-member store built from its own
     data, and leave it stopped. Raises ClusterError."""
-    spec = _checked(home)
-    actions = {Act.BUILD_STORE: _build, Act.INSTALL_STORE: _install}
+    spec = _load_resettable_spec(home)
+    actions = {Act.BUILD_STORE: _build_single_member_store, Act.INSTALL_STORE: _install}
     own = {act: partial(_with_lock, action, home, spec) for act, action in actions.items()}
     steps.Command(ClusterClient(home, spec), progress).run(plan.reset, own)
     progress.done("store reset")
@@ -66,7 +66,7 @@ def free_leases(home: Home) -> None:
                 api.send("DELETE", f"{_LEASES}/{name}", {"preconditions": unchanged})
 
 
-def _checked(home: Home) -> ClusterSpec:
+def _load_resettable_spec(home: Home) -> ClusterSpec:
     spec = spec_file.load(home)
     refusal = "--cluster-reset is for Balsa's own store on several machines; nothing was changed"
     if spec is None or not spec.role.is_server:
@@ -95,7 +95,7 @@ def _with_lock(
         os.close(lock)
 
 
-def _build(home: Home, spec: ClusterSpec, step: Step) -> None:
+def _build_single_member_store(home: Home, spec: ClusterSpec, step: Step) -> None:
     assert step.roster is not None
     own, epoch, present = spec.own_server(), step.roster.epoch, home.stores / SHARED_MEMBER
     machine, _, _ = recovery.load(present if present.exists() else present.with_suffix(_PREVIOUS))

@@ -56,7 +56,7 @@ class Registration:
         """Keep the Node objects of the control-plane machines in step with those machines, until cancelled.
         Reconcile periodically, and at once when a Node is deleted."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._watch(store))
+            group.create_task(self._watch_node_deletions(store))
             problem = ""
             while True:
                 self._deleted.clear()
@@ -77,7 +77,7 @@ class Registration:
         client = ClusterClient(self._home, self._spec())
         self._count_deletions()
         found = await store.range(_PREFIX, _END, keys_only=True)
-        revisions = {_name(each): each.mod_revision for each in found.kvs}
+        revisions = {_node_name_of_key(each): each.mod_revision for each in found.kvs}
         own = {name: revisions.get(name, 0) for name in client.spec.node_names()}
         await in_thread(partial(self._follow_others, client, list(revisions), found.revision))
         record = await store_record.read(store) if own != self._checked else None
@@ -85,7 +85,7 @@ class Registration:
             await in_thread(partial(_register, client))
             self._checked = own if all(own.values()) else None
 
-    async def _watch(self, store: StoreClient) -> None:
+    async def _watch_node_deletions(self, store: StoreClient) -> None:
         while True:
             with suppress(StoreError):
                 async for news in store.watch(_PREFIX, _END, progress_notify=False, filters=["NOPUT"]):
@@ -96,7 +96,7 @@ class Registration:
 
     def _note_deletion(self, node: KeyValue) -> None:
         for each in self._spec().other_servers():
-            if plan.is_node_of(_name(node), each):
+            if plan.is_node_of(_node_name_of_key(node), each):
                 self._deleted_at[each.uid] = node.mod_revision
 
     def _count_deletions(self) -> None:
@@ -124,7 +124,7 @@ class Registration:
             log.info("removed a lost machine, whose Node was deleted", machine=each.name)
 
 
-def _name(node: KeyValue) -> str:
+def _node_name_of_key(node: KeyValue) -> str:
     return node.key.removeprefix(_PREFIX).decode()
 
 

@@ -53,7 +53,7 @@ class ServerAgent:
         """Load the machine's state from `directory`. Raises FatalError if it cannot be read."""
         self._home = Home(directory)
         try:
-            self._spec = self._load()
+            self._spec = self._load_spec()
         except ClusterError as error:
             raise FatalError(str(error)) from error
         self.servers = Servers(self._spec.own_server().name, self._spec.servers)
@@ -74,13 +74,13 @@ class ServerAgent:
             group.create_task(trials.run(store))
             group.create_task(images.run())
             group.create_task(authors.follow(self._home, session, lambda: self._spec))
-            group.create_task(self._watch(store))
+            group.create_task(self._watch_store_record(store))
             group.create_task(self._reconcile_forever(store))
             group.create_task(Registration(self._home, lambda: self._spec).run(store))
             group.create_task(self._keep_asking_others())
             group.create_task(StandIn(self._home, lambda: self._spec).run())
 
-    async def _watch(self, store: StoreClient) -> None:
+    async def _watch_store_record(self, store: StoreClient) -> None:
         while True:
             with suppress(StoreError):
                 async for _ in store.watch(store_record.KEY, progress_notify=False):
@@ -107,16 +107,16 @@ class ServerAgent:
     async def _step(self, store: StoreClient) -> bool:
         """Reconcile this machine once with the cluster's list of control-plane machines, shared settings and
         store membership, and return whether nothing is left to do. Raises `_FAILURES`."""
-        self._spec = self._load()
+        self._spec = self._load_spec()
         if self._spec.is_removed:  # this holds whatever a store of an earlier epoch still says
-            await self._stop()
+            await self._stop_removed_machine()
             return True
         store.set_endpoints(self._spec.store_endpoints())
         self._own = self._own or await in_thread(self._own_entry)  # a change of address restarts this process
-        record = await self._with_own_entry(store, self._own)
+        record = await self._publish_own_entry(store, self._own)
         self._adopt(record)
         if self._spec.is_removed:
-            await self._stop()
+            await self._stop_removed_machine()
             return True
         await self._have_supervisor_follow()
         if self._spec.etcd_servers:
@@ -135,7 +135,7 @@ class ServerAgent:
         how = control.call(self._home, {"op": "status"})["network_reason"]
         return dataclasses.replace(self._spec.own_server(), is_relayed=how != network.HOW[Mode.ROOT])
 
-    async def _with_own_entry(self, store: StoreClient, own: Server) -> Record:
+    async def _publish_own_entry(self, store: StoreClient, own: Server) -> Record:
         def changed(record: Record | None) -> Record:
             local = roster.load(self._home)
             if not local.has(own):
@@ -161,7 +161,7 @@ class ServerAgent:
         if (before := roster.load(self._home)) == record.roster or before.epoch > record.roster.epoch:
             self.servers.set(before.servers)
             return
-        spec = dataclasses.replace(self._load(), servers=record.roster.servers)
+        spec = dataclasses.replace(self._load_spec(), servers=record.roster.servers)
         if before.generation != record.roster.generation:
             spec = shared_settings.adopted(self._home, spec, record.shared(self._home))
             spec_file.write(self._home, spec)
@@ -195,15 +195,15 @@ class ServerAgent:
         while True:
             with suppress(*_FAILURES):
                 await self._rivals.exchange(ClusterClient(self._home, self._spec))
-                if self._load().is_removed:
-                    await self._stop()
+                if self._load_spec().is_removed:
+                    await self._stop_removed_machine()
             await asyncio.sleep(INTERVAL_S)
 
-    async def _stop(self) -> None:
+    async def _stop_removed_machine(self) -> None:
         log.error("stopping this machine", reason=REMOVED_SERVER)
         await in_thread(lambda: control.call(self._home, {"op": "stop"}))
 
-    def _load(self) -> ClusterSpec:
+    def _load_spec(self) -> ClusterSpec:
         if (spec := spec_file.load(self._home)) is None:
             raise spec_file.lost(self._home)
         return spec

@@ -61,13 +61,15 @@ async def serve(
     """Serve the HTTPS API through which the other control-plane machines reach this one (status, list of
     machines, settings, images), until cancelled. Raises FatalError."""
     rivals = rivals or Rivals(home, spec.own_server())
-    application = web.Application(middlewares=[_explained], client_max_size=control.REQUEST_SIZE_LIMIT_BYTES)
+    application = web.Application(
+        middlewares=[_map_errors_to_http], client_max_size=control.REQUEST_SIZE_LIMIT_BYTES
+    )
     application.add_routes(
         [
-            web.get("/status", partial(_status, home, spec.own_server().uid, rivals)),
-            web.get("/roster", partial(_roster, home)),
-            web.post("/roster", partial(_hear, rivals)),
-            web.post("/supervisor", partial(_supervisor, home)),
+            web.get("/status", partial(_serve_status, home, spec.own_server().uid, rivals)),
+            web.get("/roster", partial(_serve_roster, home)),
+            web.post("/roster", partial(_receive_rival_roster, rivals)),
+            web.post("/supervisor", partial(_forward_to_supervisor, home)),
             web.post(trial.ROUTE, (trials or Trials(home)).handle),
             web.get("/images", images.names),
             web.post("/images", images.copy_now),
@@ -91,7 +93,7 @@ async def serve(
 
 
 @web.middleware
-async def _explained(
+async def _map_errors_to_http(
     request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
     try:
@@ -100,7 +102,7 @@ async def _explained(
         return web.Response(status=404 if isinstance(error, NoSuchProcess) else 409, text=str(error))
 
 
-async def _status(home: Home, uid: str, rivals: Rivals, _: web.Request) -> web.Response:
+async def _serve_status(home: Home, uid: str, rivals: Rivals, _: web.Request) -> web.Response:
     def report() -> dict[str, Any]:
         # Read this first, so that what is pending follows from this generation.
         generation = roster.load(home).generation
@@ -111,11 +113,11 @@ async def _status(home: Home, uid: str, rivals: Rivals, _: web.Request) -> web.R
     return web.json_response({**await in_thread(report), "rivals": rivals.names()})
 
 
-async def _roster(home: Home, _: web.Request) -> web.Response:
+async def _serve_roster(home: Home, _: web.Request) -> web.Response:
     return web.json_response(body=msgspec.json.encode(roster.load(home)))
 
 
-async def _hear(rivals: Rivals, request: web.Request) -> web.Response:
+async def _receive_rival_roster(rivals: Rivals, request: web.Request) -> web.Response:
     try:
         theirs = msgspec.json.decode(await request.read(), type=roster.Roster)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
@@ -124,7 +126,7 @@ async def _hear(rivals: Rivals, request: web.Request) -> web.Response:
     return web.json_response({})
 
 
-async def _supervisor(home: Home, request: web.Request) -> web.Response:
+async def _forward_to_supervisor(home: Home, request: web.Request) -> web.Response:
     try:
         message = await request.json()
     except (ValueError, LookupError, RecursionError):

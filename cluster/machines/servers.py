@@ -59,7 +59,7 @@ def open_up(home: Home, spec: ClusterSpec, progress: Progress) -> ClusterSpec:
         shared.check_ports(spec)
         record = Record.of(home, Roster(servers=(spec.own_server(),)), shared_settings.of(spec))
         store_record.run(home, spec, lambda client: store_record.change(client, lambda _: record))
-        spec = _write(home, spec, record.roster)
+        spec = _write_roster_and_spec(home, spec, record.roster)
     if list(rolling.replace_pending(ClusterClient(home, spec), progress.waiting)):
         progress.done("open to other machines")
     return spec
@@ -126,7 +126,7 @@ class _Joining:
     last_step: Callable[[], object]
 
     def run(self, is_again: bool) -> None:
-        if self._prepare(is_again)[-1].act is Act.START:
+        if self._plan_and_begin_join(is_again)[-1].act is Act.START:
             return
         config = dataclasses.replace(KubeConfig.load(self.home.admin), server=self.bootstrap.server)
         command = steps.Command(self._client(), self.progress, ApiClient(config))
@@ -134,22 +134,22 @@ class _Joining:
         own: steps.Actions = {
             Act.IDENTIFY: partial(self._identify, command),
             Act.ADOPT: self._adopt,
-            Act.START: self._start,
+            Act.START: self._start_machine,
         }
         command.run(partial(plan.join, has_node=has_node), own, self.handover.roster)
 
-    def _prepare(self, is_again: bool) -> list[Step]:
+    def _plan_and_begin_join(self, is_again: bool) -> list[Step]:
         is_of_own_cluster = self.spec is not None and self.spec.token == self.handover.shared.fields["token"]
         invitation = plan.Invitation(self.handover.roster, self.wanted.first, is_of_own_cluster)
         planner = partial(plan.prepare_join, invitation=invitation, is_again=is_again)
         own = {
             Act.NOTE_JOIN: self._record_join,
-            Act.TAKE_KEYS: self._take_keys,
+            Act.TAKE_KEYS: self._install_handover,
             Act.ADOPT: self._adopt,
-            Act.START: self._start,
+            Act.START: self._start_machine,
         }
         if self.spec is not None:
-            return _command(self.home, self.spec, self.progress).run(planner, own)
+            return _make_step_runner(self.home, self.spec, self.progress).run(planner, own)
         command = steps.Command(ClusterClient(self.home, ClusterSpec()), self.progress)
         for step in (planned := steps.accepted(planner(None))):
             command.take(step, own)
@@ -162,7 +162,7 @@ class _Joining:
     def _record_join(self, _: Step) -> None:
         join.note_join(self.home, self.bootstrap, self.wanted.name)
 
-    def _take_keys(self, _: Step) -> None:
+    def _install_handover(self, _: Step) -> None:
         self.spec = _prepare(self.home, self.spec, self.wanted, self.handover)
 
     def _identify(self, command: steps.Command, _: Step) -> None:
@@ -170,7 +170,7 @@ class _Joining:
         the machine that created the cluster. The UID is on disk before it is in the store's list of machines,
         so that the next command finds its entry there after an interruption."""
         spec = self._client().spec
-        write = partial(_write, self.home, spec, command.facts.roster)
+        write = partial(_write_roster_and_spec, self.home, spec, command.facts.roster)
         if spec.role is Role.FIRST_SERVER:
             write()
         elif self.home.role().has_joined:
@@ -198,10 +198,10 @@ class _Joining:
         roster.write(home, record.roster)
         self.progress.done("keys received")
 
-    def _start(self, _: Step) -> None:
+    def _start_machine(self, _: Step) -> None:
         _await_notice(self._client(), self.progress)
         self.last_step()
-        _start(self.home, self.progress)
+        _start_and_await_voters(self.home, self.progress)
 
 
 def _prepare(home: Home, before: ClusterSpec | None, wanted: join.Request, handover: Handover) -> ClusterSpec:
@@ -242,7 +242,7 @@ def _delete_abandoned_node(api: ApiClient, name: str) -> None:
         api.send("DELETE", f"/api/v1/nodes/{name}")
 
 
-def _write(home: Home, spec: ClusterSpec, servers: Roster) -> ClusterSpec:
+def _write_roster_and_spec(home: Home, spec: ClusterSpec, servers: Roster) -> ClusterSpec:
     spec = dataclasses.replace(spec, servers=servers.servers)
     try:
         pki.ensure(home, spec)
@@ -273,7 +273,7 @@ def _has_listed(client: ClusterClient, asked: Server, own: Server) -> bool:
     return False
 
 
-def _start(home: Home, progress: Progress) -> None:
+def _start_and_await_voters(home: Home, progress: Progress) -> None:
     up.up(home, ChangeRequest({}), progress=progress)
     if home.role().has_joined and (why := member.start(home, progress)):
         raise ClusterError(why)
@@ -345,7 +345,7 @@ def leave(
     """Take this control-plane machine out of the cluster and stop it. Return whether the rest of the cluster knows
     that it has left. Raises ClusterError if the cluster cannot do without this machine.
     """
-    command = _command(home, spec, progress)
+    command = _make_step_runner(home, spec, progress)
     command.run(partial(plan.leave, is_forced=is_forced), {Act.DELETE_STATE: lambda _: delete_state()})
     return command.facts.is_out or not command.facts.is_alone
 
@@ -368,7 +368,7 @@ def delete(
             _require_no_newcomer(home, spec)
         delete_state([each.name for each in command.facts.others])
 
-    command = _command(home, spec, progress)
+    command = _make_step_runner(home, spec, progress)
     own: steps.Actions = {Act.STOP: lambda _: stop(), Act.DELETE_STATE: delete_part}
     command.run(partial(plan.delete, is_forced=is_forced), own)
 
@@ -387,14 +387,16 @@ def _require_no_newcomer(home: Home, spec: ClusterSpec) -> None:
 def remove_lost(client: ClusterClient, lost: Server, api: ApiClient | None) -> None:
     """Remove an unreachable control-plane machine from the cluster, and delete its Nodes too if `api` is
     given. Raises ClusterError."""
-    steps.Command(client, _unseen(), api).run(partial(plan.remove, lost=lost, keeps_nodes=api is None), {})
+    steps.Command(client, _silent_progress(), api).run(
+        partial(plan.remove, lost=lost, keeps_nodes=api is None), {}
+    )
 
 
-def _command(home: Home, spec: ClusterSpec, progress: Progress | None) -> steps.Command:
+def _make_step_runner(home: Home, spec: ClusterSpec, progress: Progress | None) -> steps.Command:
     with suppress(OSError, CertsError):
         pki.ensure(home, spec)  # the machine may have been off until its certificates expired
-    return steps.Command(ClusterClient(home, spec), progress or _unseen())
+    return steps.Command(ClusterClient(home, spec), progress or _silent_progress())
 
 
-def _unseen() -> Progress:
+def _silent_progress() -> Progress:
     return Progress(io.StringIO(), time.monotonic())

@@ -57,7 +57,11 @@ class Trials:
         Return whether that has passed, has failed or is still under way."""
         async with self._one_request:
             try:
-                return await (self._try(request, request.after) if request.after else self._withdraw(request))
+                return await (
+                    self._try_settings(request, request.after)
+                    if request.after
+                    else self._withdraw_trial(request)
+                )
             except _FAILURES as error:
                 return Verdict(State.FAILED, str(error))
 
@@ -84,9 +88,9 @@ class Trials:
                 record = await store_record.read(store)
         async with self._one_request:
             if Trial.read(self._home) == found:
-                await self._settle(found, record)
+                await self._settle_leftover_trial(found, record)
 
-    async def _try(self, request: trial.Request, settings: Shared) -> Verdict:
+    async def _try_settings(self, request: trial.Request, settings: Shared) -> Verdict:
         generation, found = roster.load(self._home).generation, Trial.read(self._home)
         if generation < request.generation:
             return Verdict(State.TRYING, "it has not adopted the present settings yet")
@@ -101,10 +105,10 @@ class Trials:
             found = None  # its command has abandoned it
         self._offered_at = time.monotonic()
         if found is None or found.restarted is None:
-            found = await self._begin(request, settings)
+            found = await self._begin_trial(request, settings)
         return await in_thread(lambda: _evaluate(self._home, found.restarted or []))
 
-    async def _begin(self, request: trial.Request, settings: Shared) -> Trial:
+    async def _begin_trial(self, request: trial.Request, settings: Shared) -> Trial:
         begun = Trial(
             command=request.command,
             generation=request.generation,
@@ -117,7 +121,7 @@ class Trials:
         log.info("trying settings", restarting=",".join(begun.restarted))
         return begun
 
-    async def _withdraw(self, request: trial.Request) -> Verdict:
+    async def _withdraw_trial(self, request: trial.Request) -> Verdict:
         found = Trial.read(self._home)
         own = found if found is not None and found.command == request.command else None
         if own is not None and not self._is_superseded(own):
@@ -126,7 +130,7 @@ class Trials:
         is_changing = await in_thread(lambda: _follow(self._home))
         return Verdict(State.TRYING if is_changing else State.PASSED)
 
-    async def _settle(self, found: Trial, record: store_record.Record | None) -> None:
+    async def _settle_leftover_trial(self, found: Trial, record: store_record.Record | None) -> None:
         match settings_trial.fate(
             is_superseded=self._is_superseded(found),
             is_held=self._is_held(found),

@@ -39,14 +39,14 @@ class Command:
         """Plan a membership change from the machines' present state, carry out its steps, and return them. `own`
         has the actions that are specific to this command. Raises ClusterError.
         """
-        steps = self._planned(planner, copy)
+        steps = self._gather_facts_and_plan(planner, copy)
         with ExitStack() as turn:
             # Two removals that the store can afford one at a time may be too many together.
-            if _removals(steps):
-                self._take_turn(turn)
-                steps = self._planned(planner, copy)
+            if _unlisting_steps(steps):
+                self._take_restart_lock(turn)
+                steps = self._gather_facts_and_plan(planner, copy)
             for done, step in enumerate(steps):
-                if not _removals(steps[done:]):
+                if not _unlisting_steps(steps[done:]):
                     turn.close()
                 self.take(step, own)
         return steps
@@ -55,7 +55,7 @@ class Command:
         """Carry out one step of a change of the control-plane machines, with the command's action from `own`
         if it has one, or else with the common one. Raises ClusterError."""
         try:
-            own.get(step.act, self._take)(step)
+            own.get(step.act, self._carry_out_step)(step)
         except (OSError, CertsError) as error:
             raise ClusterError(f"cannot write to {self._home.root}: {error}") from error
 
@@ -72,11 +72,11 @@ class Command:
                 return ApiClient(dataclasses.replace(config, server=self._client.spec.url_of(each)))
         raise ClusterError("no other control-plane machine answers")
 
-    def _planned(self, planner: Callable[[Facts], Plan], copy: Roster | None) -> list[Step]:
+    def _gather_facts_and_plan(self, planner: Callable[[Facts], Plan], copy: Roster | None) -> list[Step]:
         self.facts = facts.gather(self._client, copy)
         return accepted(planner(self.facts))
 
-    def _take_turn(self, turn: ExitStack) -> None:
+    def _take_restart_lock(self, turn: ExitStack) -> None:
         try:
             turn.enter_context(restart_lock.held(self._client, "", self._progress.waiting))
         except ClusterError as error:
@@ -84,7 +84,7 @@ class Command:
                 "another machine is restarting or leaving, and nothing was changed; try again later"
             ) from error
 
-    def _take(self, step: Step) -> None:
+    def _carry_out_step(self, step: Step) -> None:
         match step:
             case Step(Act.STOP):
                 stop.stop(self._home)
@@ -126,7 +126,7 @@ def accepted(decided: T | Refusal) -> T:
     return decided
 
 
-def _removals(steps: list[Step]) -> list[Step]:
+def _unlisting_steps(steps: list[Step]) -> list[Step]:
     return [each for each in steps if each.act is Act.UNLIST]
 
 

@@ -31,6 +31,7 @@ def belongs(member: MemberInfo, server: Server) -> bool:
 
 
 def voting(servers: Sequence[Server], members: Sequence[MemberInfo]) -> list[Server]:
+    """List the machines that have a voting member of the store."""
     voters = [each for each in members if each.name and not each.is_learner]
     return [server for server in servers if any(belongs(each, server) for each in voters)]
 
@@ -71,7 +72,9 @@ def next_change(
 async def promote(client: StoreClient, servers: Sequence[Server]) -> bool:
     """Promote the learners that should vote, and report whether all were promoted. Raises StoreError."""
     due = to_promote(servers, await client.members())
-    if due and not await _all_answer(client, due):  # promoting only one would make the number of voters even
+    if due and not await _all_learners_answer(
+        client, due
+    ):  # promoting only one would make the number of voters even
         return False
     for each in due:
         try:
@@ -101,7 +104,7 @@ async def remove(client: StoreClient, leaving: Server, servers: Sequence[Server]
     raise ClusterError(f"the store does not let the member of {leaving.name} go: {why}")
 
 
-async def _all_answer(client: StoreClient, learners: Sequence[MemberInfo]) -> bool:
+async def _all_learners_answer(client: StoreClient, learners: Sequence[MemberInfo]) -> bool:
     with suppress(StoreError, ValueError):
         for each in learners:
             for url in set(each.client_urls[:1]) & set(client.endpoints):  # this skips the local member

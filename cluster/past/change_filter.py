@@ -35,6 +35,7 @@ class ChangeFilter:
         return self.target if self.target and self.target.name and self.namespace else None
 
     def covers(self, obj: Reference) -> bool:
+        """Tell whether the changes of this object are wanted."""
         if self.target is None:
             is_the_namespace = obj == ("", "namespaces", "", self.namespace)
             return obj[:2] not in NOISE and (self.namespace in ("", obj.namespace) or is_the_namespace)
@@ -46,6 +47,7 @@ class ChangeFilter:
         )
 
     def of(self, changes: Iterable[Change]) -> list[Change]:
+        """Keep the wanted changes."""
         covered = (each for each in changes if self.covers(each.object))
         return [each for each in covered if self.with_status or not _is_of_status(each)]
 

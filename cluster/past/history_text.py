@@ -56,6 +56,7 @@ def title(change: Change) -> str:
 
 
 def details(change: Change, cause: Change | None) -> list[str]:
+    """Return the lines below a change's title: what has changed, and what caused it."""
     found = []
     if change.agent == UNDATED:
         found.append("its true time is not known: the journal was not being written")
@@ -90,24 +91,25 @@ def who(change: Change) -> str:
 
 
 def difference(each: Difference) -> str:
+    """Describe the change of one field in one line."""
     if each.before is None:
-        return f"{each.path}: {_value(each.after)} (new)"
+        return f"{each.path}: {_shortened_value(each.after)} (new)"
     if each.after is None:
-        return f"{each.path}: {_value(each.before)} (removed)"
-    before, after = _text(each.before), _text(each.after)
+        return f"{each.path}: {_shortened_value(each.before)} (removed)"
+    before, after = _value_as_text(each.before), _value_as_text(each.after)
     alike = next((at for at, (old, new) in enumerate(zip_longest(before, after)) if old != new), 0)
     # Cut a long common beginning, so that the difference shows.
     if alike > MAX_VALUE_CHARS // 2 and max(len(before), len(after)) > MAX_VALUE_CHARS:
         before, after = (f"…{text[alike - MAX_VALUE_CHARS // 3 :]}" for text in (before, after))
-    return f"{each.path}: {_value(before)} → {_value(after)}"
+    return f"{each.path}: {_shortened_value(before)} → {_shortened_value(after)}"
 
 
-def _text(value: Any) -> str:
+def _value_as_text(value: Any) -> str:
     return value if isinstance(value, str) and value else orjson.dumps(value, default=str).decode()
 
 
-def _value(value: Any) -> str:
-    text = _text(value)
+def _shortened_value(value: Any) -> str:
+    text = _value_as_text(value)
     return text if len(text) <= MAX_VALUE_CHARS else f"{text[: MAX_VALUE_CHARS - 1]}…"
 
 

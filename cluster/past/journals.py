@@ -30,7 +30,7 @@ def of_cluster(home: Home) -> Journal:
     """Open the cluster's journal (the record of all changes of its objects) with the keys that decrypt it.
     Readers skip damaged parts with a warning. Raises ClusterError."""
     config = encryption_config(home)
-    return Journal(home.journal, home.pki / "journal.key", _decrypting(config) if config else None, warn)
+    return Journal(home.journal, home.pki / "journal.key", _load_decrypter(config) if config else None, warn)
 
 
 def up_to_date(home: Home) -> Journal:
@@ -45,16 +45,16 @@ def up_to_date(home: Home) -> Journal:
 
 
 def warn_not_recording(home: Home) -> None:
-    warn(f"{server.NOT_RECORDING}. {_problem(home)}".removesuffix(". "))
+    warn(f"{server.NOT_RECORDING}. {_cluster_trouble(home)}".removesuffix(". "))
 
 
 def _catch_up(home: Home) -> bool:
     """Ask the process that writes the journal to flush its latest changes, and return whether it has. It is
     not asked if the cluster is known to be unable to answer."""
-    return not _problem(home) and catch_up(home.journal) is not None
+    return not _cluster_trouble(home) and catch_up(home.journal) is not None
 
 
-def _problem(home: Home) -> str:
+def _cluster_trouble(home: Home) -> str:
     try:
         return health.trouble(home)
     except ClusterError:
@@ -86,7 +86,7 @@ def copy(home: Home, directory: Path) -> None:
                 break
 
 
-def _decrypting(config: Path) -> Decrypt:
+def _load_decrypter(config: Path) -> Decrypt:
     # Few clusters need these, and they take long to import.
     from control_plane.apiserver.recording.follower import key_of
     from control_plane.apiserver.storage.encryption.errors import BadConfiguration, CannotDecrypt

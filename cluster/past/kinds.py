@@ -36,13 +36,13 @@ def selection(words: Sequence[str], namespace: str, journal: Journal) -> Referen
     """Resolve arguments such as `deployment/web` to the journal's reference to that object, or a kind alone
     to a reference without a name. Raises ClusterError, BadJournal."""
     kind, name = object_names.split(words)
-    for known in chain(_builtin(), _custom(journal)):
+    for known in chain(_builtin_kinds(), _custom(journal)):
         if object_names.means(kind, known.names, known.served_group or known.group):
             return Reference(known.group, known.resource, namespace if known.namespaced else "", name)
     raise ClusterError(f"there is no kind {kind!r}")
 
 
-def _builtin() -> Iterator[Kind]:
+def _builtin_kinds() -> Iterator[Kind]:
     for each in Registry.builtin():
         if each.persisted:
             names = (each.resource, each.singular, each.kind.lower(), *each.short_names)

@@ -56,13 +56,13 @@ def parse(text: str, now: datetime, *, begins: bool = False) -> dict[str, int]:
         number = text.removeprefix(REVISION)
         if number.isascii() and number.isdigit() and len(number) < 19:
             return {"revision": int(number)}
-        raise _wrong(text)
+        raise _bad_moment_error(text)
     try:
-        ago = _ago(text.strip().lower())
+        ago = _parse_time_ago(text.strip().lower())
         moment = now - ago if ago is not None else _absolute(text.strip(), now)
         time_ms = int(moment.timestamp() * 1000)
     except (ValueError, OverflowError) as error:
-        raise _wrong(text) from error
+        raise _bad_moment_error(text) from error
     if moment > now:
         raise ClusterError(f"{text} is still to come")
     if ago is None and not moment.microsecond:
@@ -103,7 +103,7 @@ def require_present(command: str) -> None:
         )
 
 
-def _ago(text: str) -> timedelta | None:
+def _parse_time_ago(text: str) -> timedelta | None:
     if text in ("now", "0"):
         return timedelta()
     text = text.removesuffix("ago").strip()
@@ -121,18 +121,18 @@ def _absolute(text: str, now: datetime) -> datetime:
         hour, minute, second = (int(each or 0) for each in clock.groups()[:3])
         microsecond = int(float(clock[4] or 0) * 1e6)
         today = now.replace(
-            hour=_of_24(hour, clock[5]), minute=minute, second=second, microsecond=microsecond
+            hour=_to_24_hour_clock(hour, clock[5]), minute=minute, second=second, microsecond=microsecond
         )
         return today if today <= now else today - timedelta(days=1)
     found = datetime.fromisoformat(text)
     return found if found.tzinfo is not None else found.replace(tzinfo=now.tzinfo)
 
 
-def _of_24(hour: int, half: str | None) -> int:
+def _to_24_hour_clock(hour: int, half: str | None) -> int:
     if half and not 1 <= hour <= 12:
         raise ValueError(f"{hour}{half}")
     return hour % 12 + (12 if half == "pm" else 0) if half else hour
 
 
-def _wrong(text: str) -> ClusterError:
+def _bad_moment_error(text: str) -> ClusterError:
     return ClusterError(f"{text!r} is not a moment; examples: {FORMS}")

@@ -42,7 +42,7 @@ def replacement(past: Object, present: Object | None) -> Object:
     for name in _OF_THE_SERVER:
         wanted["metadata"].pop(name, None)
     for field in _assigned(past, present):
-        _put(wanted, field, _at(present or {}, field))
+        _put(wanted, field, _value_at_path(present or {}, field))
     if present is not None:
         # What a dry run has created has no resourceVersion.
         wanted["metadata"] |= {name: present["metadata"].get(name) for name in ("uid", "resourceVersion")}
@@ -65,15 +65,17 @@ def _assigned(past: Object, present: Object | None) -> Iterator[Field]:
             yield from [("spec", "nodeName")] if present else ()
         case "", "PersistentVolumeClaim":
             yield from ((*_ANNOTATIONS, name) for name in _BINDING)
-            if _at(past, (*_ANNOTATIONS, _BOUND_BY_CONTROLLER)) or not past["spec"].get("volumeName"):
+            if _value_at_path(past, (*_ANNOTATIONS, _BOUND_BY_CONTROLLER)) or not past["spec"].get(
+                "volumeName"
+            ):
                 yield ("spec", "volumeName")
 
 
 def _has_address(service: Object) -> bool:
-    return _at(service, ("spec", "clusterIP")) not in (None, "", "None")
+    return _value_at_path(service, ("spec", "clusterIP")) not in (None, "", "None")
 
 
-def _at(obj: Any, field: Field) -> Any:
+def _value_at_path(obj: Any, field: Field) -> Any:
     for name in field:
         obj = obj.get(name) if isinstance(obj, dict) else None
     return obj
@@ -96,7 +98,9 @@ def _put(obj: Object, field: Field, value: Any) -> None:
 def changes(before: Object, after: Object, *, with_status: bool = True) -> list[Difference]:
     """List the fields that differ between two versions of an object, ignoring those that the server
     maintains, and hiding the values of a Secret."""
-    found = list(differences(_own(before, with_status), _own(after, with_status)))
+    found = list(
+        differences(_without_server_fields(before, with_status), _without_server_fields(after, with_status))
+    )
     if (after["apiVersion"], after["kind"]) != ("v1", "Secret"):
         return found
     return [
@@ -104,7 +108,7 @@ def changes(before: Object, after: Object, *, with_status: bool = True) -> list[
     ]
 
 
-def _own(obj: Object, with_status: bool) -> Object:
+def _without_server_fields(obj: Object, with_status: bool) -> Object:
     metadata = {name: value for name, value in obj["metadata"].items() if name not in _OF_THE_SERVER}
     return {name: value for name, value in obj.items() if with_status or name != "status"} | {
         "metadata": metadata

@@ -53,13 +53,13 @@ def _ask(home: Home, wanted: server.Message) -> server.Message:
         return server.ask(home.past, wanted)
     except server.NoServer:
         (home.past / server.CONTROL).unlink(missing_ok=True)
-        pid = _start(home)
+        pid = _start_past_server(home)
         return server.ask_new(home.past, pid, home.log_of(server.PROGRAM), wanted)
     finally:
         os.close(lock)
 
 
-def _start(home: Home) -> int:
+def _start_past_server(home: Home) -> int:
     from cluster.past import journals
 
     encryption = journals.encryption_config(home)

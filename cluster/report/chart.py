@@ -110,16 +110,18 @@ class TimeAxis:
         tick: Callable[[float], str] = number_tick,
         is_log: bool = False,
     ) -> Markup:
+        """Draw series over time as a figure, with bands behind them."""
         scale = Scale([value for each in series for _, _, value in each.points if value is not None], is_log)
-        drawing = _drawing(title, (path for each in series for path in self._paths(each, scale)))
+        drawing = _wrap_in_svg(title, (path for each in series for path in self._draw_series(each, scale)))
         keys = legend((each.colour, each.name) for each in series if each.name and each.points)
-        plot = tag("div", *_grid(scale, tick), *map(self.band, bands), drawing, class_="plot")
+        plot = tag("div", *_draw_grid(scale, tick), *map(self.band, bands), drawing, class_="plot")
         return tag("figure", tag("figcaption", tag("b", title), keys), plot)
 
     def lane(self, name: str, things: Iterable[Markup]) -> Markup:
         return tag("div", tag("span", name, class_="name", title=name), *things, class_="lane")
 
     def band(self, band: Band) -> Markup:
+        """Draw a span of time as a bar at its place on the axis."""
         width = (min(band.to_s, self._length_s) - band.from_s) / self._length_s
         return tag(
             "a" if band.link else "div",
@@ -131,6 +133,7 @@ class TimeAxis:
         )
 
     def labels(self, write: Callable[[float], str] | None = None) -> Markup:
+        """Draw the labels of the axis's ticks."""
         write = write or (clock if self._length_s > 120 else "{:g} s".format)
         return tag(
             "div", *(tag("span", write(each), style=self.left(each)) for each in self._ticks_s), class_="axis"
@@ -139,7 +142,7 @@ class TimeAxis:
     def left(self, at_s: float) -> str:
         return f"left:{at_s / self._length_s:.3%}"
 
-    def _paths(self, series: Series, scale: Scale) -> Iterable[Markup]:
+    def _draw_series(self, series: Series, scale: Scale) -> Iterable[Markup]:
         def x(at_s: float) -> str:
             return f"{min(at_s / self._length_s, 1) * _SIZE:.2f}"
 
@@ -184,20 +187,22 @@ def curves(title: str, drawn: Sequence[Curve], is_log: bool) -> Markup:
         for x, y, label in each.points
     )
     keys = legend((each.colour, each.name) for each in drawn if len(drawn) > 1)
-    plot = tag("div", *_grid(up, duration_tick), _drawing(title, map(line, drawn)), *dots, class_="plot")
+    plot = tag(
+        "div", *_draw_grid(up, duration_tick), _wrap_in_svg(title, map(line, drawn)), *dots, class_="plot"
+    )
     ticks = (tag("span", number_tick(each), style=f"left:{across.share(each):.2%}") for each in across.ticks)
     caption = tag("figcaption", tag("b", title), keys)
     return tag("figure", caption, plot, tag("div", *ticks, class_="axis"), class_="curves")
 
 
-def _grid(scale: Scale, tick: Callable[[float], str]) -> list[Markup]:
+def _draw_grid(scale: Scale, tick: Callable[[float], str]) -> list[Markup]:
     return [
         tag("div", tag("span", tick(each)), class_="grid", style=f"bottom:{scale.share(each):.2%}")
         for each in scale.ticks
     ]
 
 
-def _drawing(title: str, paths: Iterable[Markup]) -> Markup:
+def _wrap_in_svg(title: str, paths: Iterable[Markup]) -> Markup:
     box = f"0 0 {_SIZE} {_SIZE}"
     return tag("svg", *paths, viewBox=box, preserveAspectRatio="none", role="img", aria_label=title)
 

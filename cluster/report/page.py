@@ -35,11 +35,11 @@ def document(command: str, began: float, facts: Sequence[str], verdict: Verdict,
     header = tag("header", tag("b", "Balsa ", tag("span", command)), tag("p", " · ".join([*facts, when])))
     style = Markup("\n".join(each.read_text(encoding="utf-8") for each in STYLES))
     head = tag("head", HEAD, tag("title", f"{verdict.headline} · balsa {command}"), tag("style", style))
-    body = tag("body", tag("main", header, _verdict(verdict), *cards))
+    body = tag("body", tag("main", header, _verdict_banner(verdict), *cards))
     return "<!doctype html>\n" + tag("html", head, body, lang="en")
 
 
-def _verdict(verdict: Verdict) -> Markup:
+def _verdict_banner(verdict: Verdict) -> Markup:
     findings = [tag("ul", *(tag("li", each) for each in verdict.findings))] if verdict.findings else []
     text = tag("div", tag("h1", verdict.headline), tag("p", verdict.summary), *findings)
     return tag(

@@ -40,7 +40,7 @@ def _typed(group: str, resource: str, obj: Object) -> Object:
     """Check that an object's kind and version fit the resource that its store key names, and return it as
     decoded by its schema, with defaults. Raises DecodeError, ValueError."""
     its_group, _, version = obj["apiVersion"].rpartition("/")
-    built_in = _built_in().find(group, resource)
+    built_in = _builtin_registry().find(group, resource)
     is_other_kind = built_in is not None and built_in.kind != obj["kind"]
     if its_group != group or is_other_kind:
         raise ValueError(f"it is a {obj['kind']} of {obj['apiVersion']}")
@@ -72,5 +72,5 @@ def _check_pod(pod: Object) -> None:
 
 
 @cache
-def _built_in() -> Registry:
+def _builtin_registry() -> Registry:
     return Registry.builtin(resources.OFF_BY_DEFAULT)

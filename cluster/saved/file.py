@@ -96,6 +96,7 @@ class Index(Struct):
 
 
 def end(out: BinaryIO) -> int:
+    """Return the offset at which the next part of the file begins."""
     out.flush()
     return os.fstat(out.fileno()).st_size
 
@@ -112,6 +113,7 @@ def add_objects(out: BinaryIO, values: dict[bytes, bytes]) -> Part:
 
 
 def finish(out: BinaryIO, index: Index) -> None:
+    """Append the index and the checksum of the whole file, and sync it."""
     encoded = msgspec.json.encode(index)
     out.write(encoded + len(encoded).to_bytes(SIZE_BYTES))
     out.seek(0)
@@ -140,13 +142,13 @@ class SavedCluster:
         """Read the etcd keys and values of the saved cluster's objects from its file. Raises BadFile."""
         try:
             with self.path.open("rb") as file:
-                self._check_size(self._inflated(file))
-                entries = msgpack.Unpacker(self._inflated(file), max_buffer_size=_MAX_ENTRY_BYTES)
+                self._check_size(self._decompress_objects(file))
+                entries = msgpack.Unpacker(self._decompress_objects(file), max_buffer_size=_MAX_ENTRY_BYTES)
                 return dict(_entry(entries) for _ in range(entries.read_map_header()))
         except (zstandard.ZstdError, msgpack.UnpackException, ValueError) as error:
             raise damaged(self.path, f"its objects cannot be read ({error})") from error
 
-    def _inflated(self, file: BinaryIO) -> Source:
+    def _decompress_objects(self, file: BinaryIO) -> Source:
         piece = Piece(file, self.index.objects.offset, self.index.objects.size_bytes)
         return zstandard.ZstdDecompressor().stream_reader(piece)
 

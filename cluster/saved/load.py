@@ -46,13 +46,13 @@ def request(saved: SavedCluster, home: Home, wish: ChangeRequest) -> ChangeReque
         raise ClusterError(
             "--from starts on Balsa's own store; move the cluster to an etcd afterwards, with --move-data"
         )
-    chosen = {settings.KUBERNETES_VERSION.key: ClusterSpec().kubernetes_version(), **_settings(saved)}
+    chosen = {settings.KUBERNETES_VERSION.key: ClusterSpec().kubernetes_version(), **_parse_settings(saved)}
     _check_fit(chosen, wish.chosen)
     return dataclasses.replace(
         wish,
         chosen={**chosen, **wish.chosen},
         preferred_ranges=_ranges(saved),
-        fill=lambda spec, progress: pod_rights.call(lambda: _fill(saved, home, spec, progress)),
+        fill=lambda spec, progress: pod_rights.call(lambda: _fill_new_cluster(saved, home, spec, progress)),
     )
 
 
@@ -74,7 +74,7 @@ def _check_fit(saved: Mapping[str, Any], typed: Mapping[str, Any]) -> None:
             raise ClusterError(why)
 
 
-def _settings(saved: SavedCluster) -> dict[str, Any]:
+def _parse_settings(saved: SavedCluster) -> dict[str, Any]:
     known = saved_settings()
     try:
         chosen = {known[name].key: known[name].parse(text) for name, text in saved.index.settings.items()}
@@ -93,15 +93,17 @@ def _ranges(saved: SavedCluster) -> dict[str, str]:
         return {}
 
 
-def _fill(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress) -> None:
+def _fill_new_cluster(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress) -> None:
     store = Store(directory(), home.images)
     store.create()
     before = set(store.ids())
     try:
         with progress.during("unpacking"):
-            asyncio.run(_unpack(saved, home, spec, store))
+            asyncio.run(_unpack_images_and_volumes(saved, home, spec, store))
     except (ImagesError, OSError, ClusterError) as error:
-        for image_id in {archive.image_id_of(_found(saved, each)) for each in saved.index.images} - before:
+        for image_id in {
+            archive.image_id_of(_as_archive(saved, each)) for each in saved.index.images
+        } - before:
             with contextlib.suppress(InUse):
                 store.remove_unused(image_id)
         if isinstance(error, ImagesError):
@@ -117,17 +119,19 @@ def _fill(saved: SavedCluster, home: Home, spec: ClusterSpec, progress: Progress
         progress.warn(f"this cluster {risk}")
 
 
-async def _unpack(saved: SavedCluster, home: Home, spec: ClusterSpec, store: Store) -> None:
+async def _unpack_images_and_volumes(
+    saved: SavedCluster, home: Home, spec: ClusterSpec, store: Store
+) -> None:
     async with locked(store.lock_file, fcntl.LOCK_SH):
         async with all_or_none() as tasks:
             images = [(each, tasks.create_task(_keep(saved, each, store))) for each in saved.index.images]
             for name, part in saved.index.directories.items():
-                tasks.create_task(asyncio.to_thread(_volume, saved, part, home.root / name))
+                tasks.create_task(asyncio.to_thread(_unpack_volume, saved, part, home.root / name))
             tasks.create_task(asyncio.to_thread(_write_store, saved, home, spec))
         for name, content in saved.index.records.items():
             write_atomic(home.root / name, content)
         for image, task in images:
-            _name(store, image, task.result())
+            _register_image_names(store, image, task.result())
         Uses(store.root, home.images).replace(task.result() for _, task in images)
 
 
@@ -135,21 +139,21 @@ async def _keep(saved: SavedCluster, image: Image, store: Store) -> str:
     """Load a saved cluster's image into the image store unless it is there already, and return its ID in that
     store.
     """
-    return image.id if store.is_whole(image.id) else await archive.keep(store, _found(saved, image))
+    return image.id if store.is_whole(image.id) else await archive.keep(store, _as_archive(saved, image))
 
 
-def _name(store: Store, image: Image, image_id: str) -> None:
+def _register_image_names(store: Store, image: Image, image_id: str) -> None:
     for each in image.names:
         name = Name(normalise(each.name), image_id, each.digest, time.time(), each.source, each.engine_id)
         store.name_in_cluster(name)
 
 
-def _found(saved: SavedCluster, image: Image) -> archive.Found:
+def _as_archive(saved: SavedCluster, image: Image) -> archive.Found:
     layers = tuple(unpacker.Part(saved.path, each.offset, each.size_bytes) for each in image.layers)
     return archive.Found((), image.config, layers)
 
 
-def _volume(saved: SavedCluster, part: Part, place: Path) -> None:
+def _unpack_volume(saved: SavedCluster, part: Part, place: Path) -> None:
     place.mkdir(parents=True)
     with saved.path.open("rb") as source:
         unpack.unpack(

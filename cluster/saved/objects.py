@@ -44,8 +44,8 @@ def portable(values: Values) -> dict[bytes, bytes]:
         if LEFT_OUT.match(key):
             continue
         obj = decoded(key, value)
-        kept = _portable(key, obj)
-        if kept is not None and (kept := _without_machines(key, kept, others)) is not None:
+        kept = _make_portable(key, obj)
+        if kept is not None and (kept := _detach_from_machines(key, kept, others)) is not None:
             found[key] = value if kept is obj else codec.encode(kept)
     return found
 
@@ -79,7 +79,11 @@ def volumes_on(nodes: Set[str], values: Values) -> list[str]:
     """Return "CLAIM on NODE" for each stored PersistentVolume whose data lie on one of these nodes. Raises
     Unreadable."""
     volumes = (decoded(key, value) for key, value in values.items() if key.startswith(_VOLUMES))
-    return sorted(f"{_claim_of(each)} on {node}" for each in volumes for node in _nodes_of(each) & nodes)
+    return sorted(
+        f"{_claim_or_volume_name(each)} on {node}"
+        for each in volumes
+        for node in _affinity_node_names(each) & nodes
+    )
 
 
 def disks(values: Values) -> list[str]:
@@ -87,22 +91,24 @@ def disks(values: Values) -> list[str]:
     Unreadable."""
     volumes = (decoded(key, value) for key, value in values.items() if key.startswith(_VOLUMES))
     return sorted(
-        _claim_of(each) for each in volumes if meta.nested(each, "spec", "csi", "driver") == storage.DISK
+        _claim_or_volume_name(each)
+        for each in volumes
+        if meta.nested(each, "spec", "csi", "driver") == storage.DISK
     )
 
 
-def _claim_of(volume: Object) -> str:
+def _claim_or_volume_name(volume: Object) -> str:
     claim = meta.nested(volume, "spec", "claimRef")
     return f"{claim.get('namespace')}/{claim.get('name')}" if claim else meta.name_of(volume)
 
 
-def _nodes_of(volume: Object) -> set[str]:
+def _affinity_node_names(volume: Object) -> set[str]:
     terms = meta.nested(volume, "spec", "nodeAffinity", "required", "nodeSelectorTerms", default=())
     rules = (each for term in terms for kind in term.values() for each in kind or ())
     return {name for each in rules if each.get("operator") == "In" for name in each.get("values") or ()}
 
 
-def _without_machines(key: bytes, obj: Object, names: Set[str]) -> Object | None:
+def _detach_from_machines(key: bytes, obj: Object, names: Set[str]) -> Object | None:
     if key.startswith(_NAMED_AFTER_NODES):
         return None if meta.name_of(obj) in names else obj
     if not key.startswith((plan.PODS, *_BOUND_TO_NODES)) or meta.nested(obj, "spec", "nodeName") not in names:
@@ -117,7 +123,7 @@ def _without_machines(key: bytes, obj: Object, names: Set[str]) -> Object | None
     return {**unbound, "status": {**obj["status"], "conditions": []}}
 
 
-def _portable(key: bytes, obj: Object) -> Object | None:
+def _make_portable(key: bytes, obj: Object) -> Object | None:
     metadata, status = obj["metadata"], obj.get("status") or {}
     if key.startswith(plan.PODS):
         if plan.MIRROR in (metadata.get("annotations") or {}):
@@ -144,16 +150,16 @@ def _portable(key: bytes, obj: Object) -> Object | None:
 def images(values: Values) -> set[str]:
     """Collect the names of images in pods, in their templates and in custom resources."""
     having = (decoded(key, value) for key, value in values.items() if b'"image"' in value)
-    return {name for each in having for name in _images(each.get("spec") or each.get("template"))}
+    return {name for each in having for name in _find_image_names(each.get("spec") or each.get("template"))}
 
 
-def _images(value: Any) -> Iterator[str]:
+def _find_image_names(value: Any) -> Iterator[str]:
     if isinstance(value, dict):
         match value.get("image"):
             case str(name) | {"reference": str(name)}:
                 yield name
     for each in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
-        yield from _images(each)
+        yield from _find_image_names(each)
 
 
 def secrets(values: Values) -> int:

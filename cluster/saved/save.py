@@ -62,10 +62,14 @@ class Summary:
 def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summary:
     """Save the cluster to a file, which appears only when it is complete. Raises ClusterError, OSError."""
     health.require(home, api=False)
-    with _draft(path) as out:
+    with _write_through_draft(path) as out:
         out.write(file.HEAD)
         out.flush()
-        with freeze.frozen(home) if _found(home, DIRECTORIES, file.DIRECTORY) else contextlib.nullcontext():
+        with (
+            freeze.frozen(home)
+            if _glob_names(home, DIRECTORIES, file.DIRECTORY)
+            else contextlib.nullcontext()
+        ):
             # This and all that follows runs in a child, since this process must keep one thread in order to
             # fork.
             state = pod_rights.call(
@@ -74,7 +78,7 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
             directories, records = pod_rights.call(
                 lambda: _add_volumes(home, out, _Meter(progress, "volumes"))
             )
-        values = _portable(state)
+        values = _portable_objects(state)
         wanted = objects.images(values)
         images = pod_rights.call(lambda: _add_images(home, wanted, out, _Meter(progress, "images")))
         ranges = {key: getattr(spec, key) for key in RANGES}
@@ -92,7 +96,7 @@ def save(home: Home, spec: ClusterSpec, path: Path, progress: Progress) -> Summa
         )
         previous = keep_as_previous(path) if _is_of_other_cluster(path, home, state.revision) else None
     volumes = sum(not each.startswith("images/") for each in directories)
-    left_out = [*_of_other_machines(spec, state), *_left_out(spec, wanted, images)]
+    left_out = [*_omissions_on_other_machines(spec, state), *_describe_omissions(spec, wanted, images)]
     return Summary(len(values), objects.secrets(values), volumes, len(images), left_out, previous)
 
 
@@ -107,7 +111,7 @@ def _is_of_other_cluster(path: Path, home: Home, revision: int) -> bool:
 
 
 @contextlib.contextmanager
-def _draft(path: Path) -> Iterator[BinaryIO]:
+def _write_through_draft(path: Path) -> Iterator[BinaryIO]:
     if path == Path("-"):
         raise ClusterError("a saved cluster cannot go to standard output; name a file")
     if path.exists() and not file.is_one(path):
@@ -143,7 +147,7 @@ def _open_draft(draft: Path) -> int:
         return os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
 
 
-def _portable(state: State) -> dict[bytes, bytes]:
+def _portable_objects(state: State) -> dict[bytes, bytes]:
     try:
         return objects.portable(state.values)
     except relocation.Unreadable as error:
@@ -180,7 +184,7 @@ def _of_one_machine(spec: ClusterSpec, state: State) -> ClusterSpec:
     return spec.with_counts({**usual, **nodes, "ingress_controllers": spec.counts["ingress_controllers"]})
 
 
-def _of_other_machines(spec: ClusterSpec, state: State) -> Iterator[str]:
+def _omissions_on_other_machines(spec: ClusterSpec, state: State) -> Iterator[str]:
     of_first = objects.first_machines_nodes(state.values) if spec.role is Role.JOINED_SERVER else set()
     if volumes := objects.volumes_on(of_first, state.values):
         yield f"the data of the volumes {', '.join(volumes)}; `balsa save` on the first machine has them"
@@ -192,9 +196,9 @@ def _of_other_machines(spec: ClusterSpec, state: State) -> Iterator[str]:
         yield f"the data of the volumes {', '.join(volumes)}; in a copy, their pods wait for those machines"
 
 
-def _left_out(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Iterator[str]:
+def _describe_omissions(spec: ClusterSpec, wanted: set[str], images: list[Image]) -> Iterator[str]:
     saved = {name.name for image in images for name in image.names}
-    if missing := sorted(_references(wanted) - saved):
+    if missing := sorted(_normalize_image_names(wanted) - saved):
         yield f"images that are not on this machine: {', '.join(missing)}"
     own_flags = settings.further_flags(spec)
     if flags := [f"{name}={flag.partition('=')[0]}" for name, given in own_flags.items() for flag in given]:
@@ -219,14 +223,16 @@ class _Meter:
 
 def _add_volumes(home: Home, out: BinaryIO, meter: _Meter) -> tuple[dict[str, Part], dict[str, bytes]]:
     directories = {}
-    for name in _found(home, DIRECTORIES, file.DIRECTORY):
+    for name in _glob_names(home, DIRECTORIES, file.DIRECTORY):
         offset = file.end(out)
         pack.pack(home.root / name, out, is_layer=False, report=meter)
         directories[name] = file.since(offset, out)
-    return directories, {name: (home.root / name).read_bytes() for name in _found(home, RECORDS, file.RECORD)}
+    return directories, {
+        name: (home.root / name).read_bytes() for name in _glob_names(home, RECORDS, file.RECORD)
+    }
 
 
-def _found(home: Home, globs: Iterable[str], pattern: str) -> list[str]:
+def _glob_names(home: Home, globs: Iterable[str], pattern: str) -> list[str]:
     paths = [path for each in globs for path in sorted(home.root.glob(each)) if not path.is_symlink()]
     return [name for path in paths if re.fullmatch(pattern, name := str(path.relative_to(home.root)))]
 
@@ -240,13 +246,13 @@ def _add_images(home: Home, wanted: set[str], out: BinaryIO, meter: _Meter) -> l
     with store.lock_file.open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_SH)  # no layer is removed meanwhile
         names: dict[str, list[Name]] = {}
-        for name in filter(None, map(store.name_of, sorted(_references(wanted)))):
+        for name in filter(None, map(store.name_of, sorted(_normalize_image_names(wanted)))):
             names.setdefault(name.id, []).append(name)
         layers = _Layers(store, out, meter)
         return [layers.image(each, names[each]) for each in names if store.is_whole(each)]
 
 
-def _references(names: Iterable[str]) -> set[str]:
+def _normalize_image_names(names: Iterable[str]) -> set[str]:
     found = set()
     for name in names:
         with contextlib.suppress(InvalidName):
@@ -270,15 +276,18 @@ class _Layers:
         if self._store.is_packed(image_id) and self._store.packed_config(image_id).exists():
             config = self._store.packed_config(image_id).read_bytes()
             return Image(
-                image_id, listed, config, list(map(self._copy, json.loads(config)["rootfs"]["diff_ids"]))
+                image_id,
+                listed,
+                config,
+                list(map(self._copy_layer, json.loads(config)["rootfs"]["diff_ids"])),
             )
         document = self._store.document(image_id) or {}
-        layers = [self._pack(each) for each in document["layers"] if each != EMPTY]
+        layers = [self._pack_layer(each) for each in document["layers"] if each != EMPTY]
         rootfs = {"type": "layers", "diff_ids": [diff_id for diff_id, _ in layers]}
         made = {"os": "linux", "architecture": architecture(), "config": document["config"], "rootfs": rootfs}
         return Image(image_id, listed, json.dumps(made).encode(), [part for _, part in layers])
 
-    def _copy(self, diff_id: str) -> Part:
+    def _copy_layer(self, diff_id: str) -> Part:
         if diff_id not in self._copied:
             offset = file.end(self._out)
             with self._store.packed_layer(diff_id).open("rb") as source:
@@ -287,7 +296,7 @@ class _Layers:
             self._meter(self._copied[diff_id].size_bytes)
         return self._copied[diff_id]
 
-    def _pack(self, layer: str) -> tuple[str, Part]:
+    def _pack_layer(self, layer: str) -> tuple[str, Part]:
         if layer not in self._packed:
             offset = file.end(self._out)
             diff_id = pack.pack(

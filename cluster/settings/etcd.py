@@ -42,7 +42,7 @@ class EtcdServers(Field):
         return super().put(replace(spec, **usual), value)
 
 
-def _etcd_file(name: str, meaning: str) -> Parsed:
+def _etcd_file_setting(name: str, meaning: str) -> Parsed:
     return Parsed(
         name=f"etcd-{name}",
         is_saved=False,
@@ -78,9 +78,9 @@ OF_ETCD: list[Setting] = [
         default="Balsa's own store",
         help="keep the objects in this existing etcd, 3.4 or newer",
     ),
-    _etcd_file("cafile", "CA of that etcd's certificates"),
-    _etcd_file("certfile", "client certificate for that etcd"),
-    _etcd_file("keyfile", "private key of that certificate"),
+    _etcd_file_setting("cafile", "CA of that etcd's certificates"),
+    _etcd_file_setting("certfile", "client certificate for that etcd"),
+    _etcd_file_setting("keyfile", "private key of that certificate"),
     Field(
         name="etcd-user",
         is_saved=False,
@@ -91,7 +91,7 @@ OF_ETCD: list[Setting] = [
         default="none",
         help="user of that etcd",
     ),
-    _etcd_file("password-file", "file with the password of that user"),
+    _etcd_file_setting("password-file", "file with the password of that user"),
     Parsed(
         name="etcd-prefix",
         is_saved=False,

@@ -106,16 +106,17 @@ class ComponentFlag(Setting):
     flag: str = ""  # this is set where the components name the flag differently
 
     def get(self, spec: ClusterSpec) -> str:
-        return spec.flag_value(self.components[0], self._flag(), self.default)
+        return spec.flag_value(self.components[0], self._flag_name(), self.default)
 
     def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        """Store the value as a flag of each component, or remove the flag for None."""
         for component in self.components:
-            spec = spec.without_flags(component, [self._flag()])
+            spec = spec.without_flags(component, [self._flag_name()])
             if value is not None:
-                spec = spec.with_flags(component, [f"{self._flag()}={value}"])
+                spec = spec.with_flags(component, [f"{self._flag_name()}={value}"])
         return spec
 
-    def _flag(self) -> str:
+    def _flag_name(self) -> str:
         return self.flag or f"--{self.name}"
 
 
@@ -152,6 +153,7 @@ class Ports(ComponentFlag):
         return text
 
     def of(self, spec: ClusterSpec) -> list[PortMapping]:
+        """Return the port mappings that a cluster publishes."""
         return [] if (text := self.get(spec)) == self.default else port_mappings.parse(text)
 
 
@@ -170,6 +172,7 @@ class NodeAmounts(ComponentFlag):
         return text
 
     def of(self, spec: ClusterSpec) -> dict[str, int]:
+        """Return the amounts that a cluster sets, by node."""
         return {} if (text := self.get(spec)) == self.default else node_size.by_node(text, self.convert)
 
 
@@ -179,6 +182,7 @@ class Field(Setting):
         return getattr(spec, self.key)
 
     def put(self, spec: ClusterSpec, value: Any) -> ClusterSpec:
+        """Return the spec with this field set, or reset for None."""
         return replace(spec, **{self.key: self.get(ClusterSpec()) if value is None else value})
 
 
@@ -219,6 +223,7 @@ class Listen(Field):
         return f"{address}:{parse_number(port, 1, MAX_PORT) if colon else USUAL_API_PORT}"
 
     def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        """Set the address for other machines, and run the machine agent only if there is one."""
         alone = spec if value else replace(spec, machine=None, servers=())
         return super().put(alone, value).with_counts({machine_agent.COUNT: int(bool(value))})
 
@@ -262,6 +267,7 @@ class RegistryPort(Setting):
         return registry.port(spec) or OFF
 
     def put(self, spec: ClusterSpec, value: int | str | None) -> ClusterSpec:
+        """Run the registry on this port, or not at all if the value is no port."""
         ports = {name: port for name, port in spec.ports.items() if name != registry.PROCESS}
         ports |= {registry.PROCESS: value} if isinstance(value, int) else {}
         return replace(spec, ports=ports).with_counts({registry.COUNT: int(isinstance(value, int))})

@@ -54,6 +54,7 @@ class _StoreOnly(Setting):
         return ON if spec.is_store_only else OFF
 
     def put(self, spec: ClusterSpec, value: str | None) -> ClusterSpec:
+        """Set the counts of all components but the store to zero, or back to their defaults."""
         if spec.is_store_only == (value == ON):
             return spec
         others = (each.count for each in COMPONENTS.values() if each.name != "store")
@@ -116,7 +117,7 @@ def _hostnames_refusal(_old: str, _new: str) -> str:
     return "the nodes of an existing cluster keep their names, to which its volumes are bound; nothing was changed"
 
 
-def _opened_ports(_: str, text: str) -> list[str]:
+def _risks_of_ports(_: str, text: str) -> list[str]:
     return [
         f"opens port {each.port} at {each.address}"
         for each in port_mappings.parse(text)
@@ -124,7 +125,7 @@ def _opened_ports(_: str, text: str) -> list[str]:
     ]
 
 
-def _metadata_service(_: str, egress: str) -> list[str]:
+def _risks_of_egress(_: str, egress: str) -> list[str]:
     return ["lets pods reach a cloud's metadata service"] if egress == Egress.ALL else []
 
 
@@ -134,7 +135,7 @@ PORTS = Ports(
     name="ports",
     is_saved=False,
     is_shared=False,
-    reach=_opened_ports,
+    reach=_risks_of_ports,
     group=Group.NETWORKING,
     components=("node",),
     flag="--published-ports",
@@ -308,7 +309,7 @@ SETTINGS: list[Setting] = [
         name="egress",
         is_saved=True,
         is_shared=True,
-        reach=_metadata_service,
+        reach=_risks_of_egress,
         group=Group.NETWORKING,
         components=("node",),
         choices=Egress,
@@ -400,11 +401,11 @@ SETTINGS: list[Setting] = [
 
 def by_key() -> dict[str, Setting]:
     """Return the definitions of all settings of `balsa up` by key, the numbers of processes first."""
-    counts = [_processes(each.count) for each in COMPONENTS.values() if not each.count.is_implied]
+    counts = [_process_count_setting(each.count) for each in COMPONENTS.values() if not each.count.is_implied]
     return {each.key: each for each in (*counts, *SETTINGS)}
 
 
-def _processes(count: Count) -> Processes:
+def _process_count_setting(count: Count) -> Processes:
     text = count.help or f"number of {count.setting.replace('_', ' ')}"
     text += ", or two bounds such as 2..4 between which it follows the load" if count.by_load else ""
     name = count.setting.replace("_", "-")

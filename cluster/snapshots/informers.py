@@ -40,6 +40,7 @@ class News:
     revisions: dict[Selected, int] = field(default_factory=dict)
 
     def add(self, key: bytes, node: str, revision: int) -> None:
+        """Record the revision that informers of this key's resource, and those of its node, have to reach."""
         owner = keys.owner(key)
         if owner is None:
             return
@@ -69,13 +70,13 @@ class Informers:
             )
         await asyncio.gather(
             *(
-                self._wait(row["name"], row["port"], news)
+                self._wait_until_caught_up(row["name"], row["port"], news)
                 for row in control.call(self._home, {"op": "status"})["processes"]
                 if row["component"] in COMPONENTS and row["state"] == "running"
             )
         )
 
-    async def _wait(self, name: str, port: int, news: News) -> None:
+    async def _wait_until_caught_up(self, name: str, port: int, news: News) -> None:
         deadline = time.monotonic() + stretched(TIMEOUT_S)
         while missing := await self._behind(port, news):
             if time.monotonic() > deadline:
@@ -91,7 +92,7 @@ class Informers:
         until the deadline. One that hangs is no error: the garbage collector removes what it leaves."""
         begun = float("inf")
         while time.monotonic() < deadline:
-            counts = dict(_RECONCILES.findall(await self._metrics(port, reconcile_metrics.NAME)))
+            counts = dict(_RECONCILES.findall(await self._fetch_metric(port, reconcile_metrics.NAME)))
             begun = min(begun, float(counts.get("begun", 0)))
             if float(counts.get("ended", 0)) >= begun:
                 return
@@ -100,7 +101,7 @@ class Informers:
     async def _behind(self, port: int, news: News) -> str:
         """Return a resource whose latest change the informers of the process at this port have not seen yet,
         by its metrics, or "" if they have seen all."""
-        for line in _LINE.finditer(await self._metrics(port, NAME)):
+        for line in _LINE.finditer(await self._fetch_metric(port, NAME)):
             labels = dict(_LABEL.findall(line["labels"]))
             wanted = news.revisions.get((labels["resource"], labels["field_selector"]), 0)
             sees_all_objects = not labels["label_selector"] and not labels["namespace"]
@@ -108,7 +109,7 @@ class Informers:
                 return str(labels["resource"])
         return ""
 
-    async def _metrics(self, port: int, name: str) -> str:
+    async def _fetch_metric(self, port: int, name: str) -> str:
         assert self._session is not None
         url = f"https://127.0.0.1:{port}/metrics"
         try:

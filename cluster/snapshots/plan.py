@@ -66,7 +66,7 @@ def make(before: Values, present: Set[bytes], changed: Values, now: str) -> Plan
     plan = Plan()
     for key in present - before.keys():
         if not _is_of_controller(key, before):
-            _end(plan, key, changed[key], now)
+            _plan_deletion(plan, key, changed[key], now)
     for key, value in before.items():
         if not _is_restored(key):
             continue
@@ -86,9 +86,9 @@ def leftovers(before: Values, present: Set[bytes], changed: Values, now: str) ->
     plan = Plan()
     values = [changed.get(key) or before[key] for key in present]
     for key in present - before.keys():
-        owners = _metadata(changed[key]).get("ownerReferences") or ()
+        owners = _stored_metadata(changed[key]).get("ownerReferences") or ()
         if owners and not any(_exists(owner["uid"], values) for owner in owners):
-            _end(plan, key, changed[key], now)
+            _plan_deletion(plan, key, changed[key], now)
     for key in filter(_is_restored, before.keys() - present):
         if not key.startswith(PODS) or not _put_pod(plan, key, before[key], None, now):
             plan.put[key] = before[key]
@@ -116,10 +116,10 @@ def _is_of_controller(key: bytes, before: Values) -> bool:
 
 def _exists(uid: str, values: Iterable[bytes]) -> bool:
     """Report whether an object has this UID; only values that contain it are parsed."""
-    return any(uid.encode() in each and _metadata(each).get("uid") == uid for each in values)
+    return any(uid.encode() in each and _stored_metadata(each).get("uid") == uid for each in values)
 
 
-def _end(plan: Plan, key: bytes, value: bytes, now: str) -> None:
+def _plan_deletion(plan: Plan, key: bytes, value: bytes, now: str) -> None:
     pod = _decoded(value) if key.startswith(PODS) else None
     if pod is not None and _is_mirror(pod):
         return
@@ -146,7 +146,7 @@ def _put_pod(plan: Plan, key: bytes, value: bytes, current: bytes | None, now: s
             plan.put[key] = codec.encode({**was, "status": pod.get("status") or {}})
         return True
     if current is not None:
-        _end(plan, key, current, now)
+        _plan_deletion(plan, key, current, now)
     if _has_ended(was):
         plan.again[key] = value
     else:
@@ -163,7 +163,7 @@ def is_ready(value: bytes) -> bool:
 def lost_data(pod: bytes, events: Iterable[bytes]) -> str:
     """Return the part of a stored Event's message that says that a volume of this pod has lost its data, or
     "" if none of the events says so."""
-    uid = _metadata(pod).get("uid")
+    uid = _stored_metadata(pod).get("uid")
     for event in filter(None, map(_decoded, events)):
         _, gone, rest = str(event.get("message")).partition(lost_volumes.GONE)
         if gone and (event.get("involvedObject") or {}).get("uid") == uid:
@@ -208,7 +208,7 @@ def _is_mirror(pod: Object) -> bool:
     return MIRROR in (pod["metadata"].get("annotations") or {})
 
 
-def _metadata(value: bytes) -> Object:
+def _stored_metadata(value: bytes) -> Object:
     return (_decoded(value) or {}).get("metadata") or {}
 
 

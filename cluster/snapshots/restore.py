@@ -79,7 +79,7 @@ class States:
         """Take a snapshot of all objects in the store, Nodes included, except those whose keys have an etcd lease.
         Raises StoreError.
         """
-        kvs, revision = await self._all(0)
+        kvs, revision = await self._read_all_keys(0)
         return State(revision, {each.key: each.value for each in kvs if not each.lease})
 
     async def restore(self, state: State, name: str = "", keep: Keep | None = None) -> Plan:
@@ -96,14 +96,14 @@ class States:
             done = first = planning.make(state.values, present, changed, meta.now_rfc3339())
             if done.size:
                 unfinished_restore.mark(self._home, name)
-            news = await self._write(done)
+            news = await self._write_plan(done)
         for _ in range(ROUNDS):
             if not done.size:
                 break
             await self._informers.reach(news)
             present, changed = await self._since(base)
             done = planning.leftovers(state.values, present, changed, meta.now_rfc3339())
-            news = await self._write(done)
+            news = await self._write_plan(done)
         unfinished_restore.clear(self._home, name)
         return first
 
@@ -126,7 +126,7 @@ class States:
             if ended and rounds:
                 rounds -= 1
                 before = {key: state.values[key] for key in ended}
-                await self._write(planning.make(before, ended.keys(), ended, meta.now_rfc3339()))
+                await self._write_plan(planning.make(before, ended.keys(), ended, meta.now_rfc3339()))
             await asyncio.sleep(POLL_S)
 
     def _require_nodes(self, names: set[str]) -> None:
@@ -162,23 +162,23 @@ class States:
 
     async def _read_changes(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
         """Return all keys, the values written after the revision `since`, and the present revision."""
-        kvs, revision = await self._all(0, min_mod_revision=since + 1)
-        keys, _ = await self._all(revision, keys_only=True) if since else (kvs, revision)
+        kvs, revision = await self._read_all_keys(0, min_mod_revision=since + 1)
+        keys, _ = await self._read_all_keys(revision, keys_only=True) if since else (kvs, revision)
         present = {each.key for each in keys if not planning.is_kept(each.key)}
         return present, {each.key: each.value for each in kvs if each.key in present}, revision
 
-    async def _all(self, revision: int, **options: int) -> tuple[list[KeyValue], int]:
+    async def _read_all_keys(self, revision: int, **options: int) -> tuple[list[KeyValue], int]:
         found: list[KeyValue] = []
         async for page in pages.read(self._store, ROOT, END, revision, PAGE, **options):
             found += page.kvs
             revision = revision or page.revision
         return found, revision
 
-    async def _write(self, plan: Plan) -> News:
+    async def _write_plan(self, plan: Plan) -> News:
         news = News()
         deletions: list[Write] = [DeleteOp(key) for key in plan.delete]
-        for writes in (_puts(plan.mark), [*deletions, *_puts(plan.put)], _puts(plan.again)):
-            for batch in _batches(writes):
+        for writes in (_put_ops(plan.mark), [*deletions, *_put_ops(plan.put)], _put_ops(plan.again)):
+            for batch in _split_into_transactions(writes):
                 answer = await self._store.txn(success=batch)
                 self._notes.write(Note(answer.revision, int(time.time() * 1000), "balsa", "restore"))
                 for each in batch:
@@ -187,11 +187,11 @@ class States:
         return news
 
 
-def _puts(values: Mapping[bytes, bytes]) -> list[Write]:
+def _put_ops(values: Mapping[bytes, bytes]) -> list[Write]:
     return [PutOp(key, value) for key, value in values.items()]
 
 
-def _batches(writes: Iterable[Write]) -> Iterator[list[Write]]:
+def _split_into_transactions(writes: Iterable[Write]) -> Iterator[list[Write]]:
     batch: list[Write] = []
     size = 0
     for each in writes:
@@ -210,7 +210,9 @@ def _batches(writes: Iterable[Write]) -> Iterator[list[Write]]:
 def _writers_suspended(home: Home) -> Iterator[None]:
     """Pause this machine's running API servers while the block runs, so that nothing else writes to the
     store. Those that were paused before, as by a test, stay so."""
-    with _suspended(control.call(home, {"op": "status"})["processes"], lambda each: control.call(home, each)):
+    with _pause_processes(
+        control.call(home, {"op": "status"})["processes"], lambda each: control.call(home, each)
+    ):
         yield
 
 
@@ -221,12 +223,14 @@ def _others_suspended(home: Home) -> Iterator[None]:
     with ExitStack() as stack:
         for server, report in other_servers.reports(client, client.spec.other_servers()).items():
             send = partial(other_servers.call, client, server.name)
-            stack.enter_context(_suspended(report["processes"] if report else [], send))
+            stack.enter_context(_pause_processes(report["processes"] if report else [], send))
         yield
 
 
 @contextmanager
-def _suspended(rows: list[control.ProcessStatus], send: Callable[[control.Signal], object]) -> Iterator[None]:
+def _pause_processes(
+    rows: list[control.ProcessStatus], send: Callable[[control.Signal], object]
+) -> Iterator[None]:
     def signal(name: str, signal_name: str, for_s: float = 0.0) -> None:
         with suppress(NoSuchProcess, Unavailable):  # it has just ended, and writes nothing either
             send({"op": "signal", "process": name, "signal": signal_name, "for_s": for_s})

@@ -26,13 +26,13 @@ def encode(state: State) -> bytes:
 def decode(data: bytes) -> State:
     """Parse a snapshot file. Raises ValueError with what is wrong with the file."""
     try:
-        body = data if data.startswith(_PAIR) else _verified(data)
+        body = data if data.startswith(_PAIR) else _verify_and_unwrap(data)
         return State(*msgspec.msgpack.decode(body, type=tuple[int, dict[bytes, bytes]]))
     except (msgspec.MsgspecError, RecursionError) as error:
         raise ValueError("is cut off or damaged") from error
 
 
-def _verified(data: bytes) -> bytes:
+def _verify_and_unwrap(data: bytes) -> bytes:
     number, digest, body = msgspec.msgpack.decode(data, type=tuple[int, bytes, bytes])
     if number != FORMAT:
         raise ValueError(f"has format {number}, and this version of Balsa reads up to {FORMAT}")

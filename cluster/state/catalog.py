@@ -28,7 +28,7 @@ def remember(home: Home) -> None:
         prune()
         if not home.name:
             real = home.root.resolve()
-            link = _link(LINKS, real)
+            link = _link_path_for(LINKS, real)
             link.parent.mkdir(exist_ok=True)
             link.symlink_to(real)
 
@@ -37,7 +37,7 @@ def note_place(home: Home) -> None:
     """Record that a named cluster was started in the working directory, for `started_here`. Errors are
     ignored, since the cluster works without that record."""
     with contextlib.suppress(OSError):
-        link = _link(_PLACES, Path.cwd())
+        link = _link_path_for(_PLACES, Path.cwd())
         link.parent.mkdir(exist_ok=True)
         link.unlink(missing_ok=True)
         link.symlink_to(home.root)
@@ -47,19 +47,21 @@ def started_here() -> Home | None:
     """Return the state directory of the named cluster that was last started in the working directory, if it
     still exists."""
     with contextlib.suppress(OSError):
-        if (home := Home(_link(_PLACES, Path.cwd()).readlink())).name and _is_ours(home):
+        if (home := Home(_link_path_for(_PLACES, Path.cwd()).readlink())).name and _is_ours(home):
             return home
     return None
 
 
-def _link(folder: str, directory: Path) -> Path:
+def _link_path_for(folder: str, directory: Path) -> Path:
     return clusters_directory() / folder / hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
 
 
 def prune() -> None:
     """Remove from the user's list of clusters the symbolic links to state directories that no longer exist."""
     with contextlib.suppress(OSError):
-        for link in (each for name in (LINKS, _PLACES) for each in _entries(clusters_directory() / name)):
+        for link in (
+            each for name in (LINKS, _PLACES) for each in _list_directory(clusters_directory() / name)
+        ):
             if not link.exists():
                 link.unlink(missing_ok=True)
 
@@ -67,8 +69,8 @@ def prune() -> None:
 def homes(*besides: Home) -> list[Home]:
     """List the state directories of this user's clusters: first the named clusters, sorted by name, then the
     others and `besides`, sorted by path, and last the orphans of projects' folders."""
-    named = [each for each in _entries(clusters_directory()) if each.name not in (LINKS, _PLACES)]
-    others = {each.resolve() for each in _entries(clusters_directory() / LINKS)}
+    named = [each for each in _list_directory(clusters_directory()) if each.name not in (LINKS, _PLACES)]
+    others = {each.resolve() for each in _list_directory(clusters_directory() / LINKS)}
     others |= {each.root.resolve() for each in besides}
     others -= {each.resolve() for each in named}
     orphans = project_link.orphans()
@@ -85,7 +87,7 @@ def _is_ours(home: Home) -> bool:
         return False
 
 
-def _entries(directory: Path) -> list[Path]:
+def _list_directory(directory: Path) -> list[Path]:
     try:
         return sorted(directory.iterdir())
     except OSError:

@@ -25,7 +25,7 @@ def hide(home: Home) -> None:
         file.write(_TEXT)
     with suppress(OSError, ValueError):
         if project_link.directory_of(home) and (repository := _repository(home.root)):
-            _exclude(repository / "info")
+            _add_to_git_exclude(repository / "info")
 
 
 def is_ours(home: Home) -> bool:
@@ -49,7 +49,7 @@ def _repository(path: Path) -> Path | None:
     return found if (found / "HEAD").stat().st_uid == os.geteuid() else None
 
 
-def _exclude(info: Path) -> None:
+def _add_to_git_exclude(info: Path) -> None:
     info.mkdir(exist_ok=True)
     with os.fdopen(os.open(info / "exclude", os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o644), "r+b") as file:
         if _EXCLUDED not in file.read().splitlines():

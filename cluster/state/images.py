@@ -56,6 +56,7 @@ def standing_in(home: Home, pods: Iterable[dict[str, Any]]) -> str:
 
 
 def remark(pods: Iterable[dict[str, Any]], runs_host_files: Callable[[str], bool]) -> str:
+    """Name the images for which containers run this machine's programs, or return ""."""
     statuses = (each for pod in pods for each in pod["status"].get("containerStatuses") or ())
     started = (each for each in statuses if each.get("containerID", "").startswith(_OWN_RUNTIME))
     names = sorted(

@@ -45,6 +45,7 @@ def beside_control_plane(home: Home, spec: ClusterSpec) -> list[Process]:
 
 
 def processes(home: Home, own: Membership, kubelet_port: int) -> list[Process]:
+    """Plan the two processes of a joined machine: its agent and its node."""
     files = Files(home)
     common = (
         f"--kubeconfig={files.kubeconfig}",

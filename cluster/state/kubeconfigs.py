@@ -51,7 +51,7 @@ def refresh(home: Home, spec: ClusterSpec) -> None:
     the cluster's own file cannot be read, it is renamed to kubeconfig.damaged and written anew. Raises
     CertsError, OSError."""
     admin, name = KubeConfig.load(home.admin), context_name(home, spec)
-    text, servers = "", _servers(spec)
+    text, servers = "", _server_urls(spec)
     try:
         text = _read(home.kubeconfig)
         merged = kubeconfig_merge.merge(text, name, admin, make_current=False, former=FORMER, servers=servers)
@@ -69,7 +69,7 @@ def _with_copies(home: Home, spec: ClusterSpec, environment: Mapping[str, str]) 
     """List the user's kubeconfig files into which the cluster may have been merged."""
     of_kind = of_kubectl(environment) if spec.is_of_kind else []
     others = (each.absolute() for each in of_kind if not is_of_a_cluster(each))
-    return list(dict.fromkeys((target(home, environment), _default(), *others)))
+    return list(dict.fromkeys((target(home, environment), _default_kubeconfig_path(), *others)))
 
 
 def _is_of_real_kind(path: Path, home: Home, spec: ClusterSpec) -> bool:
@@ -96,7 +96,7 @@ def leads_elsewhere(path: Path, name: str, admin: KubeConfig) -> bool:
     return False
 
 
-def _servers(spec: ClusterSpec) -> dict[str, str]:
+def _server_urls(spec: ClusterSpec) -> dict[str, str]:
     return {each.name: spec.url_of(each) for each in spec.servers}
 
 
@@ -112,7 +112,7 @@ def _renew_copy(path: Path, name: str, admin: KubeConfig, servers: Mapping[str, 
             text = _read(real)
             merged = kubeconfig_merge.merge(text, name, admin, make_current=False, servers=servers)
             if merged != text:
-                _replace(real, text, merged)
+                _replace_keeping_backup(real, text, merged)
 
 
 def merge(home: Home, spec: ClusterSpec, path: Path, access: KubeConfig | None = None) -> str:
@@ -130,10 +130,14 @@ def merge(home: Home, spec: ClusterSpec, path: Path, access: KubeConfig | None =
             before = kubeconfig_merge.current_context(text)
             kept = kubeconfig_merge.remove(text, name) if spec.is_of_kind else text
             merged = kubeconfig_merge.merge(
-                kept, name, access or KubeConfig.load(home.admin), make_current=True, servers=_servers(spec)
+                kept,
+                name,
+                access or KubeConfig.load(home.admin),
+                make_current=True,
+                servers=_server_urls(spec),
             )
             if merged != text:
-                _replace(real, text, merged)
+                _replace_keeping_backup(real, text, merged)
     except Unreadable as error:
         raise ClusterError(f"cannot merge into {path}: {error}; the file was not changed") from error
     except OSError as error:
@@ -160,7 +164,7 @@ def forget_in(home: Home, spec: ClusterSpec, paths: Iterable[Path]) -> list[Path
                 if _is_of_real_kind(real, home, spec):
                     continue
                 text = _read(real)
-                _replace(real, text, kubeconfig_merge.remove(text, name))
+                _replace_keeping_backup(real, text, kubeconfig_merge.remove(text, name))
             changed.append(path)
         except (Unreadable, OSError) as error:
             raise ClusterError(f"cannot remove the context {name} from {path}: {error}") from error
@@ -180,13 +184,13 @@ def target(home: Home, environment: Mapping[str, str]) -> Path:
     named = of_kubectl(environment)
     others = [each for each in named if each.absolute() != home.kubeconfig and not is_of_a_cluster(each)]
     existing = [each for each in others if each.exists()]
-    return next(iter(existing or others), _default()).absolute()
+    return next(iter(existing or others), _default_kubeconfig_path()).absolute()
 
 
 def of_kubectl(environment: Mapping[str, str]) -> list[Path]:
     """List the files that kubectl reads: those of `$KUBECONFIG`, or else ~/.kube/config."""
     named = (Path(each) for each in environment.get("KUBECONFIG", "").split(os.pathsep) if each)
-    return list(dict.fromkeys(named)) or [_default()]
+    return list(dict.fromkeys(named)) or [_default_kubeconfig_path()]
 
 
 def is_of_a_cluster(path: Path) -> bool:
@@ -197,15 +201,16 @@ def is_of_a_cluster(path: Path) -> bool:
     return path.name == home.kubeconfig.name and is_state_directory
 
 
-def _default() -> Path:
+def _default_kubeconfig_path() -> Path:
     return Path(os.path.expanduser("~")) / ".kube" / "config"  # noqa: PTH111 a user without a home has `~`
 
 
 def copy_of(path: Path) -> Path:
+    """Return the path of a kubeconfig's backup."""
     return path.with_name(f"{path.name}.before-balsa")
 
 
-def _replace(path: Path, text: str, merged: str) -> None:
+def _replace_keeping_backup(path: Path, text: str, merged: str) -> None:
     previous = path.stat() if path.exists() else None
     if kubeconfig_merge.has_comments(text):
         _write_like(previous, copy_of(path), text)

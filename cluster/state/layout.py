@@ -84,7 +84,7 @@ def holds_cluster(home: Home) -> bool:
     if isinstance(document, dict) and {"format", "token"} <= document.keys():
         return True
     has_authority = any((home.pki / name).is_file() for name in ("ca.crt", "store-ca.crt"))
-    return has_authority and any(_made_in(home.stores, MADE["store"]))
+    return has_authority and any(_entries_matching(home.stores, MADE["store"]))
 
 
 def check_usable(home: Home) -> None:
@@ -110,7 +110,7 @@ def check_usable(home: Home) -> None:
         return
     if not home.root.is_dir():
         raise WrongDirectory(f"{home.root} is not a directory; set ${HOME_VARIABLE} to another path")
-    if others := _not_of_a_first_start(home):
+    if others := _names_beyond_first_start(home):
         raise WrongDirectory(
             f"{home.root} is not empty and does not contain a cluster (it contains "
             f"{some(others, MAX_NAMED)}); set ${HOME_VARIABLE} to a new or an empty directory"
@@ -173,7 +173,7 @@ def is_removable(home: Home) -> bool:
         return True
     if intents.is_deleting(home):
         return True  # a deletion was interrupted
-    if home.lock.is_file() and not _not_of_a_first_start(home):
+    if home.lock.is_file() and not _names_beyond_first_start(home):
         return True  # a first start was interrupted
     return _is_remains(home)
 
@@ -198,7 +198,7 @@ def _has_held_cluster(home: Home) -> bool:
     return home.lock.is_file() and (home.pki / "ca.crt").is_file()
 
 
-def _not_of_a_first_start(home: Home) -> list[str]:
+def _names_beyond_first_start(home: Home) -> list[str]:
     return sorted(each.name for each in home.root.iterdir() if not _is_of_a_first_start(each))
 
 
@@ -219,10 +219,10 @@ def _is_made(entry: Path) -> bool:
         return git.is_ours(Home(entry.parent))
     if name not in MADE or not MADE[name]:
         return name == EMPTY_DISK or (name in MADE and entry.name != "cluster.json" and not entry.is_dir())
-    return entry.is_dir() and set(entry.iterdir()) == set(_made_in(entry, MADE[name]))
+    return entry.is_dir() and set(entry.iterdir()) == set(_entries_matching(entry, MADE[name]))
 
 
-def _made_in(folder: Path, patterns: tuple[str, ...]) -> Iterator[Path]:
+def _entries_matching(folder: Path, patterns: tuple[str, ...]) -> Iterator[Path]:
     if folder.is_dir():
         for each in folder.iterdir():
             if any(fnmatch(_final(each.name), pattern) for pattern in patterns):
@@ -241,7 +241,7 @@ def _remove_made(path: Path, patterns: tuple[str, ...]) -> None:
     if not patterns:
         path.unlink(missing_ok=True)
         return
-    for each in list(_made_in(path, patterns)):
+    for each in list(_entries_matching(path, patterns)):
         if each.is_dir() and not each.is_symlink():
             _remove_tree(each)
         else:

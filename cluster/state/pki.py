@@ -49,7 +49,7 @@ def ensure(home: Home, spec: ClusterSpec) -> None:
         if spec.other_servers():
             _require_keys(home)
         names = ("store-ca",) if spec.is_store_only else AUTHORITIES
-        authorities = {name: _authority(home.pki, name, f"balsa-{name}") for name in names}
+        authorities = {name: _ensure_authority(home.pki, name, f"balsa-{name}") for name in names}
         for leaf in leaves(spec):
             _ensure_leaf(home, authorities[leaf.authority], leaf, spec.server())
         if spec.is_store_only:
@@ -61,10 +61,10 @@ def ensure(home: Home, spec: ClusterSpec) -> None:
 def convert_key(key: Path) -> None:
     """Rewrite a key of the store that an earlier release has written as PKCS #8, unless that cannot be done."""
     with suppress(OSError), _locked(key.parent):
-        _convert(key)
+        _convert_key_to_pkcs8(key)
 
 
-def _convert(key: Path) -> None:
+def _convert_key_to_pkcs8(key: Path) -> None:
     with suppress(OSError, ValueError, TypeError):  # whoever uses a key that is damaged says so
         if b"BEGIN EC PRIVATE KEY" in (found := key.read_bytes()):
             write_atomic(key, as_pkcs8(found))
@@ -78,14 +78,14 @@ def is_due(dates: Validity, now: datetime.datetime) -> bool:
 
 def validity(home: Home, spec: ClusterSpec) -> Validity:
     """Return the period during which all readable certificates of the cluster are valid."""
-    return _validity(home, [*AUTHORITIES, *(each.file for each in leaves(spec))])
+    return _common_validity(home, [*AUTHORITIES, *(each.file for each in leaves(spec))])
 
 
 def validity_of_authorities(home: Home) -> Validity:
-    return _validity(home, AUTHORITIES)
+    return _common_validity(home, AUTHORITIES)
 
 
-def _validity(home: Home, names: Iterable[str]) -> Validity:
+def _common_validity(home: Home, names: Iterable[str]) -> Validity:
     found = Validity()
     for name in names:
         with suppress(OSError, ValueError):
@@ -129,7 +129,7 @@ def _ensure_signing_key(private: Path, public: Path) -> None:
     write_atomic(public, public_pem(key), PUBLIC_MODE)
 
 
-def _authority(directory: Path, name: str, common_name: str) -> CertificateAuthority:
+def _ensure_authority(directory: Path, name: str, common_name: str) -> CertificateAuthority:
     cert, key = directory / f"{name}.crt", directory / f"{name}.key"
     if not cert.exists():
         made = (
@@ -153,16 +153,16 @@ def _ensure_leaf(home: Home, authority: CertificateAuthority, leaf: Leaf, server
         if not key.exists():
             # Otherwise a kill could leave the old certificate, still fresh, beside a new key.
             cert.unlink(missing_ok=True)
-        _issue(authority, leaf).write(cert, key)
+        _issue_leaf(authority, leaf).write(cert, key)
     if leaf.authority == "store-ca":  # the keys of kubeconfigs need the other form, for fabric8
-        _convert(key)
+        _convert_key_to_pkcs8(key)
     if leaf.kubeconfig:
         wanted = KubeConfig(server, authority.cert_pem, cert.read_bytes(), key.read_bytes())
-        if not _holds(config, wanted):
+        if not _kubeconfig_matches(config, wanted):
             wanted.write(config, user=leaf.file)
 
 
-def _holds(config: Path, wanted: KubeConfig) -> bool:
+def _kubeconfig_matches(config: Path, wanted: KubeConfig) -> bool:
     try:
         found = KubeConfig.load(config)
     except Unreadable:
@@ -172,7 +172,7 @@ def _holds(config: Path, wanted: KubeConfig) -> bool:
     )
 
 
-def _issue(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
+def _issue_leaf(authority: CertificateAuthority, leaf: Leaf) -> KeyPair:
     if leaf.sans:
         return authority.issue_peer(leaf.common_name, leaf.sans, leaf.organizations)
     return authority.issue_client(leaf.common_name, leaf.organizations)
@@ -187,14 +187,14 @@ def _is_fresh(cert: Path, key: Path, authority: CertificateAuthority, sans: Sequ
     except (OSError, ValueError, TypeError, InvalidSignature, Unreadable):
         return False
     dates = Validity(certificate.not_valid_before_utc, certificate.not_valid_after_utc)
-    return has_key and not is_due(dates, _now()) and set(sans) <= _names_of(certificate)
+    return has_key and not is_due(dates, _now()) and set(sans) <= _subject_alt_names(certificate)
 
 
 def _now() -> datetime.datetime:
     return datetime.datetime.now(datetime.UTC)
 
 
-def _names_of(certificate: x509.Certificate) -> set[str]:
+def _subject_alt_names(certificate: x509.Certificate) -> set[str]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:

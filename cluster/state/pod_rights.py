@@ -29,7 +29,7 @@ def call(work: Callable[[], T]) -> T:
     result or raise its error. The calling process must have one thread."""
     forks.flush()
     reader, writer = os.pipe()
-    pid = forks.start(lambda: _child(work, writer))
+    pid = forks.start(lambda: _run_work_in_child(work, writer))
     os.close(writer)
     try:
         with os.fdopen(reader, "rb") as pipe:
@@ -46,7 +46,7 @@ def call(work: Callable[[], T]) -> T:
     return result
 
 
-def _child(work: Callable[[], object], writer: int) -> None:
+def _run_work_in_child(work: Callable[[], object], writer: int) -> None:
     try:
         enter()
         linux.prctl(linux.PR_SET_PDEATHSIG, signal.SIGKILL)

@@ -46,7 +46,7 @@ def listen(port: int, owner: str, address: str = "127.0.0.1") -> socket.socket:
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
-        raise _explain(port, owner, error) from error
+        raise _explain_bind_error(port, owner, error) from error
     listener.setblocking(False)
     return listener
 
@@ -58,7 +58,7 @@ def check_free(port: int, owner: str) -> None:
         try:
             probe.bind(("127.0.0.1", port))
         except OSError as error:
-            raise _explain(port, owner, error) from error
+            raise _explain_bind_error(port, owner, error) from error
 
 
 def await_vxlan_port(address: str, port: int) -> None:
@@ -94,7 +94,7 @@ def check_outside(address: str, port: int) -> None:
                 ) from error
 
 
-def _explain(port: int, owner: str, error: OSError) -> PortTaken:
+def _explain_bind_error(port: int, owner: str, error: OSError) -> PortTaken:
     if error.errno == errno.EADDRINUSE:
         return PortTaken(
             f"port {port} of the {owner} is taken by another program; stop that one "

@@ -31,14 +31,14 @@ def provide(home: Home) -> None:
     """Make a state directory in the user's data directory, and `home` a link to it, unless something is there.
     Where that is impossible or worse, nothing is made, and the cluster gets a directory in the project."""
     with suppress(OSError):
-        if not os.path.lexists(home.root) and _is_suitable(_directory(), home.root.parent):
-            home.root.symlink_to(_directory() / secrets.token_hex(6))
+        if not os.path.lexists(home.root) and _is_suitable(_project_states_directory(), home.root.parent):
+            home.root.symlink_to(_project_states_directory() / secrets.token_hex(6))
     if (target := _target(home.root)) is None or not _is_own(target):
         return
     try:
         for each in (target.parent.parent, target.parent, target):
             each.mkdir(mode=0o700, parents=True, exist_ok=True)
-        _claim(target, home)
+        _point_link_back_at(target, home)
     except OSError:
         if not target.exists():
             home.root.unlink()
@@ -50,7 +50,7 @@ def follow_move(home: Home) -> None:
         if not ((target := _target(home.root)) and _is_own(target)):
             return
         if target.is_dir() and not original(home):  # a copy must not take the place of its original
-            _claim(target, home)
+            _point_link_back_at(target, home)
 
 
 def original(home: Home) -> Home | None:
@@ -115,7 +115,7 @@ def anchor(home: Home) -> Path:
     """Return the real path of the state directory, or for a project's cluster that of its link. Records name the
     project's files relative to it, so that the folder can be moved."""
     real = home.root.resolve()
-    return _place(real) or real
+    return _read_link_back(real) or real
 
 
 def file_at(home: Home, relative: str) -> Path:
@@ -143,7 +143,7 @@ def is_orphan(home: Home) -> bool:
 def orphans() -> list[Home]:
     """List the state directories to which their projects' links no longer lead."""
     with suppress(OSError):
-        return list(filter(is_orphan, map(Home, sorted(_directory().iterdir()))))
+        return list(filter(is_orphan, map(Home, sorted(_project_states_directory().iterdir()))))
     return []
 
 
@@ -152,7 +152,7 @@ def orphans_of(home: Home) -> list[Home]:
     return [each for each in orphans() if anchor(each) == _real_link(home)]
 
 
-def _directory() -> Path:
+def _project_states_directory() -> Path:
     return clusters_directory() / FOLDER
 
 
@@ -184,14 +184,16 @@ def _has_shape(path: Path) -> bool:
 
 def _is_own(target: Path) -> bool:
     """Tell whether a directory is Balsa's. One with a link back is, also under another data directory."""
-    return not os.path.islink(target) and (target.parent == _directory() or _place(target) is not None)  # noqa: PTH114 - it may be closed to us
+    if os.path.islink(target):  # noqa: PTH114 - it may be closed to us
+        return False
+    return target.parent == _project_states_directory() or _read_link_back(target) is not None
 
 
 def _link_back(target: Path) -> Path:
     return target.with_name(f"{target.name}.place")
 
 
-def _place(target: Path) -> Path | None:
+def _read_link_back(target: Path) -> Path | None:
     with suppress(OSError):
         return _link_back(target).readlink() if _has_shape(target) else None
     return None
@@ -200,7 +202,7 @@ def _place(target: Path) -> Path | None:
 def _living_place(target: Path) -> Path | None:
     """Return the project's link that was recorded for a directory, if it still leads there."""
     with suppress(OSError):
-        if (place := _place(target)) is None:
+        if (place := _read_link_back(target)) is None:
             return None
         if _target(place) and place.samefile(target):
             return place
@@ -211,7 +213,7 @@ def _real_link(home: Home) -> Path:
     return home.root.parent.resolve() / home.root.name
 
 
-def _claim(target: Path, home: Home) -> None:
-    if _place(target) != _real_link(home):
+def _point_link_back_at(target: Path, home: Home) -> None:
+    if _read_link_back(target) != _real_link(home):
         _link_back(target).unlink(missing_ok=True)
         _link_back(target).symlink_to(_real_link(home))

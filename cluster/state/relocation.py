@@ -49,16 +49,16 @@ def moved(values: Mapping[bytes, bytes], old: Place, new: Place) -> dict[bytes, 
             continue  # the API server makes them again
         obj = decoded(key, value)
         try:
-            changed = _moved(key, obj, old, new)
+            changed = _relocate_object(key, obj, old, new)
         except (AttributeError, KeyError, TypeError, ValueError, IndexError) as error:
             raise Unreadable(key.decode(errors="replace")) from error
         found[key] = value if changed is obj else codec.encode(changed)
     return found
 
 
-def _moved(key: bytes, obj: Object, old: Place, new: Place) -> Object:
+def _relocate_object(key: bytes, obj: Object, old: Place, new: Place) -> Object:
     if key.startswith(WITH_PATHS):
-        obj = _with_paths(obj, f"{old.home}/", f"{new.home}/")
+        obj = _replace_path_prefix(obj, f"{old.home}/", f"{new.home}/")
     if key.startswith(NODES) and old.cluster_cidr != new.cluster_cidr:
         obj["spec"] = {name: value for name, value in obj["spec"].items() if not name.startswith("podCIDR")}
     is_in_old_range = key.startswith(SERVICES) and old.service_cidr != new.service_cidr
@@ -68,11 +68,11 @@ def _moved(key: bytes, obj: Object, old: Place, new: Place) -> Object:
     return obj
 
 
-def _with_paths(value: Any, old: str, new: str) -> Any:
+def _replace_path_prefix(value: Any, old: str, new: str) -> Any:
     if isinstance(value, dict):
-        return {key: _with_paths(each, old, new) for key, each in value.items()}
+        return {key: _replace_path_prefix(each, old, new) for key, each in value.items()}
     if isinstance(value, list):
-        return [_with_paths(each, old, new) for each in value]
+        return [_replace_path_prefix(each, old, new) for each in value]
     if not isinstance(value, str) or not value.startswith(old):
         return value
     # A joined machine may have its state at the same path as the first one, and does not move with it.

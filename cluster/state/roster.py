@@ -89,14 +89,14 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
         ]
 
     def without(self, server: Server) -> Roster:
-        return self._with_only(each for each in self.servers if each.uid != server.uid)
+        return self._with_servers(each for each in self.servers if each.uid != server.uid)
 
     def with_server(self, server: Server) -> Roster:
         """Return a copy of this list of control-plane machines with `server` added, in place of any entry
         with the same UID."""
-        return self._with_only((*self.without(server).servers, server))
+        return self._with_servers((*self.without(server).servers, server))
 
-    def _with_only(self, servers: Iterable[Server]) -> Roster:
+    def _with_servers(self, servers: Iterable[Server]) -> Roster:
         ordered = tuple(sorted(servers, key=lambda each: each.number))
         return self if ordered == self.servers else replace(self, version=self.version + 1, servers=ordered)
 

@@ -29,7 +29,7 @@ def keep(home: Home, name: str) -> Path:
             _copy(source, folder / source.name)
     for member in home.stores.glob("store-*"):
         # The store's directory may be a file system of its own.
-        shutil.move(member, _free(folder / home.stores.name / member.name))
+        shutil.move(member, _unused_path(folder / home.stores.name / member.name))
     durability.sync_directory(folder / home.stores.name)
     durability.sync_directory(folder)
     return folder
@@ -49,7 +49,7 @@ def _copy(source: Path, target: Path) -> None:
     durability.sync_directory(target.parent)
 
 
-def _free(path: Path) -> Path:
+def _unused_path(path: Path) -> Path:
     while path.exists():
         path = path.with_name(f"{path.name}+")
     return path

@@ -51,7 +51,7 @@ def of(spec: ClusterSpec) -> Shared:
     if sum(map(len, files.values())) > MAX_FILES_BYTES:
         raise ClusterError(f"the files {', '.join(paths)} have more than {MAX_FILES_BYTES:,} bytes together")
     return Shared(
-        *_renamed(fields, _flags(spec), names),
+        *_rename_file_references(fields, _shared_component_flags(spec), names),
         files,
         spec.counts[_INGRESS],
         cloud_controller_manager.range_in_use(spec),
@@ -67,8 +67,8 @@ def adopted(home: Home, spec: ClusterSpec, shared: Shared) -> ClusterSpec:
         write_atomic(copy, shared.files[reference])
         paths[reference] = str(copy)
     known = {name: value for name, value in shared.fields.items() if name in _FIELDS}
-    fields, flags = _renamed(known, shared.flags, paths)
-    for component, previous in _flags(spec).items():
+    fields, flags = _rename_file_references(known, shared.flags, paths)
+    for component, previous in _shared_component_flags(spec).items():
         if (wanted := flags.get(component, [])) != previous:
             spec = spec.without_flags(component, previous).with_flags(component, wanted)
     if spec.role is Role.JOINED_SERVER:
@@ -84,7 +84,7 @@ def remove_unused_copies(home: Home, spec: ClusterSpec) -> None:
         each.unlink(missing_ok=True)
 
 
-def _flags(spec: ClusterSpec) -> dict[str, list[str]]:
+def _shared_component_flags(spec: ClusterSpec) -> dict[str, list[str]]:
     flags = {name: spec.flags.get(name, []) for name in _COMPONENTS}
     return {**flags, "node": [each for each in flags["node"] if each.startswith(machine_agent.FOR_ALL_NODES)]}
 
@@ -92,7 +92,7 @@ def _flags(spec: ClusterSpec) -> dict[str, list[str]]:
 def _references(spec: ClusterSpec) -> dict[str, tuple[str, bytes]]:
     """Read the existing files that the shared settings name, and map each path to the file's hash-based
     reference and its content."""
-    flags = (each.partition("=") for given in _flags(spec).values() for each in given)
+    flags = (each.partition("=") for given in _shared_component_flags(spec).values() for each in given)
     paths = [getattr(spec, name) for name in _FILE_FIELDS]
     paths += [value for name, _, value in flags if name.endswith(_READ_FROM_FILES)]
     try:
@@ -102,7 +102,7 @@ def _references(spec: ClusterSpec) -> dict[str, tuple[str, bytes]]:
     return {path: (_REFERENCE + hashlib.sha256(data).hexdigest(), data) for path, data in contents.items()}
 
 
-def _renamed(
+def _rename_file_references(
     fields: dict[str, Any], flags: dict[str, list[str]], names: dict[str, str]
 ) -> tuple[dict[str, Any], dict[str, list[str]]]:
     def renamed(flag: str) -> str:

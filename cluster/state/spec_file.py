@@ -69,11 +69,14 @@ def create(**chosen: Any) -> ClusterSpec:
 
 
 def write(home: Home, spec: ClusterSpec) -> None:
+    """Store a cluster's spec in the files of its state directory."""
     first, later = _documents(spec)
     if not any(value for name, value in later.items() if name != "format"):
         later = {}
-    before = _read(home.spec)
-    changes_both = before not in (None, _encoded(first)) and _read(home.components) != _encoded(later)
+    before = _read_if_present(home.spec)
+    changes_both = before not in (None, _encode_unless_empty(first)) and _read_if_present(
+        home.components
+    ) != _encode_unless_empty(later)
     if changes_both or intents.Settings.read(home) is not None:
         intents.Settings(cluster=first, components=later).write(home)
     if not later:
@@ -87,7 +90,7 @@ def keep_copy(home: Home, spec: ClusterSpec) -> None:
     """Save a backup of the specification with which the cluster has started, from which a damaged
     cluster.json or components.json can be restored."""
     _write(home.good_spec, _documents(spec)[0])
-    if (later := _read(home.components)) and later != _copy_in(home.good_components):
+    if (later := _read_if_present(home.components)) and later != _copy_in(home.good_components):
         write_atomic(home.good_components, later)
 
 
@@ -114,7 +117,7 @@ def _copy_in(path: Path) -> bytes:
 def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
     """Split a cluster's specification into the JSON documents for cluster.json and components.json. The
     second leaves out settings that have their default."""
-    counts, later_counts = _divide(spec.counts, lambda name: name in COUNTS)
+    counts, later_counts = _partition_by_key(spec.counts, lambda name: name in COUNTS)
     first: dict[str, Any] = {"format": FORMAT, "token": spec.token, **{name: counts[name] for name in COUNTS}}
     first |= {name: getattr(spec, name) for name in FIRST_FIELDS}
     oldest_reader = (
@@ -125,12 +128,16 @@ def _documents(spec: ClusterSpec) -> tuple[dict[str, Any], dict[str, Any]]:
     later |= {
         name: value for name in _LATER_FIELDS if (value := getattr(spec, name)) != getattr(default, name)
     }
-    first["ports"], later["ports"] = _divide(spec.ports, lambda name: bool(_FIRST_PORT.fullmatch(name)))
-    first["flags"], later["flags"] = _divide(spec.flags, lambda name: name in FIRST_COMPONENTS)
+    first["ports"], later["ports"] = _partition_by_key(
+        spec.ports, lambda name: bool(_FIRST_PORT.fullmatch(name))
+    )
+    first["flags"], later["flags"] = _partition_by_key(spec.flags, lambda name: name in FIRST_COMPONENTS)
     return first, later
 
 
-def _divide(values: dict[str, T], is_first: Callable[[str], bool]) -> tuple[dict[str, T], dict[str, T]]:
+def _partition_by_key(
+    values: dict[str, T], is_first: Callable[[str], bool]
+) -> tuple[dict[str, T], dict[str, T]]:
     first = {name: value for name, value in values.items() if is_first(name)}
     return first, {name: value for name, value in values.items() if name not in first}
 
@@ -138,13 +145,13 @@ def _divide(values: dict[str, T], is_first: Callable[[str], bool]) -> tuple[dict
 def _write(path: Path, document: dict[str, Any]) -> None:
     """Write a JSON document to a file, unless the file has that content already. If the document has nothing
     to store, delete the file instead."""
-    if (data := _encoded(document)) is None:
+    if (data := _encode_unless_empty(document)) is None:
         path.unlink(missing_ok=True)
     elif _copy_in(path) != data:
         write_atomic(path, data)
 
 
-def _encoded(document: dict[str, Any]) -> bytes | None:
+def _encode_unless_empty(document: dict[str, Any]) -> bytes | None:
     return orjson.dumps(document, option=orjson.OPT_INDENT_2) if document else None
 
 
@@ -152,11 +159,11 @@ def _contents(home: Home) -> tuple[bytes | None, bytes | None]:
     """Return the contents of cluster.json and components.json, or those of an unfinished write to them. Raises
     StateDamaged, StateNewer.
     """
-    if (first := _read(home.spec)) is None:
+    if (first := _read_if_present(home.spec)) is None:
         return None, None
     if (intent := intents.Settings.read(home)) is not None:
-        return _encoded(intent.cluster), _encoded(intent.components)
-    return first, _read(home.components)
+        return _encode_unless_empty(intent.cluster), _encode_unless_empty(intent.components)
+    return first, _read_if_present(home.components)
 
 
 def load(home: Home) -> ClusterSpec | None:
@@ -173,7 +180,9 @@ def load(home: Home) -> ClusterSpec | None:
         spec = msgspec.convert({**document, "counts": counts}, ClusterSpec)
         spec.server()
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise StateDamaged(f"{home.spec} is damaged ({_reason(error)}); {_way_back(home)}") from error
+        raise StateDamaged(
+            f"{home.spec} is damaged ({_describe_parse_error(error)}); {_way_back(home)}"
+        ) from error
     return completed(_with_later_components(home, spec, later))
 
 
@@ -186,7 +195,7 @@ def _with_later_components(home: Home, spec: ClusterSpec, data: bytes | None) ->
         return spec
     try:
         if (written := msgspec.json.decode(data, type=_Required).format) > COMPONENTS_FORMAT:
-            raise _newer(home.components, written, COMPONENTS_FORMAT)
+            raise _newer_format_error(home.components, written, COMPONENTS_FORMAT)
         later = msgspec.json.decode(data, type=ClusterSpec)
     except msgspec.MsgspecError as error:
         remedy = _copy_back(home.good_components, home.components) or (
@@ -212,7 +221,7 @@ class _Required(msgspec.Struct):
     flags: dict[str, list[str]]
 
 
-def _read(path: Path) -> bytes | None:
+def _read_if_present(path: Path) -> bytes | None:
     try:
         return path.read_bytes()
     except (FileNotFoundError, NotADirectoryError):
@@ -260,7 +269,7 @@ def lost(home: Home) -> StateDamaged:
 def _refuse_newer(home: Home, document: dict[str, Any]) -> None:
     written = document.get("format")
     if isinstance(written, int) and written > FORMAT:
-        raise _newer(home.spec, written, FORMAT)
+        raise _newer_format_error(home.spec, written, FORMAT)
     known = {"format", "token", "ports", "flags", *COUNTS, *FIRST_FIELDS}
     unknown = sorted(document.keys() - known)
     if unknown and written in READABLE:
@@ -273,14 +282,14 @@ def _refuse_newer(home: Home, document: dict[str, Any]) -> None:
         raise ValueError(f"format {written!r} instead of {FORMAT}")
 
 
-def _newer(path: Path, written: int, known: int) -> StateNewer:
+def _newer_format_error(path: Path, written: int, known: int) -> StateNewer:
     return StateNewer(
         f"{path} was written by a newer version of Balsa (format {written}; this version reads "
         f"{known}); use that version for this cluster"
     )
 
 
-def _reason(error: Exception) -> str:
+def _describe_parse_error(error: Exception) -> str:
     return f"{error} is missing" if isinstance(error, KeyError) else str(error)
 
 

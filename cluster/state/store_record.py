@@ -37,13 +37,14 @@ class Record(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, home: Home, servers: Roster, shared: Shared) -> Record:
-        return cls(servers, _seal(home).close(msgspec.json.encode(shared), KEY.decode()))
+        """Build the record from the roster and the shared settings, which it encrypts."""
+        return cls(servers, _settings_cipher(home).close(msgspec.json.encode(shared), KEY.decode()))
 
     def shared(self, home: Home) -> Shared:
         """Decrypt and return the settings that all control-plane machines share, as this record from the
         store has them. Raises ClusterError."""
         try:
-            return msgspec.json.decode(_seal(home).open(self.sealed, KEY.decode()), type=Shared)
+            return msgspec.json.decode(_settings_cipher(home).open(self.sealed, KEY.decode()), type=Shared)
         except (NoKey, msgspec.MsgspecError) as error:
             raise ClusterError(f"cannot read the cluster's settings: {error}") from error
 
@@ -59,14 +60,14 @@ def run(home: Home, spec: ClusterSpec, work: Callable[[StoreClient], Awaitable[T
 async def read(client: StoreClient) -> Record | None:
     """Read the store's record of the control-plane machines and their shared settings, or return None if
     there is none yet. Raises StoreError, ClusterError."""
-    return (await _read(client))[0]
+    return (await _read_record_and_revision(client))[0]
 
 
 async def change(client: StoreClient, changed: Callable[[Record | None], Record]) -> Record:
     """Update the store's record of the control-plane machines and their shared settings to `changed(record)`,
     by compare-and-swap with retries, and return the new record. Raises StoreError, ClusterError."""
     for _ in range(_ATTEMPTS):
-        before, revision = await _read(client)
+        before, revision = await _read_record_and_revision(client)
         if (after := changed(before)) == before:
             return after
         put = Op.put(KEY, msgspec.json.encode(after))
@@ -87,7 +88,7 @@ async def change_roster(client: StoreClient, changed: Callable[[Roster], Roster]
     return await change(client, with_roster)
 
 
-async def _read(client: StoreClient) -> tuple[Record | None, int]:
+async def _read_record_and_revision(client: StoreClient) -> tuple[Record | None, int]:
     for each in (await client.range(KEY)).kvs:
         try:
             record = msgspec.json.decode(each.value, type=Record)
@@ -99,7 +100,7 @@ async def _read(client: StoreClient) -> tuple[Record | None, int]:
     return None, 0
 
 
-def _seal(home: Home) -> Seal:
+def _settings_cipher(home: Home) -> Seal:
     try:
         return Seal(hashlib.sha256(KEY + (home.pki / "sa.key").read_bytes()).digest())
     except OSError as error:

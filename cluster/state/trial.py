@@ -26,6 +26,7 @@ class Request(msgspec.Struct, frozen=True):
 
 
 def previous(trial: intents.Trial) -> Shared:
+    """Return the shared settings from before a trial."""
     return msgspec.convert(trial.previous, Shared)
 
 

@@ -67,7 +67,8 @@ class Urls:
             if each.protocol == "TCP" and (each.is_loopback or ip_address(each.address).is_unspecified)
         }
         self._published = {
-            number: _at(each.address, served_port(each, mappings)) for number, each in reached.items()
+            number: _endpoint_at(each.address, served_port(each, mappings))
+            for number, each in reached.items()
         }
         self._holders = {
             number: pod
@@ -78,12 +79,13 @@ class Urls:
         }
         own = ingress_controller.ports(spec) if spec.counts["ingress_controllers"] else ()
         self._own = {
-            number: _at(LOOPBACK, port) for number, port in zip(DEFAULT_PORTS.values(), own, strict=False)
+            number: _endpoint_at(LOOPBACK, port)
+            for number, port in zip(DEFAULT_PORTS.values(), own, strict=False)
         }
         self._classes = list(classes)
 
     def of_service(self, service: Object) -> Iterator[str]:
-        return _for_browsers(self.service_endpoints(service))
+        return _browser_urls(self.service_endpoints(service))
 
     def holder(self, endpoint: Endpoint) -> Object | None:
         """Return the pod to which an Ingress's endpoint leads, or None if it leads to Balsa's controller."""
@@ -137,13 +139,15 @@ class Urls:
     def service_endpoints(self, service: Object) -> Iterator[Endpoint]:
         """Yield an endpoint for each TCP port of a Service: its published port, load balancer or node port."""
         served = load_balancers.served(service)
-        balanced = {each.port: _at(each.address, each.at) for each in served if each.protocol == "TCP"}
+        balanced = {
+            each.port: _endpoint_at(each.address, each.at) for each in served if each.protocol == "TCP"
+        }
         for port in service["spec"].get("ports") or ():
             number = port.get("nodePort")
             found = (
                 self._published.get(number)
                 or balanced.get(port.get("port"))
-                or (number and _at(LOOPBACK, number))
+                or (number and _endpoint_at(LOOPBACK, number))
             )
             if found and port["protocol"] == "TCP":
                 yield replace(found, scheme=_likely_scheme(port), is_guess=True)
@@ -170,7 +174,7 @@ def _has_host_port(pod: Object, node: str, number: int) -> bool:
     return any(each.get("hostPort") == number and each.get("protocol", "TCP") == "TCP" for each in ports)
 
 
-def _at(address: str, port: int) -> Endpoint:
+def _endpoint_at(address: str, port: int) -> Endpoint:
     if ip_address(address).is_unspecified:
         address = "::1" if ":" in address else LOOPBACK
     return Endpoint(address, port, "localhost" if address in (LOOPBACK, "::1") else address)
@@ -186,5 +190,5 @@ def _likely_scheme(port: Object) -> str:
     return "tcp" if is_other and numbers.isdisjoint((80, 8080)) else "http"
 
 
-def _for_browsers(endpoints: Iterable[Endpoint]) -> Iterator[str]:
+def _browser_urls(endpoints: Iterable[Endpoint]) -> Iterator[str]:
     return (each.url for each in endpoints if each.is_for_browsers)

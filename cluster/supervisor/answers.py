@@ -19,7 +19,7 @@ log = logs.get("supervisor")
 
 
 class AnsweringSupervisor(ReplacingSupervisor):
-    def _serve(self) -> None:
+    def _serve_one_request(self) -> None:
         assert self.listener is not None
         try:
             control.serve_one(self.listener, self._answer)
@@ -31,7 +31,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
         """Handle a request from the control socket, and return the answer. What it changed is passed on to
         the standby (the process that takes over if this one dies) before the client gets the answer."""
         try:
-            return self._handle(request)
+            return self._handle_request(request)
         except ClusterError:
             raise
         except Exception as error:
@@ -40,7 +40,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
         finally:
             self._checkpoint()
 
-    def _handle(self, message: control.Message) -> Mapping[str, Any]:
+    def _handle_request(self, message: control.Message) -> Mapping[str, Any]:
         request = requests.checked(message)
         match request["op"]:
             case "status":
@@ -48,15 +48,15 @@ class AnsweringSupervisor(ReplacingSupervisor):
             case "signal":
                 return self._signal(request["process"], request["signal"], request.get("for_s", 0.0))
             case "inject":
-                return self._inject(request)
+                return self._handle_fault_request(request)
             case "heal" | "faults":
-                return self._leases().handle(dict(request))
+                return self._fault_leases().handle(dict(request))
             case "pending":
                 return {"processes": list(self._pending())}
             case "use":
-                return self._use(request["component"])
+                return self._start_on_first_use(request["component"])
             case "change":
-                return self._change(request["process"])
+                return self._apply_pending_change(request["process"])
             case "start":
                 return self._start_besides(request["program"], request["argv"])
             case "freezing":
@@ -79,10 +79,10 @@ class AnsweringSupervisor(ReplacingSupervisor):
         return {
             **cast(control.Status, self.facts),
             "by_load": self.numbers.shown(),
-            "processes": [self._show(each) for each in self.children.values()],
+            "processes": [self._child_status(each) for each in self.children.values()],
         }
 
-    def _show(self, child: Child) -> control.ProcessStatus:
+    def _child_status(self, child: Child) -> control.ProcessStatus:
         process, leases = child.process, self.leases
         return {
             **process.as_json(),
@@ -98,15 +98,15 @@ class AnsweringSupervisor(ReplacingSupervisor):
             "shortage": child.shortage or "",
         }
 
-    def _leases(self) -> Leases:
+    def _fault_leases(self) -> Leases:
         if self.leases is None:
             self.leases = Leases(
                 self.home, lambda: self.children, self._signal, self.facts.get("network") == "netns"
             )
         return self.leases
 
-    def _inject(self, request: control.Inject) -> dict[str, Any]:
-        return self._leases().handle(dict(request))
+    def _handle_fault_request(self, request: control.Inject) -> dict[str, Any]:
+        return self._fault_leases().handle(dict(request))
 
     def _start_besides(self, program: str, argv: list[str]) -> dict[str, Any]:
         if program not in AT_FIRST_USE:
@@ -118,7 +118,7 @@ class AnsweringSupervisor(ReplacingSupervisor):
 
         return {"pid": self._start_helper(program, start)}
 
-    def _use(self, component: str) -> dict[str, Any]:
+    def _start_on_first_use(self, component: str) -> dict[str, Any]:
         if component not in COMPONENTS:
             raise ClusterError(f"unknown component {component!r}")
         self.numbers.use(component)

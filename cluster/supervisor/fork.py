@@ -109,7 +109,7 @@ def start(
     if not exec_:
         share(component)
     kept = [*inherit, *([] if lifeline is None else [lifeline])]
-    run = partial(_run, component, list(argv), kept, exec_)
+    run = partial(_run_component, component, list(argv), kept, exec_)
     return start_function(run, log, kept, title=title, outlives=outlives, lifeline=lifeline)
 
 
@@ -173,13 +173,13 @@ def _child(
         forks.flush()
 
 
-def _run(component: str, argv: list[str], inherit: Sequence[int], exec_: bool) -> int:
+def _run_component(component: str, argv: list[str], inherit: Sequence[int], exec_: bool) -> int:
     if exec_:
-        _exec(component, argv, inherit)
+        _exec_component(component, argv, inherit)
     return components.load(component)(argv)
 
 
-def _exec(component: str, argv: list[str], inherit: Sequence[int]) -> NoReturn:
+def _exec_component(component: str, argv: list[str], inherit: Sequence[int]) -> NoReturn:
     for descriptor in inherit:
         os.set_inheritable(descriptor, True)
     os.execv(sys.executable, [sys.executable, "-c", BOOT, str(SOURCE_ROOT), component, *argv])
@@ -237,10 +237,10 @@ def begin_in_child(work: Callable[[], Any]) -> Callable[[], Any]:
         raise
     finally:
         os.close(writer)
-    return partial(_result_of, pid, reader)
+    return partial(_collect_child_result, pid, reader)
 
 
-def _result_of(pid: int, reader: int) -> Any:
+def _collect_child_result(pid: int, reader: int) -> Any:
     with os.fdopen(reader, "rb") as file:
         answer = json.loads(file.read() or b"{}")
     os.waitpid(pid, 0)

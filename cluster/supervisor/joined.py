@@ -79,7 +79,7 @@ class _Following(ReplaceableSupervisor):
             repair_network=partial(network.repair, home, fabric.Fabric.attach(home.network)),
         )
         self._kubelet_port = kubelet_port or ports.free_ports(1)[0]
-        self.plan, self.housekeeping = self._planned, self._follow
+        self.plan, self.housekeeping = self._planned, self._apply_all_pending
         self.children = {each.name: Child(each) for each in self._planned()}
 
     def _planned(self) -> list[Process]:
@@ -91,9 +91,9 @@ class _Following(ReplaceableSupervisor):
                 (own := replace(own, address=address)).write(self.home.membership)
         return joined.processes(self.home, own, self._kubelet_port)
 
-    def _follow(self) -> None:
+    def _apply_all_pending(self) -> None:
         try:
             for name in self._pending():
-                self._change(name)
+                self._apply_pending_change(name)
         except ClusterError as error:
             log.error("trying again at the next look", reason=error)

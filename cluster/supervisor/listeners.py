@@ -46,7 +46,8 @@ class Listeners:
     handovers: dict[str, tuple[socket.socket, socket.socket]] = field(default_factory=dict)
 
     def listen(self, request: control.Listener, children: Mapping[str, Child]) -> control.Message:
-        name, endpoint = _name_of(request["pid"], children), _endpoint(request)
+        """Give a child the listening socket that it asks for, and bind it first if it is not held yet."""
+        name, endpoint = _child_name_by_pid(request["pid"], children), _requested_endpoint(request)
         if endpoint not in self.held:
             try:
                 self.held[endpoint] = Held(_bind(endpoint))
@@ -56,7 +57,8 @@ class Listeners:
         return {"descriptors": [self.held[endpoint].socket.fileno()]}
 
     def release(self, request: control.Listener, children: Mapping[str, Child]) -> control.Message:
-        if (held := self.held.get(_endpoint(request))) is not None:
+        """Drop a child's claim on a listening socket, and close the sockets that nobody claims."""
+        if (held := self.held.get(_requested_endpoint(request))) is not None:
             others = {each.pid for each in children.values()} - {request["pid"]}
             held.claims = {name: pid for name, pid in held.claims.items() if pid in others}
             if not held.claims:
@@ -66,7 +68,8 @@ class Listeners:
         return {}
 
     def handover(self, request: control.Handover, children: Mapping[str, Child]) -> control.Message:
-        if (name := _name_of(request["pid"], children)) not in self.handovers:
+        """Give a child the socket pair through which it hands connections to its successor."""
+        if (name := _child_name_by_pid(request["pid"], children)) not in self.handovers:
             self.handovers[name] = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         return {"descriptors": [each.fileno() for each in self.handovers[name]]}
 
@@ -97,11 +100,11 @@ def _is_stale(claimant: int, child: Child, now: float) -> bool:
     return child.pid not in (0, claimant) and now - child.started_at >= STALE_S
 
 
-def _endpoint(request: control.Listener) -> Endpoint:
+def _requested_endpoint(request: control.Listener) -> Endpoint:
     return Endpoint(request["address"], request["port"], request["kind"], request["namespace"])
 
 
-def _name_of(pid: int, children: Mapping[str, Child]) -> str:
+def _child_name_by_pid(pid: int, children: Mapping[str, Child]) -> str:
     for name, child in children.items():
         if child.pid == pid > 0:
             return name

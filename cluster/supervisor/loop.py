@@ -55,10 +55,10 @@ class Supervisor(StoppingSupervisor):
     def _supervise(self) -> None:
         while not self.stopping:
             try:
-                self._turn()
+                self._run_one_iteration()
             except Exception:  # no failure of one iteration may end the cluster
                 log.exception("unexpected error")
-                self._show_life()
+                self._send_heartbeat()
                 time.sleep(_ERROR_DELAY_S)
                 allow_open_files()  # poll(2) fails if the limit is below the number of its descriptors
 
@@ -81,10 +81,10 @@ class Supervisor(StoppingSupervisor):
         os.environ[decisions.SESSION_VARIABLE] = run
         self.facts.pop("code", None)
         for _, wave in groupby(sorted(self.children.values(), key=_wave), _wave):
-            self._take_on(list(wave), is_upgrade)
+            self._adopt_children(list(wave), is_upgrade)
         self.facts["code"] = identified()
 
-    def _take_on(self, children: list[Child], is_upgrade: bool) -> None:
+    def _adopt_children(self, children: list[Child], is_upgrade: bool) -> None:
         if not self.exec_:
             fork.import_all(dict.fromkeys(each.process.component for each in children))
         for child in children:
@@ -93,7 +93,7 @@ class Supervisor(StoppingSupervisor):
             elif not is_upgrade:
                 self._start(child)
 
-    def _turn(self) -> None:
+    def _run_one_iteration(self) -> None:
         self._checkpoint()
         now = time.monotonic()
         if now >= self._check_at:
@@ -103,12 +103,12 @@ class Supervisor(StoppingSupervisor):
             return
         if now >= self._tidy_at:
             self._tidy_at = now + HOUSEKEEPING_S
-            self._tidy()
+            self._rotate_logs_and_clean_up()
         self._follow_load(now)
         self._checkpoint()
         self._spare.hold()
         self._wait(self._next_due() - time.monotonic())
-        self._serve()
+        self._serve_one_request()
         self._check_owner()
         if self.leases is not None:
             self.leases.expire(everything=self.stopping)
@@ -117,7 +117,7 @@ class Supervisor(StoppingSupervisor):
     def _check(self, now: float) -> None:
         """Make the supervisor's periodic checks: stop if the state directory is gone, close unused listeners,
         repair a lost network and restart its processes, and kill the processes that hang."""
-        self._show_life()
+        self._send_heartbeat()
         if not self.is_at_home():  # at once, or our processes would write into the next cluster there
             log.error("the state directory is gone: stopping", directory=self.home.root)
             self.stopping, self.hurried, self.is_graceful = True, True, False
@@ -148,7 +148,7 @@ class Supervisor(StoppingSupervisor):
         has_fault = self.leases is not None and self.leases.of(child.process.name)
         return child.state is State.RUNNING and not (child.kill_at or has_fault or self._freezers)
 
-    def _tidy(self) -> None:
+    def _rotate_logs_and_clean_up(self) -> None:
         for child in self.children.values():
             log_rotation.rotate(self.home, child.process.name)
         log_rotation.rotate(self.home, "supervisor")

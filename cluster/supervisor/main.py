@@ -46,12 +46,12 @@ def main(home: Home, spec: ClusterSpec, lock: int, exec_: bool) -> int:
         unit = scope.settle(f"Balsa cluster in {home.root}")  # before anything is forked
         network = ClusterNetwork.create(home, spec)
         log.info("systemd scope", unit=unit)
-        _supervisor(_Made(home, spec, network), exec_, lock, owner).run()
+        _build_supervisor(_Made(home, spec, network), exec_, lock, owner).run()
     except ClusterError as error:
-        log.error("cannot start", reason=_reason(error))
+        log.error("cannot start", reason=_describe_start_error(error))
         return 1
     except Exception as error:
-        log.exception("supervisor failed", reason=_reason(error))
+        log.exception("supervisor failed", reason=_describe_start_error(error))
         return 1
     finally:
         if network is not None and home.is_still(lock):
@@ -74,7 +74,7 @@ def resume(previous: Record) -> int:
     made = _Made(home, spec, network, sockets)
     for each in previous.children:
         made.numbers.use(each.component)
-    supervisor = _supervisor(made, previous.exec_, previous.lock, owner)
+    supervisor = _build_supervisor(made, previous.exec_, previous.lock, owner)
     supervisor.adopt(previous)
     supervisor.run()
     if home.is_still(previous.lock):
@@ -83,12 +83,12 @@ def resume(previous: Record) -> int:
     return 0
 
 
-def _reason(error: Exception) -> str:
+def _describe_start_error(error: Exception) -> str:
     kind = shortage.behind(error)
     return f"{error}: {shortages.describe(kind)}" if kind else str(error) or type(error).__name__
 
 
-def _supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) -> RenewingSupervisor:
+def _build_supervisor(made: _Made, exec_: bool, lock: int, owner: Owner | None) -> RenewingSupervisor:
     home, processes = made.home, made.processes()
     log.info(
         "starting", processes=len(processes), network=made.facts["network"], how=made.facts["network_reason"]
@@ -142,6 +142,7 @@ class _Made:
         self._listen_outside(spec)
 
     def processes(self) -> list[plan.Process]:
+        """Plan the cluster's processes from its present spec."""
         network = self._network
         self.facts["etcd"] = asdict(StoreAccess.of(self.home, self.spec)) if self.spec.etcd_servers else None
         if self.spec.role.is_server:

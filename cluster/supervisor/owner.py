@@ -61,6 +61,7 @@ class Owner:
 
     @classmethod
     def of(cls, home: Home) -> Owner | None:
+        """Return the process that the cluster must not outlive, or None if it has none."""
         try:
             return cls(home.owner, int(home.owner.read_text()))
         except (OSError, ValueError):

@@ -43,7 +43,7 @@ def descendants(root: int, *others: int) -> list[int]:
     children: dict[int, list[int]] = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
-            children.setdefault(_parent(int(entry.name)), []).append(int(entry.name))
+            children.setdefault(_parent_pid(int(entry.name)), []).append(int(entry.name))
     found, queue = [], [root, *others]
     while queue:
         direct = children.get(queue.pop(0), [])
@@ -69,7 +69,7 @@ def _reap(pids: list[int]) -> None:
             os.waitpid(pid, 0)
 
 
-def _parent(pid: int) -> int:
+def _parent_pid(pid: int) -> int:
     return int(fields[1]) if (fields := _fields(pid)) else 0
 
 

@@ -59,6 +59,7 @@ class Record(msgspec.Struct):
     handovers: dict[str, tuple[int, int]]
 
     def descriptors(self) -> Iterator[int]:
+        """Yield every descriptor that the next supervisor has to inherit."""
         yield from (self.lock, self.control, *self.standby[1:], *self.sockets.values())
         yield from (each for child in self.children for each in child.handles or ())
         yield from (descriptor for _, descriptor, _ in self.listeners)
@@ -94,6 +95,7 @@ class Record(msgspec.Struct):
 
 
 def running(child: Child) -> Running:
+    """Describe a child for the supervisor that takes over."""
     process = child.process
     return Running(
         process.name, process.component, process.port,
@@ -102,6 +104,7 @@ def running(child: Child) -> Running:
 
 
 def opened(descriptor: int) -> socket.socket:
+    """Wrap an inherited descriptor in a non-blocking socket."""
     made = socket.socket(fileno=descriptor)
     made.setblocking(False)
     return made

@@ -56,7 +56,7 @@ class Renewal:
         self._outdated = {pid: held for pid, held in self._outdated.items() if pid in alive}
         self._held &= pki.validity(self._home, self._spec())  # commands issue certificates too
         if pki.is_due(self._held, now):
-            self._renew(alive, now)
+            self._renew_certificates(alive, now)
         outdated = [alive[pid] for pid in self._outdated if alive[pid].state is State.RUNNING]
         return [each for each in outdated if now not in self._outdated[each.pid]] or outdated[:1]
 
@@ -67,7 +67,7 @@ class Renewal:
     def has_invalid(self, child: Child, now: datetime.datetime) -> bool:
         return self.has_previous(child) and now not in self._outdated[child.pid]
 
-    def _renew(self, alive: Mapping[int, Child], now: datetime.datetime) -> None:
+    def _renew_certificates(self, alive: Mapping[int, Child], now: datetime.datetime) -> None:
         pki.ensure(self._home, self._spec())
         can_reload = now in self._held and not pki.is_due(self._authorities, now)
         for pid, child in alive.items():
@@ -129,9 +129,11 @@ class RenewingSupervisor(ReplaceableSupervisor):
         with suppress(ClusterError):  # the specification cannot be read; `balsa up` says why
             self._roll()
 
-    def _handle(self, message: dict[str, Any]) -> Mapping[str, Any]:
+    def _handle_request(self, message: dict[str, Any]) -> Mapping[str, Any]:
         if message.get("op") == "follow":
             self._follows = True
             self._roll()
             return {}
-        return {"restarted": self.renew()} if message.get("op") == "renew" else super()._handle(message)
+        return (
+            {"restarted": self.renew()} if message.get("op") == "renew" else super()._handle_request(message)
+        )

@@ -40,14 +40,14 @@ class ReplacingSupervisor(RestartingSupervisor):
             **gone,
         }
 
-    def _change(self, name: str) -> dict[str, Any]:
+    def _apply_pending_change(self, name: str) -> dict[str, Any]:
         pending = self._pending()
         if name not in pending:
             return {}
         successor, child = pending[name], self.children.get(name)
         log.info("changing", process=name, to_end=successor is None)
         if child is None and successor is not None:
-            self._add(successor)
+            self._add_child(successor)
             return {}
         assert child is not None  # a process that exists neither now nor later is not pending
         replicas = sum(each.process.component == child.process.component for each in self.children.values())
@@ -80,11 +80,11 @@ class ReplacingSupervisor(RestartingSupervisor):
                 child = self.children.get(name)
                 process = successor or (child.process if child else None)
                 if process and process.component == component and (child is None or successor is None):
-                    self._change(name)
+                    self._apply_pending_change(name)
         except ClusterError as error:
             log.error("cannot follow the load", component=component, reason=error)
 
-    def _add(self, process: Process) -> None:
+    def _add_child(self, process: Process) -> None:
         child = Child(process, State.RESTARTING)
         order = {name: place for place, name in enumerate([each.name for each in self.plan()])}
         everyone = {**self.children, process.name: child}

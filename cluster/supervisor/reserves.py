@@ -53,6 +53,7 @@ class Budget:
         return self._full_at - now <= (self.burst - 1) * self.interval_s
 
     def spend(self, now: float) -> None:
+        """Use one unit of the budget, which comes back after `interval_s`."""
         self._full_at = max(self._full_at, now) + self.interval_s
 
 
@@ -61,18 +62,18 @@ class OomKills:
 
     def __init__(self) -> None:
         self._file = _oom_counter()
-        self._counts = (count := self._count(), count)
+        self._counts = (count := self._read_oom_kill_count(), count)
 
     def sample(self) -> None:
         """Read the kernel's count of OOM kills; call this at regular intervals. A kill is counted before its victim
         has ended, so two samples are kept.
         """
-        self._counts = (self._counts[1], self._count() or self._counts[1])
+        self._counts = (self._counts[1], self._read_oom_kill_count() or self._counts[1])
 
     def are_recent(self) -> bool:
-        return self._count() > self._counts[0]
+        return self._read_oom_kill_count() > self._counts[0]
 
-    def _count(self) -> int:
+    def _read_oom_kill_count(self) -> int:
         with suppress(OSError):
             return int(self._file.read_text().partition("\noom_kill ")[2].partition("\n")[0] or 0)
         return 0

@@ -37,7 +37,9 @@ def held(client: ClusterClient, process: str, waiting: Callable[[str], object]) 
     def hold() -> None:
         while not done.is_set():
             with suppress(Unavailable):
-                store_record.run(client.home, client.spec, lambda store: _hold(store, taken, done))
+                store_record.run(
+                    client.home, client.spec, lambda store: _hold_lock_until_done(store, taken, done)
+                )
             if taken.is_set() or done.wait(_POLL_S):
                 return
             if not other_servers.store_leader(client):  # nobody can grant the lock
@@ -58,7 +60,7 @@ def held(client: ClusterClient, process: str, waiting: Callable[[str], object]) 
         holder.join()
 
 
-async def _hold(store: StoreClient, taken: threading.Event, done: threading.Event) -> None:
+async def _hold_lock_until_done(store: StoreClient, taken: threading.Event, done: threading.Event) -> None:
     lease = (await store.lease_grant(TTL_S)).id
     keeper = store.lease_keeper(lease, TTL_S)
     taking = asyncio.create_task(_take(store, lease, taken))

@@ -114,7 +114,7 @@ class RestartingSupervisor:
         now = time.monotonic()
         for child in self.children.values():
             if child.state is State.RESTARTING and child.due <= now and not self.stopping:
-                self._restart(child, now)
+                self._restart_unless_blocked(child, now)
             elif child.pid and 0 < child.end_at <= now:
                 child.end_at = 0.0
                 kill(child, signal.SIGTERM)
@@ -125,7 +125,7 @@ class RestartingSupervisor:
             elif child.pid and 0 < child.resume_at <= now:
                 self._signal(child.process.name, "SIGCONT")
 
-    def _restart(self, child: Child, now: float) -> None:
+    def _restart_unless_blocked(self, child: Child, now: float) -> None:
         if self._waits_for_disk(child, now):
             child.due = now + watchdog.POLL_INTERVAL_S
             return
@@ -175,10 +175,10 @@ class RestartingSupervisor:
         for child in filter(_has_ended, list(self.children.values())):
             self._died(child, statuses.get(child.pid, process_table.exit_status(child.pid)))
         for helper in list(filter(_has_ended, self.helpers)):
-            self._let_go(helper)
+            self._release_child_handles(helper)
             self.helpers.remove(helper)
 
-    def _let_go(self, child: Child) -> None:
+    def _release_child_handles(self, child: Child) -> None:
         if child.handles is not None:
             self.selector.unregister(child.handles.pidfd)
             for descriptor in child.handles:
@@ -192,10 +192,10 @@ class RestartingSupervisor:
         was_killed = 0 < child.killed_pid == child.pid
         status = signal.SIGKILL if was_killed and status is None else status
         child.shortage = None if was_killed else self._shortage_of(status)
-        child.last_exit = "hung" if child.is_hung else _describe(status)
+        child.last_exit = "hung" if child.is_hung else _describe_wait_status(status)
         child.last_exit += f" ({child.shortage})" if child.shortage else ""
         child.has_crashed, child.is_hung = _is_crash(status) or child.shortage is not None, False
-        self._let_go(child)
+        self._release_child_handles(child)
         if self.stopping:
             child.state = State.STOPPED
             return
@@ -263,7 +263,7 @@ def _has_ended(child: Child) -> bool:
     return child.handles is not None and linux.has_ended(child.handles.pidfd)
 
 
-def _describe(status: int | None) -> str:
+def _describe_wait_status(status: int | None) -> str:
     if status is None:
         return "ended"
     if os.WIFSIGNALED(status):

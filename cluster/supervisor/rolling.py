@@ -48,7 +48,7 @@ def replace_pending(client: ClusterClient, waiting: Waiting, only_outdated: bool
         if only_outdated:
             names = [name for name in names if name in rows and _may_renew(rows[name], rows.values())]
         for name in sorted(names, key=lambda name: name not in rows or not health.absence(rows[name])):
-            with _among_machines(client, rows.get(name), waiting):
+            with _cluster_wide_restart_lock(client, rows.get(name), waiting):
                 _await_replicas(client, name, waiting)
                 control.call(client.home, {"op": "change", "process": name})
                 outcome = wait(client, name, waiting)
@@ -119,7 +119,9 @@ def _lasting_shortage(home: Home) -> str:
     return health.diagnose(rows) if any(row.get("shortage") and row["restarts"] > 1 for row in rows) else ""
 
 
-def _among_machines(client: ClusterClient, row: Row | None, waiting: Waiting) -> AbstractContextManager[None]:
+def _cluster_wide_restart_lock(
+    client: ClusterClient, row: Row | None, waiting: Waiting
+) -> AbstractContextManager[None]:
     if (
         row is None
         or row["component"] not in _REPLICATED
@@ -157,7 +159,7 @@ def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
     """
     for _ in Polls(TIMEOUT_S, POLL_INTERVAL_S):
         needed = _needed_first(health.processes(client.home), name)
-        if not (why := next(filter(None, _unwell(client, needed)), "")):
+        if not (why := next(filter(None, _describe_unready_processes(client, needed)), "")):
             return
         if _lasting_shortage(client.home):
             break
@@ -165,7 +167,7 @@ def _await_replicas(client: ClusterClient, name: str, waiting: Waiting) -> None:
     raise ClusterError(f"{name} is not restarted while {why}")
 
 
-def _unwell(client: ClusterClient, rows: Sequence[Row]) -> Iterator[str]:
+def _describe_unready_processes(client: ClusterClient, rows: Sequence[Row]) -> Iterator[str]:
     for row in rows:
         if state := health.absence(row) or (row["state"] if row["state"] == "stopping" else ""):
             yield f"{row['name']} is {state}"

@@ -51,10 +51,12 @@ def enter(description: str) -> str:
         raise NoScope("this machine uses cgroup v1")
     _check_bus()
     unit = f"balsa-{os.getpid()}.scope"
-    _call("StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail", *_properties(description), "0")
+    _call(
+        "StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail", *_systemd_scope_properties(description), "0"
+    )
     _await_move(unit)
     try:
-        _delegate(limits.own_group())
+        _delegate_controllers(limits.own_group())
     except OSError as error:
         raise NoScope(f"systemd did not delegate {unit}: {error}") from error
     return unit
@@ -99,7 +101,7 @@ def _hold_login() -> int | None:
     return writer
 
 
-def _properties(description: str) -> list[str]:
+def _systemd_scope_properties(description: str) -> list[str]:
     properties = (
         ("Description", "s", description),
         ("PIDs", "au", "1", str(os.getpid())),
@@ -156,7 +158,7 @@ def _await_move(unit: str) -> None:
     raise NoScope(f"systemd did not start {unit} within {MOVE_TIMEOUT_S:.0f} s")
 
 
-def _delegate(group: Path) -> None:
+def _delegate_controllers(group: Path) -> None:
     (group / LEAF).mkdir()
     cgroups.write(str(group / LEAF / "cgroup.procs"), "0")
     limits.hand_down(group)

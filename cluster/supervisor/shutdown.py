@@ -68,7 +68,9 @@ class StoppingSupervisor(AnsweringSupervisor):
         self.selector.unregister(self.listener)
         try:
             for phase in StopPhase:
-                self._stop([child for child in self.children.values() if child.process.stop_phase is phase])
+                self._stop_children(
+                    [child for child in self.children.values() if child.process.stop_phase is phase]
+                )
         except Exception:  # a successor would fail in the same way, and so would each after it
             log.exception("cannot stop in order; killing all processes")
         for child in (*self.children.values(), *self.helpers):
@@ -81,7 +83,7 @@ class StoppingSupervisor(AnsweringSupervisor):
     def _end_descendants(self) -> None:
         process_table.kill_descendants(os.getpid())
 
-    def _stop(self, children: list[Child]) -> None:
+    def _stop_children(self, children: list[Child]) -> None:
         for child in children:
             if child.pid:
                 kill(child, signal.SIGCONT)
@@ -89,7 +91,7 @@ class StoppingSupervisor(AnsweringSupervisor):
                 kill(child, signal.SIGUSR1 if with_containers else signal.SIGTERM)
         deadline = time.monotonic() + stretched(STOP_GRACE_S)
         while any(child.pid for child in children) and time.monotonic() < deadline and not self.hurried:
-            self._show_life()
+            self._send_heartbeat()
             self._wait(0.05)
         for child in children:
             if child.pid:
@@ -97,6 +99,6 @@ class StoppingSupervisor(AnsweringSupervisor):
                     log.warning("did not stop in time", process=child.process.name)
                 kill(child, signal.SIGKILL)
 
-    def _show_life(self) -> None:
+    def _send_heartbeat(self) -> None:
         """Send a heartbeat to the standby (the process that takes over if the supervisor dies or hangs); see
         succession.py."""

@@ -78,13 +78,13 @@ def _has_data(directory: Path) -> bool:
     """Report whether a member has a WAL or a snapshot, or may have: its directory cannot be read. A member that was
     restored from a snapshot has no log yet."""
     try:
-        logs, snapshots = (_names(directory / "member" / each) for each in ("wal", "snap"))
+        logs, snapshots = (_entry_names(directory / "member" / each) for each in ("wal", "snap"))
     except OSError:
         return True
     return bool(logs) or any(each.endswith(".snap") for each in snapshots)
 
 
-def _names(folder: Path) -> list[str]:
+def _entry_names(folder: Path) -> list[str]:
     try:
         return [each.name for each in folder.iterdir()]
     except FileNotFoundError:

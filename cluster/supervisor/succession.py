@@ -72,7 +72,7 @@ class ReplaceableSupervisor(Supervisor):
                 self._standby_budget.spend(now)
                 self._claims_due_at = 0.0
                 return
-            self._known_to_standby, self._claims_due_at = (self._state(), self._claims()), 0.0
+            self._known_to_standby, self._claims_due_at = (self._state(), self._listener_claims()), 0.0
             if not takes_over:
                 return
             self._take_over()
@@ -84,7 +84,7 @@ class ReplaceableSupervisor(Supervisor):
         state, claims = self._known_to_standby
         if self._state() != state or not self._standby.is_well():
             return True
-        if self._claims() == claims:
+        if self._listener_claims() == claims:
             self._claims_due_at = 0.0
             return False
         self._claims_due_at = self._claims_due_at or time.monotonic() + _CLAIMS_DELAY_S
@@ -93,7 +93,7 @@ class ReplaceableSupervisor(Supervisor):
     def _next_due(self) -> float:
         return min(super()._next_due(), self._claims_due_at or math.inf)
 
-    def _claims(self) -> object:
+    def _listener_claims(self) -> object:
         return self.listeners.sockets(), [dict(each.claims) for each in self.listeners.held.values()]
 
     def _state(self) -> object:
@@ -118,9 +118,9 @@ class ReplaceableSupervisor(Supervisor):
         log.warning("took over from a supervisor that has ended", previous=self.facts.get("supervisor_pid"))
         self.facts |= {"supervisor_pid": os.getpid(), "takeovers": self.facts.get("takeovers", 0) + 1}
         if self.home.faults.exists():
-            self._leases().heal_unknown()
+            self._fault_leases().heal_unknown()
 
-    def _show_life(self) -> None:
+    def _send_heartbeat(self) -> None:
         self._standby.beat()
 
     def _end_descendants(self) -> None:
@@ -129,8 +129,8 @@ class ReplaceableSupervisor(Supervisor):
 
     # Requests about the supervisor itself
 
-    def _serve(self) -> None:
-        super()._serve()
+    def _serve_one_request(self) -> None:
+        super()._serve_one_request()
         afterwards, self._afterwards = self._afterwards, None
         if afterwards is not None:
             afterwards()
@@ -138,16 +138,16 @@ class ReplaceableSupervisor(Supervisor):
     def _status(self) -> control.Status:
         return {**super()._status(), "standby_pid": self._standby.pid}
 
-    def _inject(self, request: control.Inject) -> dict[str, Any]:
+    def _handle_fault_request(self, request: control.Inject) -> dict[str, Any]:
         """Inject a fault into the requested processes, which may include the supervisor itself if the fault
         is a kill. That kill needs no lease to end it, since the standby process takes over at once."""
         others = [each for each in request["processes"] if each != control.SUPERVISOR]
         if others == request["processes"]:
-            return super()._inject(request)
+            return super()._handle_fault_request(request)
         if request["fault"].get("kind") != "kill":
             raise ClusterError("the only fault of the supervisor is kill")
         self._require_standby()
-        answer = super()._inject({**request, "processes": others}) if others else {"id": 0}
+        answer = super()._handle_fault_request({**request, "processes": others}) if others else {"id": 0}
         self._signal(control.SUPERVISOR, "SIGKILL")
         return answer
 
@@ -167,21 +167,21 @@ class ReplaceableSupervisor(Supervisor):
             raise ClusterError("faults are in force; `balsa chaos heal` ends them")
         if self._freezers or any(each.kill_at or each.resume_at for each in self.children.values()):
             raise ClusterError("another command is changing the cluster; try again in a moment")
-        self._afterwards = partial(self._execute, argv)
+        self._afterwards = partial(self._exec_new_code, argv)
         return {}
 
     def _require_standby(self) -> None:
         if not self._standby.is_well():
             raise ClusterError("the supervisor has no standby; try again in a moment")
 
-    def _execute(self, argv: list[str]) -> None:
+    def _exec_new_code(self, argv: list[str]) -> None:
         log.info("executing new code")
         try:
-            record.execute(argv, self._record())
+            record.execute(argv, self._build_handover_record())
         except (OSError, ValueError) as error:
             log.error("cannot execute the new code", reason=error)
 
-    def _record(self) -> record.Record:
+    def _build_handover_record(self) -> record.Record:
         assert self.listener is not None
         held, handovers = self.listeners.held, self.listeners.handovers
         return record.Record(

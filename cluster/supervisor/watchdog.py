@@ -43,6 +43,7 @@ class Silence:
         return self.stopped_s >= stopped_s or self.silent_s >= _SILENT_S
 
     def observe(self, pid: int) -> None:
+        """Sample the state and the CPU time of a process whose heartbeat is missing."""
         self.add(process_table.state(pid), process_table.cpu_s(pid), overload.slowdown())
 
 

@@ -36,5 +36,5 @@ def test_the_supervisor_starts_it_when_asked(tmp_path: Path, monkeypatch: pytest
     started: list[str] = []
     monkeypatch.setattr(Supervisor, "_start", lambda _, child: started.append(child.process.name))
     for _ in range(2):
-        assert supervisor._handle({"op": "use", "component": "ingress-controller"}) == {}
+        assert supervisor._handle_request({"op": "use", "component": "ingress-controller"}) == {}
     assert started == ["ingress-controller-1"]

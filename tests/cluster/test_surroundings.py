@@ -16,7 +16,7 @@ COMMAND = """
 import os, signal, sys
 from cluster import cli
 {before}
-cli._run = lambda words: print({shown})
+cli._dispatch_command_line = lambda words: print({shown})
 cli.main()
 """
 

@@ -39,7 +39,7 @@ _PROGRAM = """\
 import sys
 sys.path.insert(0, sys.argv[1])
 from cluster.chaos.calls import capture
-capture._main(sys.argv[2])
+capture._serve_samples(sys.argv[2])
 """
 
 
@@ -75,7 +75,7 @@ async def opened(network: Path) -> AsyncIterator[Capture]:
 
     async def sample(request: Request) -> Sample:
         async with lock:
-            return await _exchange(child, request)
+            return await _request_sample(child, request)
 
     try:
         # A caller that is cancelled must not leave its answer to the next.
@@ -86,7 +86,7 @@ async def opened(network: Path) -> AsyncIterator[Capture]:
         await child.wait()
 
 
-async def _exchange(child: asyncio.subprocess.Process, request: Request) -> Sample:
+async def _request_sample(child: asyncio.subprocess.Process, request: Request) -> Sample:
     assert child.stdin is not None
     assert child.stdout is not None
     try:
@@ -103,7 +103,7 @@ async def _exchange(child: asyncio.subprocess.Process, request: Request) -> Samp
 # ---- the child
 
 
-def _main(directory: str) -> None:
+def _serve_samples(directory: str) -> None:
     reader: _Reader | None = None
     for line in sys.stdin.buffer:
         try:
@@ -128,22 +128,23 @@ class _Reader:
         ]
 
     def sample(self, request: Request) -> Sample:
-        parsed = (packets.parse(data) for tap in self._taps for data in _buffered(tap))
+        """Return the requested pods' packets since the last sample, and their sockets."""
+        parsed = (packets.parse(data) for tap in self._taps for data in _drain_packets(tap))
         wanted = (each for each in parsed if each and {each.source, each.destination} & request.packets)
-        return Sample(list(dict.fromkeys(wanted)), dict(self._sockets(request.sockets)))
+        return Sample(list(dict.fromkeys(wanted)), dict(self._read_pod_sockets(request.sockets)))
 
-    def _sockets(self, addresses: set[str]) -> Iterator[tuple[str, list[Socket]]]:
+    def _read_pod_sockets(self, addresses: set[str]) -> Iterator[tuple[str, list[Socket]]]:
         for pod in self._holder.list("pod/").values() if addresses else ():
             if (address := pod.label.split(",")[0]) in addresses:
                 with suppress(OSError, NetworkError):  # the pod has ended
-                    yield address, packets.parse_sockets(run_in(pod.path, _tables))[:_MAX_SOCKETS]
+                    yield address, packets.parse_sockets(run_in(pod.path, _read_tcp_tables))[:_MAX_SOCKETS]
 
 
-def _tables() -> str:
+def _read_tcp_tables() -> str:
     return "".join(each.read_text() for each in (HERE / "tcp", HERE / "tcp6") if each.exists())
 
 
-def _buffered(tap: socket.socket) -> Iterator[bytes]:
+def _drain_packets(tap: socket.socket) -> Iterator[bytes]:
     with suppress(OSError):  # the buffer is empty
         for _ in range(_MAX_PACKETS):
             yield tap.recv(_SNAP_BYTES)

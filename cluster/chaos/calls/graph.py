@@ -129,12 +129,12 @@ class Graph:
             return service
         if (address, port) in self._servers or not is_server:
             return self._servers.get((address, port))
-        if (found := self._beyond_services(address, port)) and len(self._servers) < _MAX_ADDRESSES:
+        if (found := self._callee_without_cluster_ip(address, port)) and len(self._servers) < _MAX_ADDRESSES:
             self._servers[address, port] = self._callees.setdefault(found.key, found)
             self._ports.setdefault(found.key, port)
         return self._servers.get((address, port))
 
-    def _beyond_services(self, address: str, port: int) -> Callee | None:
+    def _callee_without_cluster_ip(self, address: str, port: int) -> Callee | None:
         if pod := self.directory.pods.get(address):
             leading = self.directory.leading_to(pod)
             return next((each for each in leading if each.key in self._callees), leading[0])
@@ -147,9 +147,9 @@ class Graph:
         if kind == QUESTION:
             if service := self.directory.service_named(name):
                 self._callees.setdefault(service.key, service)
-            self._tried(self._link(source, service), "", now_s)
+            self._record_call_attempt(self._link(source, service), "", now_s)
         elif kind != ACCEPT and (callee := self.callee_at(destination, destination_port, kind == OPEN)):
-            self._tried(self._link(source, callee), destination, now_s)
+            self._record_call_attempt(self._link(source, callee), destination, now_s)
         elif link := self._link(destination, self.callee_at(source, source_port)):
             if kind == ACCEPT:
                 link.connected_s = now_s
@@ -167,9 +167,9 @@ class Graph:
             ):
                 found.is_open |= each.state == ESTABLISHED
                 if each.is_waiting():
-                    self._tried(found, each.peer, now_s)
+                    self._record_call_attempt(found, each.peer, now_s)
 
-    def _tried(self, link: Link | None, address: str, now_s: float) -> None:
+    def _record_call_attempt(self, link: Link | None, address: str, now_s: float) -> None:
         if link is None:
             return
         is_gone = address and address not in self.directory.pods and not self.directory.service_at(address)

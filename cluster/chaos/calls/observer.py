@@ -40,7 +40,7 @@ class Observer:
         self._is_stale = True
         self._read: set[tuple[str, str]] = set()  # the UIDs and addresses of the pods whose sockets were read
         for each in (self._pods, self._services):
-            each.add_handler(*[self._changed] * 3)
+            each.add_handler(*[self._mark_directory_stale] * 3)
 
     def pods(self) -> list[meta.Object]:
         """List the observed pods."""
@@ -66,7 +66,7 @@ class Observer:
             await asyncio.sleep(_POLL_INTERVAL_S)
             await self.poll()
 
-    def _changed(self, *_: object) -> None:
+    def _mark_directory_stale(self, *_: object) -> None:
         self._is_stale = True
 
 

@@ -63,13 +63,13 @@ def parse(data: bytes) -> Packet | None:
             )
         source, destination = (socket.inet_ntop(family, each) for each in addresses)
         source_port, destination_port = struct.unpack_from("!HH", data, at)
-        kind, name = _content(protocol, destination_port, data[at:])
+        kind, name = _classify_segment(protocol, destination_port, data[at:])
     except (IndexError, ValueError, struct.error, wire.Malformed):
         return None
     return Packet(kind, source, source_port, destination, destination_port, name) if kind else None
 
 
-def _content(protocol: int, port: int, segment: bytes) -> tuple[str, str]:
+def _classify_segment(protocol: int, port: int, segment: bytes) -> tuple[str, str]:
     if protocol == socket.IPPROTO_TCP:
         flags = segment[_FLAGS_AT]
         if flags & SYN:

@@ -31,12 +31,14 @@ class Stalls:
         calls = (key for key, each in held if not each.is_incoming and each.is_waiting() and is_call(each))
         abandoned = (key for key, each in held if each.is_incoming and each.state == CLOSE_WAIT)
         self._calls_s, self._abandoned_s = (
-            _since(self._calls_s, calls, now_s),
-            _since(self._abandoned_s, abandoned, now_s),
+            _first_seen_times(self._calls_s, calls, now_s),
+            _first_seen_times(self._abandoned_s, abandoned, now_s),
         )
         self.call_s = now_s - min(self._calls_s.values(), default=now_s)
         self.abandoned_s = now_s - min(self._abandoned_s.values(), default=now_s)
 
 
-def _since(before: Mapping[_Key, float], present: Iterable[_Key], now_s: float) -> dict[_Key, float]:
+def _first_seen_times(
+    before: Mapping[_Key, float], present: Iterable[_Key], now_s: float
+) -> dict[_Key, float]:
     return {each: before.get(each, now_s) for each in present}

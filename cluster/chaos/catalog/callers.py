@@ -46,48 +46,53 @@ class OutageOfDependency(FaultKind):
         return plain(self.entry.to or self.entry.target)
 
     def awaited(self) -> str:
+        """Say which callers have yet to use the dependency again, or return "" if none has."""
         is_early = self.scene.clock() - self._back_s < _IDLE_RECONNECT_S
         idle = [each for each in self._kept if is_early and self.scene.is_worker(each.pod)]
         if silent := self._silent([*self._regular, *idle]):
-            return f"{_names(silent)} has not reached {self.dependency} again"
+            return f"{_caller_names(silent)} has not reached {self.dependency} again"
         # How often a pod with a Service calls is up to its requests.
         unused = [each for each in self._unused() if is_early or self.scene.is_worker(each.pod)]
-        return f"{_names(unused)} does not use {self.dependency} as before" if unused else ""
+        return f"{_caller_names(unused)} does not use {self.dependency} as before" if unused else ""
 
     def is_hopeless(self, waited_s: float) -> bool:
         since_s = self.scene.clock() - _TRYING_S
-        is_trying = any(each.tried_s > since_s and not each.is_open for each in self._silent(self._links()))
+        is_trying = any(
+            each.tried_s > since_s and not each.is_open for each in self._silent(self._observed_links())
+        )
         return waited_s > RECONNECT_S and not is_trying and not self._restarted()
 
     async def diagnose(self, why: str) -> Finding | None:
+        """Explain why the callers did not recover, or report those that never reconnected."""
         if self.scene.observer is not None:
             await self.scene.observer.poll(self._callers)
         if why:
             return self._explain_failure(why)
         silent = self._silent(self._regular)
         if workers := [each for each in silent if self.scene.is_worker(each.pod)]:
-            return self._never_again(workers, "")
+            return self._finding_of_no_reconnect(workers, "")
         if not self._was_killed and (restarted := self._restarted()):
-            text = f"{_first_of(restarted)} exited when {self.dependency} was away"
+            text = f"{_name_first_pod(restarted)} exited when {self.dependency} was away"
             remedy = "Handle the error and reconnect, since restarts are delayed by up to 5 minutes."
             # A worker may leave that to Kubernetes. A server drops the requests that need no dependency too.
             return (
                 warning(text, remedy) if all(map(self.scene.is_worker, restarted)) else Finding(text, remedy)
             )
         if silent:  # its checks pass, so it may do without
-            text = f"{_names(silent)} had called {self.dependency} regularly, and has not since"
+            text = f"{_caller_names(silent)} had called {self.dependency} regularly, and has not since"
             return warning(text, "If it needs that, let it reconnect after an error.")
         if unused := [each for each in self._unused() if self.scene.is_worker(each.pod)]:
             return warning(self._describe_unused(unused), _RESTORE)
         return self._lack_of_evidence()
 
     def repair(self) -> bool:
+        """Delete the broken callers that a controller replaces, and tell whether there were any."""
         replaceable = [each for each in self._broken if meta.controller_of(each)]
         return bool(replaceable and pod_faults.delete(self.cluster, replaceable, {"gracePeriodSeconds": 1}))
 
     def evidence(self) -> list[str]:
-        back = [each for each in self._links() if each.works_since(self._back_s)]
-        return [f"{_names(back)} reached {self.dependency} again"] if back else []
+        back = [each for each in self._observed_links() if each.works_since(self._back_s)]
+        return [f"{_caller_names(back)} reached {self.dependency} again"] if back else []
 
     async def _record_baseline_links(
         self, callers: Sequence[meta.Object], callees: Sequence[meta.Object]
@@ -96,8 +101,8 @@ class OutageOfDependency(FaultKind):
         self._callers, self._callees = callers, callees
         if self.scene.observer is not None:
             await self.scene.observer.poll(callers)
-            self._regular = [each for each in self._links() if each.is_regular(self.scene.clock())]
-            self._kept = [each for each in self._links() if each.is_open]
+            self._regular = [each for each in self._observed_links() if each.is_regular(self.scene.clock())]
+            self._kept = [each for each in self._observed_links() if each.is_open]
 
     async def _note_return(self) -> None:
         """Note that nothing which the dependency has sent so far shows that it is reached again."""
@@ -113,28 +118,30 @@ class OutageOfDependency(FaultKind):
         check = next((each.name for each in self.scene.outcome.checks if not each.is_steady()), "")
         result = f", and {check} still fails" if check else f", and {why}"
         if silent := self._silent(self._regular) or self._silent(self._kept):
-            return self._never_again(silent, result)
+            return self._finding_of_no_reconnect(silent, result)
         if unused := self._unused():
             self._note_broken(unused)
             return Finding(self._describe_unused(unused) + result, _RESTORE)
-        self._broken = [each.pod for each in self._links()]
+        self._broken = [each.pod for each in self._observed_links()]
         return Finding(f"{self.dependency} is back, but {why}", self._remedy_when_reached())
 
     def _remedy_when_reached(self) -> str:
         return ""
 
-    def _never_again(self, silent: Sequence[Link], result: str) -> Finding:
+    def _finding_of_no_reconnect(self, silent: Sequence[Link], result: str) -> Finding:
         self._note_broken(silent)
         if all(each.is_open for each in silent):
-            text = f"{_names(silent)} has a connection to {self.dependency}, but hears nothing on it{result}"
+            text = f"{_caller_names(silent)} has a connection to {self.dependency}, but hears nothing on it{result}"
             return Finding(text, "Give it a timeout or a heartbeat, and reconnect when that fails.")
         if all(each.misdirected_s > max(self._back_s, each.tried_s + _LAG_S) for each in silent):
-            text = f"{_names(silent)} still calls the address that {self.dependency} had before{result}"
+            text = (
+                f"{_caller_names(silent)} still calls the address that {self.dependency} had before{result}"
+            )
             return Finding(text, "Resolve its name again for each connection.")
         if all(each not in self._kept and each.tried_s < self._back_s for each in silent):
-            text = f"{_names(silent)} has not tried to call {self.dependency} again{result}"
+            text = f"{_caller_names(silent)} has not tried to call {self.dependency} again{result}"
             return Finding(text, "Look for a pool, lock or circuit breaker that an error leaves stuck.")
-        text = f"{_names(silent)} never connected to {self.dependency} again{result}"
+        text = f"{_caller_names(silent)} never connected to {self.dependency} again{result}"
         return Finding(text, "Reconnect after an error.")
 
     def _note_broken(self, links: Sequence[Link]) -> None:
@@ -143,37 +150,37 @@ class OutageOfDependency(FaultKind):
             self.scene.fragile.setdefault(each.key, set()).add(workload_of(each.pod))
 
     def _describe_unused(self, links: Sequence[Link]) -> str:
-        return f"{_names(links)} connected to {self.dependency} again, but no longer uses it"
+        return f"{_caller_names(links)} connected to {self.dependency} again, but no longer uses it"
 
     def _unused(self) -> list[Link]:
         """List the regular links whose pods still run, and which have not become regular again."""
-        now_s, present = self.scene.clock(), set(map(meta.uid_of, self._present()))
+        now_s, present = self.scene.clock(), set(map(meta.uid_of, self._living_pods()))
         self._resumed = self._resumed | {
-            meta.uid_of(each.pod) for each in self._links() if each.is_regular(now_s, self._back_s)
+            meta.uid_of(each.pod) for each in self._observed_links() if each.is_regular(now_s, self._back_s)
         }
         return [each for each in self._regular if meta.uid_of(each.pod) in present - self._resumed]
 
-    def _links(self) -> list[Link]:
+    def _observed_links(self) -> list[Link]:
         observer = self.scene.observer
         return observer.graph.links(self._callers, self._callees) if observer is not None else []
 
     def _silent(self, links: Sequence[Link]) -> list[Link]:
         """List the links whose pods still run and have not reached the dependency since the fault."""
-        back = {meta.uid_of(each.pod) for each in self._links() if each.works_since(self._back_s)}
-        left = {meta.uid_of(each) for each in self._present()} - back
+        back = {meta.uid_of(each.pod) for each in self._observed_links() if each.works_since(self._back_s)}
+        left = {meta.uid_of(each) for each in self._living_pods()} - back
         return [each for each in links if meta.uid_of(each.pod) in left]
 
     def _restarted(self) -> list[meta.Object]:
         """List the callers whose containers have restarted since the fault began."""
         before = {meta.uid_of(each): liveness.restarts(each) for each in self._callers}
-        linked = {meta.uid_of(each.pod) for each in self._links()}
+        linked = {meta.uid_of(each.pod) for each in self._observed_links()}
         return [
             each
-            for each in self._present()
+            for each in self._living_pods()
             if meta.uid_of(each) in linked and liveness.restarts(each) > before[meta.uid_of(each)]
         ]
 
-    def _present(self) -> list[meta.Object]:
+    def _living_pods(self) -> list[meta.Object]:
         pods = self.scene.observer.graph.directory.pods.values() if self.scene.observer is not None else ()
         return list({meta.uid_of(each): each for each in pods if not meta.is_deleting(each)}.values())
 
@@ -188,10 +195,10 @@ def plain(target: str) -> str:
     return target if "=" in target else target.rpartition("/")[2]
 
 
-def _names(links: Sequence[Link]) -> str:
-    return _first_of([each.pod for each in links])
+def _caller_names(links: Sequence[Link]) -> str:
+    return _name_first_pod([each.pod for each in links])
 
 
-def _first_of(pods: Sequence[meta.Object]) -> str:
+def _name_first_pod(pods: Sequence[meta.Object]) -> str:
     first, *others = sorted(set(map(meta.name_of, pods)))
     return f"{first} (and {len(others)} more)" if others else first

@@ -86,6 +86,7 @@ class Rollout(_Graceful):
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
+        """Begin a rolling restart of the workload."""
         entry = landing.strike.entry
         strikes.require_api(landing.client)
         landing.begins()
@@ -93,6 +94,7 @@ class Rollout(_Graceful):
         return 0, [entry.target]
 
     async def begin(self) -> list[str]:
+        """Note the workload's present pods, and begin its rollout."""
         await self._watch_endings(self.entry.target)
         self._before = await asyncio.to_thread(
             aim.read, self.cluster, self.entry.target, self.entry.namespace
@@ -102,6 +104,7 @@ class Rollout(_Graceful):
         return await super().begin()
 
     async def finish(self) -> Finding | None:
+        """Wait until the rollout is complete, or give it up if it is stuck."""
         name, clock = self.entry.target, self.scene.clock
         most, since_s, free_s = 0, clock(), clock()
         while True:
@@ -170,6 +173,7 @@ class Drain(_Graceful):
 
     @classmethod
     def syntax(cls, kind: str, words: list[str]) -> Syntax:
+        """Take the words of a fault on processes, without the options that skip time."""
         target, options, wording = ProcessFault.syntax(kind, words)
         if any(each.startswith("hosting=") for each in words):
             wording = "{fault} the nodes of {entry.hosting} in turn"
@@ -186,11 +190,13 @@ class Drain(_Graceful):
 
     @classmethod
     def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        """Plan a drain of the workload's nodes, unless it is a DaemonSet."""
         if f"/{DAEMON_SETS.resource}/" not in aim.path(workload, ""):
             yield f"hosting={workload}"
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
+        """Drain the chosen nodes, and return when their pods are evicted."""
         draining = drain_of(landing.client, landing.strike, landing.holder, landing.spare)
         landing.begins()
         try:
@@ -206,6 +212,7 @@ class Drain(_Graceful):
         return draining.lease, draining.processes
 
     async def begin(self) -> list[str]:
+        """Prepare the drain, and return the nodes that it is aimed at."""
         self._drain = await asyncio.to_thread(
             drain_of, self.cluster, self.strike, os.getpid(), self.plan.spare
         )
@@ -215,6 +222,7 @@ class Drain(_Graceful):
         return self._drain.processes
 
     async def finish(self) -> Finding | None:
+        """Carry out the drain's steps, and wait until the evicted pods are replaced."""
         steps = self._drain.steps()
         end_s = self.scene.clock() + (0 if self.entry.hosting else self.strike.for_s)
         try:

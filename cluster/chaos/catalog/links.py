@@ -53,6 +53,7 @@ class LinkFault(FaultKind):
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
+        """Have the supervisor cut or delay the traffic between the two groups of pods."""
         client, entry = landing.client, landing.strike.entry
         between, nodes = [], set()
         for target, namespace in ((entry.target, entry.namespace), (entry.to, entry.to_namespace)):
@@ -99,46 +100,51 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
         return f"{callers.plain(entry.to)} cut off" if aim.is_workload(entry.target) else ""
 
     def ruled_out(self) -> str:
+        """Say why the cut is skipped, if the caller has not even recovered from a restart of this dependency."""
         if self.scene.observer is None or not self.scene.fragile:
             return ""
         keys = self.scene.observer.graph.keys_of(
             strikes.running(self.cluster, self.entry.to, self.entry.to_namespace)
         )
-        is_fragile = any(self._workload in self.scene.fragile.get(each, ()) for each in keys)
-        return f"{callers.plain(self._workload)} did not recover from the restart" if is_fragile else ""
+        is_fragile = any(self._target_workload in self.scene.fragile.get(each, ()) for each in keys)
+        return (
+            f"{callers.plain(self._target_workload)} did not recover from the restart" if is_fragile else ""
+        )
 
     async def begin(self) -> list[str]:
+        """Record the calls between the two sides, and then cut the link."""
         entry, self.planned_s = self.entry, None
         sides = ((entry.target, entry.namespace), (entry.to, entry.to_namespace))
         await self._record_baseline_links(
             *[await asyncio.to_thread(strikes.running, self.cluster, *each) for each in sides]
         )
-        self._liveness = await asyncio.to_thread(self._tally)
+        self._liveness = await asyncio.to_thread(self._tally_liveness_kills)
         self._readiness = await asyncio.to_thread(liveness.readiness_failures, self.cluster, self._callers)
         async with AsyncExitStack() as opened:
             self._requests = await self._open_requests(opened)
-            struck = await self._land(
+            struck = await self._inject_in_thread(
                 replace(self.strike, for_s=self.strike.for_s + entry.extend_s + _SLACK_S)
             )
             self._opened = opened.pop_all()
         return struck
 
     async def finish(self) -> Finding | None:
+        """Watch the caller during the cut for hanging requests, liveness kills and lost readiness."""
         cut_s = self.scene.clock()
         async with self._opened:
             try:
                 hanging, killed, stalls = await asyncio.gather(
                     self._find_hanging(), self._count_killed(), self._watch_sockets()
                 )
-                self._was_called = any(each.tried_s > cut_s for each in self._links())
-                self._was_felt = self.scene.was_felt(self._workload, cut_s, self.scene.clock())
+                self._was_called = any(each.tried_s > cut_s for each in self._observed_links())
+                self._was_felt = self.scene.was_felt(self._target_workload, cut_s, self.scene.clock())
                 await self._note_return()
             finally:
                 self.end()
         self._was_killed = killed > 0
         if self.plan.at_once > 1:
             return None
-        return self._explain(hanging, killed, stalls) or await self._explain_readiness(cut_s)
+        return self._explain_missing_timeout(hanging, killed, stalls) or await self._explain_readiness(cut_s)
 
     def evidence(self) -> list[str]:
         if not self._was_called:
@@ -150,10 +156,10 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
         ]
 
     @property
-    def _workload(self) -> str:
+    def _target_workload(self) -> str:
         return aim.spelled_out(self.entry.target) if aim.is_workload(self.entry.target) else ""
 
-    def _explain(self, hanging: list[str], killed: int, stalls: Stalls) -> Finding | None:
+    def _explain_missing_timeout(self, hanging: list[str], killed: int, stalls: Stalls) -> Finding | None:
         caller, other = callers.plain(self.entry.target), self.dependency
         remedy = f"Give the calls to {other} a timeout, or a shorter one."
         if killed:
@@ -165,7 +171,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
             return None
         waited = f"{caller} waited {stalls.call_s:.0f} s on one connection"
         now_s = self.scene.clock()
-        for each in self.scene.load_of(self._workload):
+        for each in self.scene.load_of(self._target_workload):
             if each.unit == RUN and (now_s - each.began_s >= _STALL_S or stalls.abandoned_s >= _ABANDONED_S):
                 return Finding(f"{waited}, and a request of {each.name} hung on it", remedy)
         is_worker = any(map(self.scene.is_worker, self._callers))
@@ -177,7 +183,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
 
     async def _explain_readiness(self, cut_s: float) -> Finding | None:
         """Blame a readiness probe that fails in all pods without the dependency, although requests still passed."""
-        load, until_s = self.scene.load_of(self._workload), min(self._unready_s, self._back_s) - _LAG_S
+        load, until_s = self.scene.load_of(self._target_workload), min(self._unready_s, self._back_s) - _LAG_S
         if not self._was_called or not load or any(map(self.scene.is_worker, self._callers)):
             return None
         if any(each.felt(cut_s, until_s) for each in load):
@@ -190,7 +196,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
                 )
         if self._unready_s == math.inf:
             return None
-        text = f"the readiness probes of all pods of {callers.plain(self._workload)} failed"
+        text = f"the readiness probes of all pods of {callers.plain(self._target_workload)} failed"
         if until_s - cut_s >= _PASSING_S and any(
             each.unit == RUN and each.has_passed(cut_s, until_s) for each in load
         ):
@@ -202,7 +208,7 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
         )
 
     def _lack_of_evidence(self) -> Finding | None:
-        if not self._workload or self.plan.at_once > 1:
+        if not self._target_workload or self.plan.at_once > 1:
             return None
         if self.scene.observer is not None and not self._was_called:
             return callers.not_called(self.dependency, "meanwhile")
@@ -226,16 +232,16 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
         return found
 
     def _request_checks(self) -> list[checks.Check]:
-        if not self._workload or self.strike.for_s <= HANG_S:
+        if not self._target_workload or self.strike.for_s <= HANG_S:
             return []
-        workload = aim.read(self.cluster, self._workload, self.entry.namespace)
+        workload = aim.read(self.cluster, self._target_workload, self.entry.namespace)
         texts = aim.checks(workload, aim.listed(self.cluster, SERVICES, self.entry.namespace))
         given = [each for each in self.plan.checks if "of" not in each.options and not each.is_invariant]
         found = [*given, *(checks.parse(each, 0) for each in texts)]
         return [each for each in found if each.kind in (checks.HTTP, checks.SERVICE)]
 
     async def _find_hanging(self) -> list[str]:
-        results = await asyncio.gather(*map(_hangs, self._requests.values()))
+        results = await asyncio.gather(*map(_probe_hangs, self._requests.values()))
         return [name for name, hangs in zip(self._requests, results, strict=True) if hangs]
 
     async def _watch_sockets(self) -> Stalls:
@@ -246,10 +252,12 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
             graph, sockets = observer.graph, await observer.poll(self._callers)
             keys, uids = graph.keys_of(self._callees), set(map(meta.uid_of, self._callers))
             if not any(
-                meta.condition_is_true(each, "Ready") for each in self._present() if meta.uid_of(each) in uids
+                meta.condition_is_true(each, "Ready")
+                for each in self._living_pods()
+                if meta.uid_of(each) in uids
             ):
                 self._unready_s = min(self._unready_s, clock())
-            stalls.note(sockets, partial(_leads_to, graph, keys), clock())
+            stalls.note(sockets, partial(_socket_leads_to, graph, keys), clock())
             await asyncio.sleep(min(_SOCKETS_INTERVAL_S, end_s - clock()))
         return stalls
 
@@ -259,25 +267,25 @@ class LinkCut(LinkFault, callers.OutageOfDependency):
         end_s = self.scene.clock() + self.entry.extend_s
         while True:
             try:
-                seen = (await asyncio.to_thread(self._tally)).since(self._liveness)
+                seen = (await asyncio.to_thread(self._tally_liveness_kills)).since(self._liveness)
             except ClusterError:  # another fault of the round may have stopped the API
                 return 0
             if seen.kills or not seen.failures or self.scene.clock() >= end_s:
                 return len(seen.kills)
             await asyncio.sleep(_POLL_INTERVAL_S)
 
-    def _tally(self) -> liveness.Tally:
+    def _tally_liveness_kills(self) -> liveness.Tally:
         return liveness.tally(
             self.cluster, strikes.running(self.cluster, self.entry.target, self.entry.namespace)
         )
 
 
-def _leads_to(graph: Graph, keys: Collection[str], socket: Socket) -> bool:
+def _socket_leads_to(graph: Graph, keys: Collection[str], socket: Socket) -> bool:
     callee = graph.callee_at(socket.peer, socket.peer_port)
     return callee is not None and callee.key in keys
 
 
-async def _hangs(probe: probes.Probe) -> bool:
+async def _probe_hangs(probe: probes.Probe) -> bool:
     timeout = asyncio.timeout(HANG_S)
     with suppress(*probes.FAILURES):
         async with timeout:

@@ -38,7 +38,8 @@ class PodFault(FaultKind):
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
-        pods = _choose(landing)
+        """Choose the target pods, and inject the fault into them."""
+        pods = _choose_target_pods(landing)
         landing.chosen([meta.uid_of(each) for each in pods])
         landing.begins()
         return cls._strike_pods(landing, pods)
@@ -65,6 +66,7 @@ class PodKill(PodFault):
         return self._note_stopped(await super().begin())
 
     async def finish(self) -> Finding | None:
+        """Return at once, since a kill has no duration."""
         return None  # a killed pod does not come back, so requests go on avoiding it
 
     def evidence(self) -> list[str]:
@@ -80,6 +82,7 @@ class PodOom(PodFault):
 
     @classmethod
     def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        """Plan one OOM kill for each workload. A store may take longer to recover."""
         yield f"{workload} tolerate=5m" if traits.is_store else workload
 
     @classmethod
@@ -96,6 +99,7 @@ class PodOom(PodFault):
         return self._crashing(_MAX_FAILED_STARTS) is not None
 
     async def diagnose(self, why: str) -> Finding | None:
+        """Report a pod that keeps crashing after its container was killed."""
         self._crashed = await asyncio.to_thread(self._crashing, 1) if why else None
         if self._crashed is None:
             return None
@@ -105,6 +109,7 @@ class PodOom(PodFault):
         )
 
     def repair(self) -> bool:
+        """Delete the crashing pod, unless it has a claim whose data would outlive it."""
         if self._crashed is None or remedies.has_claim(self._crashed["spec"]):
             return False
         return bool(delete(self.cluster, [self._crashed], {}))
@@ -140,6 +145,7 @@ class PodPause(PodFault):
 
     @classmethod
     def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        """Plan a pause of the workload's leader, or else of any pod if a check can see the effect."""
         if pause_s := traits.leader_pause_s:  # without a leader, even a sound application may not answer
             yield f"{workload} leader for={pause_s}s tolerate={2 * pause_s}s"
         elif traits.has_service or traits.has_invariant:  # otherwise nothing would notice
@@ -153,6 +159,7 @@ class PodPause(PodFault):
         return lease, names_of(pods)
 
     async def begin(self) -> list[str]:
+        """Pause the pods. If the leader is the target, follow who holds its Lease."""
         if self.entry.leader and self.plan.at_once == 1 and self.client is not None:
             pods = await asyncio.to_thread(strikes.controlled, self.cluster, self.entry)
             self._leadership = await asyncio.to_thread(leaders.find, self.cluster, pods)
@@ -166,6 +173,7 @@ class PodPause(PodFault):
             self._following.cancel()
 
     def conclude(self) -> Finding | None:
+        """Report a paused leader that took its Lease back from its successor."""
         if self._leadership is None or not self._leadership.was_taken_back:
             return None
         pod, lease = meta.name_of(self._leadership.pod), meta.name_of(self._leadership.lease)
@@ -203,7 +211,7 @@ def delete(client: ClusterClient, pods: list[meta.Object], options: meta.Object)
     return names_of(deleted)
 
 
-def _choose(landing: Landing) -> list[meta.Object]:
+def _choose_target_pods(landing: Landing) -> list[meta.Object]:
     entry = landing.strike.entry
     found = strikes.controlled(landing.client, entry)
     if not entry.leader:

@@ -50,6 +50,7 @@ class ProcessFault(FaultKind):
     def aimed(
         cls, client: ClusterClient, strike: Strike, spare: Collection[str], scene: Scene | None = None
     ) -> Strike:
+        """Choose one of the nodes that run the workload which `hosting=` names."""
         if strike.processes or not strike.entry.hosting:
             return strike
         names = strikes.hosts(client, strike.entry, spare)
@@ -59,9 +60,10 @@ class ProcessFault(FaultKind):
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
+        """Have the supervisor inject the fault into the chosen processes, or into their leader."""
         client, strike = landing.client, landing.strike
         names = list(cls.aimed(client, strike, landing.spare).processes)
-        names = names or [_leader(client, strike.entry.target, landing.spare)]
+        names = names or [_await_leader_name(client, strike.entry.target, landing.spare)]
         places: dict[str, list[str]] = {}
         for machine, name in (strikes.place_of(client, each, strike.fault.kind) for each in names):
             places.setdefault(machine, []).append(name)
@@ -79,19 +81,21 @@ class ProcessFault(FaultKind):
         return lease, names
 
     async def begin(self) -> list[str]:
+        """Inject the fault, and note which pods it stops or silences."""
         strike = self.strike
         if strike.fault.is_silencing():
             nodes = await asyncio.to_thread(steady.nodes_of, self.cluster, [strike])
             if KINDS[strike.fault.kind].ends_pods:
                 self.stopped += await asyncio.to_thread(steady.pods_on, self.cluster, nodes)
             self._chosen(nodes)
-        struck = await self._land(
+        struck = await self._inject_in_thread(
             dataclasses.replace(strike, for_s=MAX_LEASE_S) if self.entry.skip_s else strike
         )
         self._machine = min(strikes.place_of(self.cluster, each, strike.fault.kind)[0] for each in struck)
         return struck
 
     async def finish(self) -> Finding | None:
+        """Let the fault last for its time, and skip time meanwhile if the plan says so."""
         if not self.entry.skip_s:
             return await super().finish()
         await asyncio.sleep(self.strike.for_s)
@@ -100,7 +104,7 @@ class ProcessFault(FaultKind):
         finally:
             self.ended_s = self.scene.clock()
         await asyncio.to_thread(self.end)
-        self._end_silence()
+        self._stop_avoiding_silenced()
         return finding
 
 
@@ -111,6 +115,7 @@ class Partition(ProcessFault):
 
     @classmethod
     def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        """Plan a partition of a node of the workload, if the workload has an invariant to check."""
         if traits.has_invariant:  # for requests alone, a node that is cut off is like one that is lost
             yield f"node hosting={workload} spare-dependencies {aim.OUTLASTING}"
 
@@ -165,7 +170,7 @@ def _pods_of_dependencies(client: ClusterClient, entry: Entry, scene: Scene | No
     return found
 
 
-def _leader(client: ClusterClient, component: str, spare: Collection[str]) -> str:
+def _await_leader_name(client: ClusterClient, component: str, spare: Collection[str]) -> str:
     find = COMPONENTS[component].leader
     assert find is not None
     for _ in Polls(ELECTION_TIMEOUT_S, ELECTION_INTERVAL_S, stretch=False):

@@ -39,6 +39,7 @@ class PodRestart(callers.OutageOfDependency):
 
     @classmethod
     def complete(cls, entry: Entry) -> Entry:
+        """Tolerate the expected outage, unless the plan sets a tolerance."""
         return replace(entry, tolerate_s=entry.tolerate_s or EXPECTED_OUTAGE_S)
 
     @classmethod
@@ -51,6 +52,7 @@ class PodRestart(callers.OutageOfDependency):
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
+        """Restart the target's pods, and wait until they are ready again."""
         restart = _Restart(landing.client, landing.strike.entry, _MAX_RETURN_S)
         landing.begins()
         for _ in restart.steps():
@@ -58,6 +60,7 @@ class PodRestart(callers.OutageOfDependency):
         return 0, pod_faults.names_of(restart.pods)
 
     async def begin(self) -> list[str]:
+        """Prepare the restart, and record which pods call the target now."""
         self._restart = await asyncio.to_thread(_Restart, self.cluster, self.entry, self.plan.recover_s)
         observed = self.scene.observer.pods() if self.scene.observer is not None else []
         aimed = [each for each in observed if workload_of(each) in self.scene.workloads]
@@ -68,9 +71,11 @@ class PodRestart(callers.OutageOfDependency):
         return struck
 
     def ruled_out(self) -> str:
+        """Never skip a restart."""
         return ""
 
     async def finish(self) -> Finding | None:
+        """Carry out the restart's steps until the target is ready again."""
         steps = self._restart.steps()
         while step := await asyncio.to_thread(next, steps, ""):
             if step == _Restart.GONE:
@@ -113,11 +118,11 @@ class _Restart:
         is_in_turn = workload_of(self.pods[0]).startswith("statefulset/")
         for pods in [[each] for each in self.pods] if is_in_turn else [self.pods]:
             deleted, end_s = self._end(pods), time.monotonic() + self._return_s
-            while deleted & set(map(meta.uid_of, self._listed())):
-                yield self._waiting(end_s)
+            while deleted & set(map(meta.uid_of, self._list_target_pods())):
+                yield self._keep_waiting_or_fail(end_s)
             yield self.GONE
-            while _count_ready(self._listed()) < self._ready:
-                yield self._waiting(end_s)
+            while _count_ready(self._list_target_pods()) < self._ready:
+                yield self._keep_waiting_or_fail(end_s)
 
     def _end(self, pods: Sequence[meta.Object]) -> set[str]:
         """Delete these pods or kill their containers, and return the UIDs of the deleted ones."""
@@ -131,12 +136,12 @@ class _Restart:
                 _kill_container(self._client, pod)
         return set(map(meta.uid_of, deleted))
 
-    def _waiting(self, end_s: float) -> str:
+    def _keep_waiting_or_fail(self, end_s: float) -> str:
         if time.monotonic() > end_s:
             raise ClusterError(f"{self._entry.target} was not ready again within {self._return_s:g} s")
         return self.WAITING
 
-    def _listed(self) -> list[meta.Object]:
+    def _list_target_pods(self) -> list[meta.Object]:
         namespace = self._entry.namespace
         return aim.listed(
             self._client, PODS, namespace, aim.selector(self._client, self._entry.target, namespace)

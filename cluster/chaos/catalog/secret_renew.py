@@ -54,6 +54,7 @@ class SecretRenew(FaultKind):
 
     @classmethod
     def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        """Plan a renewal for a workload that serves a certificate or mounts a Secret."""
         if traits.serves_certificate:
             yield f"{workload} only=certificates"
         elif (
@@ -97,9 +98,10 @@ class SecretRenew(FaultKind):
             raise ClusterError(f"nothing can be renewed: {'; '.join(remarks)}")
         landing.begins()
         held = _renew(landing.client, updated, landing.strike.for_s, landing.holder)
-        return held.lease, pod_faults.names_of(_pods_of(updated)), remarks
+        return held.lease, pod_faults.names_of(_unique_pods(updated)), remarks
 
     async def begin(self) -> list[str]:
+        """Renew those mounted Secrets of the target's pods that can be updated in place."""
         self._wire = Wire(self.cluster)
         self._subjects = await asyncio.to_thread(_subjects, self.cluster, self.entry, self._wire)
         self._states = {each: _WAITING for each in self._subjects if _is_updated(each)}
@@ -108,18 +110,20 @@ class SecretRenew(FaultKind):
             for_s = self.entry.grace_s + 2 * renewals.WRITE_TIMEOUT_S
             self._held = await asyncio.to_thread(_renew, self.cluster, list(self._states), for_s, os.getpid())
             self._lease = self._held.lease
-        return pod_faults.names_of(_pods_of(self._subjects))
+        return pod_faults.names_of(_unique_pods(self._subjects))
 
     async def finish(self) -> Finding | None:
+        """Watch for the grace period whether the pods read their Secrets again, and then end the fault."""
         end_s = self.scene.clock() + self.entry.grace_s + _MARGIN_S
-        while self._in(_WAITING):
+        while self._in_state(_WAITING):
             await asyncio.sleep(_POLL_INTERVAL_S)
             await asyncio.to_thread(self._update_states, self.scene.clock() >= end_s)
         self.end()
         return None
 
     async def diagnose(self, why: str) -> Finding | None:
-        findings = [*self._of_updated(), *_without_update(self._subjects)]
+        """Return the gravest finding about the renewal, and add the others to the round as remarks."""
+        findings = [*self._findings_on_renewed(), *_without_update(self._subjects)]
         findings.sort(key=lambda each: (not each.is_violation, not each.is_warning))
         for each in findings[1:]:
             self.scene.remark(each.text)
@@ -134,15 +138,18 @@ class SecretRenew(FaultKind):
         return [
             *(
                 f"{names(pods)} served the new certificate of {name}"
-                for name, pods in _grouped(self._in(_SERVED))
+                for name, pods in _grouped(self._in_state(_SERVED))
             ),
-            *(f"{names(pods)} read the Secret {name} again" for name, pods in _grouped(self._in(_READ))),
+            *(
+                f"{names(pods)} read the Secret {name} again"
+                for name, pods in _grouped(self._in_state(_READ))
+            ),
         ]
 
     def _update_states(self, is_last: bool) -> None:
         notes = self._held.notes()
-        seen = {each: self._seen(each, notes[meta.uid_of(each.pod)]) for each in self._in(_WAITING)}
-        gone, exited = renewals.ended(self.cluster, _pods_of(list(seen)))
+        seen = {each: self._seen(each, notes[meta.uid_of(each.pod)]) for each in self._in_state(_WAITING)}
+        gone, exited = renewals.ended(self.cluster, _unique_pods(list(seen)))
         for subject, state in seen.items():
             if meta.uid_of(subject.pod) in gone | exited:
                 self._states[subject] = _EXITED if meta.uid_of(subject.pod) in exited else _UNSEEN
@@ -162,11 +169,11 @@ class SecretRenew(FaultKind):
             return _READ
         return _KEPT if all(f"{WATCHED} {each}" in noted for each in subject.use.volumes) else _UNSEEN
 
-    def _in(self, state: str) -> list[Subject]:
+    def _in_state(self, state: str) -> list[Subject]:
         return [subject for subject, each in self._states.items() if each == state]
 
-    def _of_updated(self) -> Iterator[Finding]:
-        kept, within = self._in(_KEPT), f"within {self.entry.grace_s:g} s"
+    def _findings_on_renewed(self) -> Iterator[Finding]:
+        kept, within = self._in_state(_KEPT), f"within {self.entry.grace_s:g} s"
         for name, pods in _grouped([each for each in kept if each.reissued]):
             text = f"{sentence(pods, 'still serves', 'still serve')} the old certificate of {name}"
             yield Finding(text, f"Reload it when its file changes, or {_RESTART}.")
@@ -176,13 +183,13 @@ class SecretRenew(FaultKind):
         for name, pods in _grouped([each for each in kept if not each.certificate]):
             text = f"{names(pods)} did not read the Secret {name} again {within}"
             yield warning(text, f"If it can change, read it for each use, or {_RESTART}.")
-        exited = _pods_of(self._in(_EXITED))
+        exited = _unique_pods(self._in_state(_EXITED))
         if exited and len(exited) == len(
-            _pods_of(list(self._states))
+            _unique_pods(list(self._states))
         ):  # one of several may have lost a Lease
             text = f"{names(exited)} exited when the files were renewed"
             yield warning(text, "All replicas may do so at once, so reload the files instead.")
-        for name, pods in _grouped(self._in(_UNSEEN)):
+        for name, pods in _grouped(self._in_state(_UNSEEN)):
             yield unproven(f"it could not be seen whether {names(pods)} read the Secret {name} again")
 
 
@@ -216,15 +223,13 @@ def _without_update(subjects: Sequence[Subject]) -> Iterator[Finding]:
             yield unproven(text, "The fault rollout tests that.")
         else:
             (how, remedy), what = _NEVER_UPDATED[way], "the certificate of" if is_served else "the Secret"
-            text = (
-                f"{sentence(_pods_of(group), 'gets', 'get')} {what} {name} {how}, where it is never updated"
-            )
+            text = f"{sentence(_unique_pods(group), 'gets', 'get')} {what} {name} {how}, where it is never updated"
             yield (Finding if is_served else warning)(text, f"{remedy}, or {_RESTART}.")
 
 
 def _renew(client: ClusterClient, subjects: Sequence[Subject], for_s: float, holder: int) -> Held:
     """Have the nodes renew these Secrets in these pods, and wait until they have."""
-    pods = _pods_of(subjects)
+    pods = _unique_pods(subjects)
     pairs = {
         each.certificate.pem: each.reissued.pem for each in subjects if each.certificate and each.reissued
     }
@@ -241,7 +246,7 @@ def _renew(client: ClusterClient, subjects: Sequence[Subject], for_s: float, hol
     return held
 
 
-def _pods_of(subjects: Sequence[Subject]) -> list[meta.Object]:
+def _unique_pods(subjects: Sequence[Subject]) -> list[meta.Object]:
     return list({meta.uid_of(each.pod): each.pod for each in subjects}.values())
 
 

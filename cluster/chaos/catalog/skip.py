@@ -31,10 +31,12 @@ class TimeSkip(FaultKind):
 
     @classmethod
     def complete(cls, entry: Entry) -> Entry:
+        """Parse the fault's target as the time to skip."""
         return replace(entry, skip_s=words.skip_seconds(entry.target))
 
     @classmethod
     def inject(cls, landing: Landing) -> tuple[dict[str, object], list[str]]:
+        """Skip the time, and say how to return to the real time."""
         entry, began_s = landing.strike.entry, time.monotonic()
         skip = time_skip.Skip(landing.client, entry.skip_s, entry.pod_wait_s)
         skip.run()
@@ -45,10 +47,12 @@ class TimeSkip(FaultKind):
         ]
 
     async def begin(self) -> list[str]:
+        """Name the target. The time is skipped in `finish`."""
         self.planned_s = None
         return [self.entry.target]
 
     async def finish(self) -> Finding | None:
+        """Skip the time, and return what went wrong meanwhile."""
         skipped_s, finding = await in_run(self.cluster, self.entry, self.scene)
         self.was_in_vain = not skipped_s
         return finding

@@ -60,6 +60,7 @@ class TokenRenew(FaultKind):
 
     @classmethod
     def defaults(cls, workload: str, traits: aim.Traits) -> Iterator[str]:
+        """Plan a renewal for a workload that calls the API with a mounted token."""
         if traits.calls_api and any(map(mounts.tokens, traits.pods)):
             yield f"{workload} for=10s"
 
@@ -69,13 +70,15 @@ class TokenRenew(FaultKind):
 
     @classmethod
     async def prepare(cls, entry: Entry, cluster: ClusterClient, scene: Scene) -> None:
+        """Give the pods their new tokens before the first round, so that they have time to read them."""
         with suppress(ClusterError):  # its round tries again, and reports the error
             pods = await asyncio.to_thread(_pods, cluster, entry)
-            callers = _callers(scene, pods)
+            callers = _uids_of_api_callers(scene, pods)
             scene.prepared[entry] = await asyncio.to_thread(_project, cluster, pods, callers)
 
     @classmethod
     def land(cls, landing: Landing) -> tuple[int, list[str]]:
+        """Give the pods new tokens, and have their old ones refused after the grace period."""
         client, strike = landing.client, landing.strike
         pods = _pods(client, strike.entry)
         landing.begins()
@@ -90,6 +93,7 @@ class TokenRenew(FaultKind):
         return {"id": lease, "struck": struck}, [line]
 
     async def begin(self) -> list[str]:
+        """Start the grace period of the pods' old tokens. New ones are issued first, unless `prepare` did that."""
         self._pods: dict[str, meta.Object] = {}
         self._presented: dict[str, Presented] = {}
         self._states: dict[str, str] = {}
@@ -97,31 +101,38 @@ class TokenRenew(FaultKind):
         projection = await self._prepared()
         if projection is None:
             pods = await asyncio.to_thread(_pods, self.cluster, self.entry)
-            projection = await asyncio.to_thread(_project, self.cluster, pods, _callers(self.scene, pods))
-        await self._begin_with(projection)
+            projection = await asyncio.to_thread(
+                _project, self.cluster, pods, _uids_of_api_callers(self.scene, pods)
+            )
+        await self._expire_old_tokens(projection)
         return pod_faults.names_of(list(projection.pods))
 
     async def finish(self) -> Finding | None:
+        """Follow which tokens the pods present, and renew once more for those whose old token was never seen."""
         await self._follow()
         # A pod whose first call came after the renewal has the new token even if it reads the file only once.
-        unsure = [each for each in self._in(RENEWED) if not self._had_old_token(meta.uid_of(each))]
-        if unsure and not self._in(STALE):
-            await self._begin_with(await asyncio.to_thread(_project, self.cluster, unsure))
+        unsure = [each for each in self._in_state(RENEWED) if not self._had_old_token(meta.uid_of(each))]
+        if unsure and not self._in_state(STALE):
+            await self._expire_old_tokens(await asyncio.to_thread(_project, self.cluster, unsure))
             await self._follow()
         return None
 
     async def diagnose(self, why: str) -> Finding | None:
+        """Report the pods that kept their old token, or say why nothing was proven."""
         self._is_broken = bool(why)
         with suppress(ClusterError):
             await self._note_endings()
-        return self._violation() or await self._doubt()
+        return self._find_stale_token_use() or await self._explain_unproven()
 
     def repair(self) -> bool:
-        broken = [each for each in self._in(STALE) if meta.controller_of(each)] if self._is_broken else []
+        """Delete the pods that are broken by their old token, if a controller replaces them."""
+        broken = (
+            [each for each in self._in_state(STALE) if meta.controller_of(each)] if self._is_broken else []
+        )
         return bool(broken and pod_faults.delete(self.cluster, broken, {"gracePeriodSeconds": 1}))
 
     def evidence(self) -> list[str]:
-        renewed = self._in(RENEWED)
+        renewed = self._in_state(RENEWED)
         refused = [each for each in renewed if self._presented[meta.uid_of(each)].was_refused()]
         in_time = [each for each in renewed if each not in refused]
         return [
@@ -139,7 +150,7 @@ class TokenRenew(FaultKind):
         left = [each for each in prepared.pods if meta.uid_of(each) not in gone | exited]
         return replace(prepared, pods=left) if left else None
 
-    async def _begin_with(self, projection: _Projection) -> None:
+    async def _expire_old_tokens(self, projection: _Projection) -> None:
         for_s = self.strike.for_s + _OVERTIME_S
         self._projection = projection
         self._held = await asyncio.to_thread(
@@ -180,12 +191,14 @@ class TokenRenew(FaultKind):
     def _had_old_token(self, uid: str) -> bool:
         return uid in self._projection.callers or self._presented[uid].has_shown_old()
 
-    def _in(self, state: str) -> list[meta.Object]:
+    def _in_state(self, state: str) -> list[meta.Object]:
         return [self._pods[uid] for uid, each in self._states.items() if each == state]
 
-    def _violation(self) -> Finding | None:
-        stale = self._in(STALE)
-        crashed = [each for each in self._in(_EXITED) if self._presented[meta.uid_of(each)].was_refused()]
+    def _find_stale_token_use(self) -> Finding | None:
+        stale = self._in_state(STALE)
+        crashed = [
+            each for each in self._in_state(_EXITED) if self._presented[meta.uid_of(each)].was_refused()
+        ]
         remedy = _READ_AGAIN
         if any(map(mounts.has_token_by_sub_path, stale + crashed)):
             remedy = f"Mount its volume without subPath. {_READ_AGAIN}"
@@ -200,21 +213,23 @@ class TokenRenew(FaultKind):
             return Finding(f"{names(crashed)} kept the old token, and exited when that was refused", remedy)
         return None
 
-    async def _doubt(self) -> Finding | None:
+    async def _explain_unproven(self) -> Finding | None:
         self._remark_on_audiences()
-        if silent := self._in(SILENT):
+        if silent := self._in_state(SILENT):
             if legacy := await asyncio.to_thread(_legacy_token, self.cluster, silent):
                 return unproven(f"{names(silent)} presented no projected token, and {legacy}")
             return unproven(f"{names(silent)} presented no token to the API server", GIVE_A_TEST)
-        if undecided := self._in(UNDECIDED):
+        if undecided := self._in_state(UNDECIDED):
             text = f"{names(undecided)} presented the old token, and none after that had expired"
             return unproven(text, "Let the fault last until the next call, as with for=2m.")
-        if self._in(RENEWED):  # others may have ended for any reason, such as a Lease that they have lost
+        if self._in_state(
+            RENEWED
+        ):  # others may have ended for any reason, such as a Lease that they have lost
             return None
-        if exited := self._in(_EXITED):
+        if exited := self._in_state(_EXITED):
             text = f"{names(exited)} exited before the old token had expired"
             return unproven(text, "If the end of a watch causes that, begin another watch instead.")
-        return unproven(f"{names(self._in(_GONE))} did not stay for long enough")
+        return unproven(f"{names(self._in_state(_GONE))} did not stay for long enough")
 
     def _remark_on_audiences(self) -> None:
         mounted = {one for pod in self._pods.values() for each in mounts.tokens(pod).values() for one in each}
@@ -245,7 +260,7 @@ def _legacy_token(client: ClusterClient, pods: Sequence[meta.Object]) -> str:
     return ""
 
 
-def _callers(scene: Scene, pods: Sequence[meta.Object]) -> set[str]:
+def _uids_of_api_callers(scene: Scene, pods: Sequence[meta.Object]) -> set[str]:
     links = scene.observer.graph.links(pods) if scene.observer is not None else []
     return {meta.uid_of(each.pod) for each in links if each.key == directory.API}
 
@@ -256,7 +271,7 @@ def _project(
     """Have the nodes give these pods new tokens, and wait until they have."""
     since_s = math.floor(time.time()) + 1  # a token has the time of its issue in whole seconds
     time.sleep(max(0.0, since_s - time.time()))
-    fault = _fault(pods, Renewal(tuple(map(meta.uid_of, pods)), since_s))
+    fault = _token_renewal_fault(pods, Renewal(tuple(map(meta.uid_of, pods)), since_s))
     nodes = strikes.hosting(client, list(pods))
     held = renewals.hold(client, fault, nodes, 2 * renewals.WRITE_TIMEOUT_S, os.getpid())
     held.await_written(pods, mounts.tokens)
@@ -271,11 +286,11 @@ def _expire(
     pods, from_s = projection.pods, projection.written_s + grace_s
     rows = strikes.processes(client.home)
     servers = {name for name, row in rows.items() if row["component"] == "apiserver" and row["pid"]}
-    fault = _fault(pods, Renewal(tuple(map(meta.uid_of, pods)), projection.since_s, from_s))
+    fault = _token_renewal_fault(pods, Renewal(tuple(map(meta.uid_of, pods)), projection.since_s, from_s))
     return renewals.hold(
         client, fault, servers, min(max(0.0, from_s - time.time()) + for_s, MAX_LEASE_S), holder
     )
 
 
-def _fault(pods: Sequence[meta.Object], renewal: Renewal) -> Fault:
+def _token_renewal_fault(pods: Sequence[meta.Object], renewal: Renewal) -> Fault:
     return Fault(TOKEN_RENEW, pods=tuple(map(meta.key_of, pods)), renewal=renewal)

@@ -57,7 +57,9 @@ def with_key(secret: meta.Object) -> list[Certificate]:
     values = keys_of_secret(secret).values()
     if not any(map(_KEY.search, values)):
         return []
-    return list(dict.fromkeys(each for value in values for each in _parsed(_CERTIFICATE.findall(value)[:1])))
+    return list(
+        dict.fromkeys(each for value in values for each in _parse_pem(_CERTIFICATE.findall(value)[:1]))
+    )
 
 
 def reissued(old: Certificate, secrets: Iterable[meta.Object]) -> Certificate | None:
@@ -68,19 +70,19 @@ def reissued(old: Certificate, secrets: Iterable[meta.Object]) -> Certificate | 
         for issuer in with_key(secret):
             with suppress(*_UNUSABLE):
                 old.parsed.verify_directly_issued_by(issuer.parsed)
-                if key := _key_of(issuer, secret):
-                    new = _signed(old.parsed, key)
+                if key := _find_private_key(issuer, secret):
+                    new = _reissue_with_new_serial(old.parsed, key)
                     return Certificate(new.public_bytes(serialization.Encoding.PEM).decode().strip(), new)
     return None
 
 
-def _parsed(blocks: Iterable[bytes]) -> Iterator[Certificate]:
+def _parse_pem(blocks: Iterable[bytes]) -> Iterator[Certificate]:
     for block in blocks:
         with suppress(*_UNUSABLE):
             yield Certificate(block.decode(), x509.load_pem_x509_certificate(block))
 
 
-def _key_of(certificate: Certificate, secret: meta.Object) -> Any:
+def _find_private_key(certificate: Certificate, secret: meta.Object) -> Any:
     for block in (each for value in keys_of_secret(secret).values() for each in _KEY.findall(value)):
         with suppress(*_UNUSABLE):  # it may have a password
             key = serialization.load_pem_private_key(block, None)
@@ -89,7 +91,7 @@ def _key_of(certificate: Certificate, secret: meta.Object) -> Any:
     return None
 
 
-def _signed(old: x509.Certificate, key: Any) -> x509.Certificate:
+def _reissue_with_new_serial(old: x509.Certificate, key: Any) -> x509.Certificate:
     builder = x509.CertificateBuilder(
         old.issuer,
         old.subject,

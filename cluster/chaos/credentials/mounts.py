@@ -34,7 +34,7 @@ def secrets(pod: meta.Object) -> dict[str, Use]:
     ways = _ways(pod)
     for way in (AT_START, SUB_PATH, FILE):
         for volume in pod["spec"].get("volumes") or ():
-            for name in _secrets_in(volume) if way in ways.get(volume["name"], ()) else ():
+            for name in _secret_names_in(volume) if way in ways.get(volume["name"], ()) else ():
                 known = found[name].volumes if name in found else ()
                 found[name] = Use(way, (*known, volume["name"]) if way == FILE else ())
     return found
@@ -46,7 +46,9 @@ def tokens(pod: meta.Object) -> dict[str, list[str]]:
     """
     ways = _ways(pod)
     found = {
-        volume["name"]: [each.get("audience") or "" for each in _projected(volume, "serviceAccountToken")]
+        volume["name"]: [
+            each.get("audience") or "" for each in _projected_sources(volume, "serviceAccountToken")
+        ]
         for volume in pod["spec"].get("volumes") or ()
         if ways.get(volume["name"], set()) - {AT_START}
     }
@@ -89,13 +91,13 @@ def _ways(pod: meta.Object) -> dict[str, set[str]]:
     return found
 
 
-def _secrets_in(volume: meta.Object) -> list[str]:
+def _secret_names_in(volume: meta.Object) -> list[str]:
     names = [
         meta.nested(volume, "secret", "secretName"),
-        *(e.get("name") for e in _projected(volume, "secret")),
+        *(e.get("name") for e in _projected_sources(volume, "secret")),
     ]
     return list(dict.fromkeys(filter(None, names)))
 
 
-def _projected(volume: meta.Object, kind: str) -> Iterator[meta.Object]:
+def _projected_sources(volume: meta.Object, kind: str) -> Iterator[meta.Object]:
     return (each[kind] for each in meta.nested(volume, "projected", "sources") or () if kind in each)

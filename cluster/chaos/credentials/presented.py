@@ -30,6 +30,7 @@ class _Token:
     first_refused_s: float = 0.0
 
     def state(self, began_s: float, now_s: float) -> str:
+        """Classify a pod's use of a token, from when it presented the old one and the new one."""
         if self.refused_s:
             has_new = self.new_s >= self.first_refused_s
             if self.refused_s - self.first_refused_s >= (

@@ -47,7 +47,9 @@ class Held:
         end_s = time.monotonic() + WRITE_TIMEOUT_S
         while True:
             notes = self.notes()
-            late = [each for each in pods if not _are_written(volumes(each), notes[meta.uid_of(each)])]
+            late = [
+                each for each in pods if not _all_volumes_written(volumes(each), notes[meta.uid_of(each)])
+            ]
             if not late:
                 return
             if time.monotonic() > end_s:
@@ -101,14 +103,16 @@ def sentence(pods: Sequence[meta.Object], of_one: str, of_several: str) -> str:
     return f"{names(pods)} {of_one if len(set(map(meta.uid_of, pods))) == 1 else of_several}"
 
 
-def _are_written(volumes: Collection[str], notes: Sequence[Notes]) -> bool:
+def _all_volumes_written(volumes: Collection[str], notes: Sequence[Notes]) -> bool:
     return all(any(f"{WRITTEN} {volume}" in each for each in notes) for volume in volumes)
 
 
 def _has_exited(before: meta.Object, now: meta.Object) -> bool:
-    return liveness.restarts(now) > liveness.restarts(before) or bool(_running(before) - _running(now))
+    return liveness.restarts(now) > liveness.restarts(before) or bool(
+        _running_container_names(before) - _running_container_names(now)
+    )
 
 
-def _running(pod: meta.Object) -> set[str]:
+def _running_container_names(pod: meta.Object) -> set[str]:
     statuses = meta.nested(pod, "status", "containerStatuses", default=())
     return {each["name"] for each in statuses if "running" in (each.get("state") or {})}

@@ -59,7 +59,7 @@ class Wire:
         address = pod["status"].get("podIP", "")
         if not address:
             return None
-        with self._socket(address) as plain, suppress(OSError, ValueError):
+        with self._open_cluster_socket(address) as plain, suppress(OSError, ValueError):
             plain.settimeout(_HANDSHAKE_TIMEOUT_S)
             plain.connect((address, port))
             with self._context.wrap_socket(plain, server_hostname=name) as secured:
@@ -71,7 +71,7 @@ class Wire:
         with self._lock:
             self._opened.close()
 
-    def _socket(self, address: str) -> socket.socket:
+    def _open_cluster_socket(self, address: str) -> socket.socket:
         try:
             with self._lock:
                 self._source = self._source or self._opened.enter_context(sockets.source(self._client.home))
@@ -84,7 +84,9 @@ def subjects(client: ClusterClient, pods: Sequence[meta.Object], wire: Wire) -> 
     """List the Secrets of these pods, which are in one namespace, and find the certificates that they serve."""
     secrets, found = secrets_of(client, pods), []
     annotations = {
-        each: _annotations(client, each, pods[0]) for each in set(map(workload_of, pods)) if secrets
+        each: _fetch_workload_annotations(client, each, pods[0])
+        for each in set(map(workload_of, pods))
+        if secrets
     }
     for pod in pods:
         for name, use in mounts.secrets(pod).items():
@@ -153,6 +155,6 @@ def _ports(pod: meta.Object, services: Sequence[meta.Object]) -> list[int]:
     return list(dict.fromkeys(each for each in numbers if isinstance(each, int)))[:_MAX_PORTS]
 
 
-def _annotations(client: ClusterClient, workload: str, pod: meta.Object) -> dict[str, str]:
+def _fetch_workload_annotations(client: ClusterClient, workload: str, pod: meta.Object) -> dict[str, str]:
     found = client.api(aim.path(workload, meta.namespace_of(pod)))[0] if aim.is_workload(workload) else None
     return dict(meta.annotations(found)) if found else {}

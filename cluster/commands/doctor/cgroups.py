@@ -51,6 +51,8 @@ class Machine:
 
     @classmethod
     def this(cls) -> Machine:
+        """Find out whether this machine has systemd, which cgroup controllers it offers, and whether the user is
+        root."""
         file = limits.CGROUP_ROOT / "cgroup.controllers"
         controllers = file.read_text().split() if limits.is_unified() else None
         return cls(os.geteuid() == 0, scope.SYSTEMD_BOOTED.is_dir(), controllers)
@@ -61,23 +63,26 @@ def examine(owner: Path) -> Iterator[Finding]:
     in a test cgroup. That cgroup is named after the path `owner`, as a node's is after its directory."""
     owner /= f"doctor-{os.getpid()}"
     try:
-        trial = Trial(**fork.call_in_child(lambda: _try(owner)))
+        trial = Trial(**fork.call_in_child(lambda: _try_limits(owner)))
     finally:
         limits.sweep(owner)
     yield describe(trial, Machine.this())
     if not trial.no_scope and os.geteuid() != 0:
-        yield _logout()
+        yield _check_survives_logout()
 
 
 def describe(trial: Trial, machine: Machine) -> Finding:
+    """Say whether cgroups enforce limits, and if not, why and what would help."""
     if not trial.missing:
         return Finding("cgroups", f"{trial.explanation}: limits of memory and CPU are enforced")
     reasons = [each for each in (trial.no_scope, trial.problem) if each]
     consequences = [CONSEQUENCES[each] for each in trial.missing]
-    return Finding("cgroups", trial.explanation, (*reasons, *consequences, *_remedies(trial, machine)))
+    return Finding(
+        "cgroups", trial.explanation, (*reasons, *consequences, *_delegation_remedies(trial, machine))
+    )
 
 
-def _remedies(trial: Trial, machine: Machine) -> list[str]:
+def _delegation_remedies(trial: Trial, machine: Machine) -> list[str]:
     if not machine.has_systemd:
         in_container = "in a container, start that with docker run --privileged --cgroupns=host"
         return [remedy(in_container if machine.is_root else f"start the cluster as root: {AS_ROOT}")]
@@ -92,7 +97,7 @@ def _remedies(trial: Trial, machine: Machine) -> list[str]:
     return [remedy(DELEGATE), "then restart the machine, or log out of all sessions"]
 
 
-def _try(owner: Path) -> dict[str, Any]:
+def _try_limits(owner: Path) -> dict[str, Any]:
     no_scope = ""
     try:
         scope.enter("balsa doctor")
@@ -109,15 +114,15 @@ def _try(owner: Path) -> dict[str, Any]:
     return asdict(Trial(limiter.explanation, missing, no_scope))
 
 
-def _logout() -> Finding:
-    if _output("loginctl", "show-user", str(os.getuid()), "--property=Linger") == "Linger=yes":
+def _check_survives_logout() -> Finding:
+    if _command_output("loginctl", "show-user", str(os.getuid()), "--property=Linger") == "Linger=yes":
         return Finding("logout", "a cluster keeps running when you log out")
-    kills = _output("busctl", "get-property", *LOGIND, "KillUserProcesses") != "b false"
+    kills = _command_output("busctl", "get-property", *LOGIND, "KillUserProcesses") != "b false"
     if scope.is_in_login_scope() and not kills:
         return Finding("logout", "a cluster that is started from this login keeps running when you log out")
     how = "a cluster outlives its terminal, and stops when you log out of your last session"
     return Finding("logout", how, (remedy("loginctl enable-linger"),))
 
 
-def _output(*command: str) -> str:
+def _command_output(*command: str) -> str:
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout.strip()

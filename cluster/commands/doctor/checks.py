@@ -46,16 +46,17 @@ LOAD_NFTABLES = "sudo modprobe -a nf_tables nft_{chain_nat,ct,fib_inet,masq,nat,
 
 
 def examine(home: Home) -> list[Finding]:
+    """Run every check of this machine, and return the findings."""
     checks: dict[str, Callable[[], Iterable[Finding]]] = {
-        "network": lambda: [_network()],
+        "network": lambda: [_check_network()],
         "services": _services,
         "ports": lambda: [_ports()],
-        "isolation": lambda: [_isolation()],
+        "isolation": lambda: [_check_isolation()],
         "users": _users,
         "cgroups": lambda: cgroups.examine(home.nodes),
         "kubectl": lambda: [kubectl()],
         "images": lambda: [_images()],
-        "disk": lambda: [_disk(home)],
+        "disk": lambda: [_check_disk(home)],
         "python": lambda: [_python()],
         "etcd": lambda: _etcd(home),
     }
@@ -72,7 +73,7 @@ def _guarded(what: str, check: Callable[[], Iterable[Finding]]) -> Iterator[Find
         yield Finding(what, "could not be checked", (str(error) or type(error).__name__,))
 
 
-def _network() -> Finding:
+def _check_network() -> Finding:
     allowed = fabric.capabilities()
     if allowed.netns:
         why = fabric.why_no_egress(allowed)
@@ -128,7 +129,7 @@ def _ports() -> Finding:
     )
 
 
-def _isolation() -> Finding:
+def _check_isolation() -> Finding:
     with tempfile.TemporaryDirectory(prefix="balsa-doctor-") as directory:
         found = Isolation(**fork.call_in_child(lambda: probe(directory)))
     if not found.isolated:
@@ -197,7 +198,7 @@ def _unused_engines(refusals: dict[Path, int]) -> Iterator[str]:
         yield remedy(f"systemctl {'--user ' if os.geteuid() else ''}enable --now podman.socket")
 
 
-def _disk(home: Home) -> Finding:
+def _check_disk(home: Home) -> Finding:
     place = next(each for each in (home.root, *home.root.parents) if each.exists())
     usage = shutil.disk_usage(place)
     how = f"{usage.free / 2**30:.1f} GiB of {usage.total / 2**30:.1f} GiB are free at {place}"

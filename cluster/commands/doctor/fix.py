@@ -25,6 +25,7 @@ print("; ".join(each.cause for each in obstacles.find(description.describe())))
 
 
 def fix(is_agreed: bool) -> int:
+    """Remove the obstacles to running images on this machine, once the user has agreed."""
     found = obstacles.find(description.describe())
     if not found:
         print("nothing has to change: images can run here, also those that change their user")
@@ -33,7 +34,7 @@ def fix(is_agreed: bool) -> int:
         raise ClusterError(" ".join(obstacles.summary(found)))
     print(obstacles.summary(found)[0])
     _confirm(((f"to {each.effect}", each.do) for each in wanted), is_agreed)
-    changes.make(_record(), wanted)
+    changes.make(_changes_file(), wanted)
     if left := _left():
         advice = "".join(f" {each.advice}" for each in found if each.advice)
         raise ClusterError(f"the commands succeeded, but {left}.{advice} `balsa doctor` has more")
@@ -42,11 +43,11 @@ def fix(is_agreed: bool) -> int:
 
 
 def undo(is_agreed: bool) -> int:
-    if not (made := changes.recorded(_record())):
+    if not (made := changes.recorded(_changes_file())):
         print(as_typed("`balsa doctor --fix` has changed nothing"))
         return 0
     _confirm(((f"to undo: {each.effect}", each.undo) for each in reversed(made)), is_agreed)
-    changes.undo(_record())
+    changes.undo(_changes_file())
     print("the changes are undone")
     return 0
 
@@ -73,5 +74,5 @@ def _left() -> str:
     return "their effect could not be checked" if done.returncode else done.stdout.strip()
 
 
-def _record() -> Path:
+def _changes_file() -> Path:
     return user_directories.data() / "host-changes.json"

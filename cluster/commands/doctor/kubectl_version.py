@@ -21,6 +21,7 @@ _GO_NAMES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "38
 
 
 def kubectl() -> Finding:
+    """Check that kubectl is installed and recent enough."""
     found = shutil.which("kubectl")
     if found is None:
         command = _installation(description.distributions(), platform.machine(), os.geteuid() == 0)

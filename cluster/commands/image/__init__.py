@@ -41,7 +41,7 @@ def arguments(parser: ArgumentParser) -> None:
         help="list the images that were pulled or loaded, and the commands that were set",
     )
     output.add_flag(listing, "table")
-    listing.set_defaults(act=_list)
+    listing.set_defaults(act=_list_images)
     pulling = actions.add_parser("pull", help="pull images from their registries")
     pulling.add_argument("names", nargs="+", metavar="NAME", help="name of an image")
     pulling.set_defaults(act=store.pull)
@@ -60,7 +60,7 @@ def arguments(parser: ArgumentParser) -> None:
         "rm", help="remove the command that was set for an image, or else the image"
     )
     removing.add_argument("name", metavar="NAME", help="name of the image")
-    removing.set_defaults(act=_remove)
+    removing.set_defaults(act=_remove_image)
     _set_arguments(actions.add_parser("set", help="set the command that runs instead of an image"))
 
 
@@ -82,7 +82,7 @@ def _set_arguments(setting: ArgumentParser) -> None:
         metavar="-- COMMAND",
         help="the command; a container's args replace its arguments",
     )
-    setting.set_defaults(act=_set)
+    setting.set_defaults(act=_set_stand_in)
 
 
 def run(args: Namespace) -> int:
@@ -96,7 +96,7 @@ def run(args: Namespace) -> int:
     return result
 
 
-def _existing(home: Home) -> None:
+def _require_cluster(home: Home) -> None:
     if not home.root.is_dir():
         raise NotRunning(f"there is no cluster in {home.root}; `balsa up` starts one")
 
@@ -115,26 +115,26 @@ def stand_in(command: list[str], env: list[str], workdir: str) -> dict[str, Any]
     return {"config": {key: value for key, value in config.items() if value}}
 
 
-def _set(home: Home, args: Namespace) -> int:
-    _existing(home)
+def _set_stand_in(home: Home, args: Namespace) -> int:
+    _require_cluster(home)
     document = stand_in(args.command, args.env, args.workdir)
     place = _directory(home, args.name)
     place.mkdir(parents=True, exist_ok=True)
     write_atomic(place / "config.json", json.dumps(document).encode())
-    print(f"containers of {args.name} run: {_shown(document['config'])}")
+    print(f"containers of {args.name} run: {_command_line_of(document['config'])}")
     print("pods that wait for this image start now")
     return 0
 
 
-def _list(home: Home, args: Namespace) -> int:
+def _list_images(home: Home, args: Namespace) -> int:
     commands = {}
-    for name, place in sorted(_known(home)):
+    for name, place in sorted(_list_stand_ins(home)):
         files = "its own files" if (place / "rootfs").is_dir() else "this machine's files"
-        commands[name] = f"{_shown(_configuration(place).get('config') or {})} on {files}"
+        commands[name] = f"{_command_line_of(_read_image_config(place).get('config') or {})} on {files}"
     return store.ls(home, args, commands)
 
 
-def _configuration(directory: Path) -> dict[str, Any]:
+def _read_image_config(directory: Path) -> dict[str, Any]:
     path = directory / "config.json"
     try:
         document = json.loads(path.read_bytes())
@@ -143,7 +143,7 @@ def _configuration(directory: Path) -> dict[str, Any]:
     return document if isinstance(document, dict) else {}
 
 
-def _remove(home: Home, args: Namespace) -> int:
+def _remove_image(home: Home, args: Namespace) -> int:
     place = _directory(home, args.name)
     if place.is_dir():
         shutil.rmtree(place)
@@ -160,12 +160,12 @@ def _directory(home: Home, name: str) -> Path:
     return home.images / quote(reference if has_tag else repository(reference), safe="")
 
 
-def _known(home: Home) -> Iterator[tuple[str, Path]]:
+def _list_stand_ins(home: Home) -> Iterator[tuple[str, Path]]:
     if home.images.is_dir():
         yield from (
             (unquote(each.name), each) for each in home.images.iterdir() if (each / "config.json").exists()
         )
 
 
-def _shown(config: dict[str, Any]) -> str:
+def _command_line_of(config: dict[str, Any]) -> str:
     return " ".join([*(config.get("Entrypoint") or []), *(config.get("Cmd") or [])])

@@ -29,9 +29,10 @@ class Bar(MovingLine):
         now_s = time.monotonic()
         if self._moves and now_s - self._shown_s >= INTERVAL_S:
             self._shown_s = now_s
-            self._replace(self.line())
+            self._replace_line(self.line())
 
     def line(self) -> str:
+        """Render the progress bar of an image, with its name and the bytes so far."""
         whole = sum(of for _, of in self._parts.values())
         done = sum(here for here, _ in self._parts.values()) / 2
         filled = round(WIDTH * done / whole) if whole else 0

@@ -81,10 +81,10 @@ def _print_table(rows: list[dict[str, object]]) -> None:
         hint = "there are no images; `balsa image pull` and `balsa image load` add some"
         print(as_typed(hint), file=sys.stderr)
         return
-    output.print_table([HEADER, *_lines(rows)])
+    output.print_table([HEADER, *_table_rows(rows)])
 
 
-def _lines(rows: list[dict[str, object]]) -> Iterator[tuple[str, str, str, str]]:
+def _table_rows(rows: list[dict[str, object]]) -> Iterator[tuple[str, str, str, str]]:
     for row in rows:
         short = str(row["id"]).partition(":")[2][:ID_LENGTH]
         yield str(row["name"]), short, mib(int(str(row["sizeBytes"]))), "yes" if row["used"] else "no"

@@ -30,7 +30,7 @@ def fetch(home: Home, spec: ClusterSpec, images: Sequence[str | Path]) -> None:
     """Pull or load the images that a cluster file names. Raises ClusterError."""
     if images:
         mode = PullMode(settings.by_key()["pull"].get(spec))
-        pod_rights.call(lambda: asyncio.run(_fetch(home, images, mode)))
+        pod_rights.call(lambda: asyncio.run(_load_or_pull_images(home, images, mode)))
 
 
 def build(home: Home, wanted: Sequence[Build], progress: Progress) -> set[str]:
@@ -44,7 +44,7 @@ def build(home: Home, wanted: Sequence[Build], progress: Progress) -> set[str]:
             image_id = builds.build(each, Path(scratch))
             if before is None or before.id != image_id or store.find(reference) is None:
                 archive = builds.save(each, image_id, Path(scratch))
-                pod_rights.call(partial(_load, store, home, archive, reference))
+                pod_rights.call(partial(_load_archive_quietly, store, home, archive, reference))
         if before is not None and (after := store.name_of(reference)) is not None and after.id != before.id:
             replaced.add(reference)
         progress.done(str(each))
@@ -57,12 +57,12 @@ def ids(home: Home, built: Sequence[Build]) -> dict[str, str]:
     return {name: found.id for name in names if (found := store.name_of(name))}
 
 
-def _load(store: Store, home: Home, archive: Path, reference: str) -> None:
+def _load_archive_quietly(store: Store, home: Home, archive: Path, reference: str) -> None:
     store.create()
     asyncio.run(commands.load_archive(store, home, archive, reference, quietly=True))
 
 
-async def _fetch(home: Home, images: Sequence[str | Path], mode: PullMode) -> None:
+async def _load_or_pull_images(home: Home, images: Sequence[str | Path], mode: PullMode) -> None:
     store = Store(directory(), home.images)
     try:
         store.create()

@@ -46,7 +46,7 @@ class Project:
         patch.setattr(inventory.Inventory, "save", lambda it: self.is_killed or save(it))
         patch.setattr(client, "request", self._request)
         patch.setattr(tools, "run", self.helm.run)
-        patch.setattr(helm, "_version", helm._version.__wrapped__)
+        patch.setattr(helm, "_helm_version", helm._helm_version.__wrapped__)
         api.create("/api/v1/namespaces", builders.namespace(self.namespace))
 
     def make(self, kind: str, name: str, version: str = "v1", **fields) -> dict:

@@ -171,7 +171,7 @@ def long(): raise ValueError("x" * 2000)
 )
 def test_what_a_function_answers(tmp_path, monkeypatch, capfd, name, problem):
     (tmp_path / "own_checks.py").write_text(FUNCTIONS)
-    monkeypatch.setattr(user_function, "_end_with_input", lambda: None)
+    monkeypatch.setattr(user_function, "_die_when_stdin_closes", lambda: None)
     monkeypatch.setattr(sys, "stdin", io.StringIO("load\ncall\n"))
     monkeypatch.setattr(sys, "path", list(sys.path))
     monkeypatch.setitem(sys.modules, "own_checks", None)

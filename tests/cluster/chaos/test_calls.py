@@ -33,7 +33,7 @@ for family, host in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
     for port in (53, 8125):
         socket.socket(family, socket.SOCK_DGRAM).sendto(bytes(12) + b"\\2db\\0", (host, port))
     for tap in taps:
-        print(sorted({(each.kind, each.name) for each in map(packets.parse, capture._buffered(tap))}))
+        print(sorted({(each.kind, each.name) for each in map(packets.parse, capture._drain_packets(tap))}))
 """
 
 

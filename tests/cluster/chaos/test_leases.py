@@ -34,7 +34,7 @@ def inject(supervisor: Supervisor, kind: str, delay_s: float = 0.0, **more: Any)
         "processes": ["store-1"],
         "for_s": 600,
     }
-    return supervisor._handle(request | more)["id"]
+    return supervisor._handle_request(request | more)["id"]
 
 
 def test_a_lease_ends_with_its_time_or_its_holder(supervisor: Supervisor) -> None:
@@ -53,9 +53,9 @@ def test_one_fault_ends_and_the_other_stays(supervisor: Supervisor) -> None:
     first, _ = inject(supervisor, "partition"), inject(supervisor, "slow-disk", 0.5)
     with pytest.raises(ClusterError, match="already"):
         inject(supervisor, "partition")
-    supervisor._handle({"op": "heal", "ids": [first]})
+    supervisor._handle_request({"op": "heal", "ids": [first]})
     assert json.loads((supervisor.home.faults / "store-1").read_text()) == {"sync_delay_s": 0.5}
-    supervisor._handle({"op": "heal"})
+    supervisor._handle_request({"op": "heal"})
     assert list(supervisor.home.faults.iterdir()) == []
 
 
@@ -77,13 +77,13 @@ def test_links_between_members_are_cut_and_healed_one_by_one(supervisor: Supervi
 
     first, _ = cut("store-2"), cut("store-3")
     assert told() == {"cut_peers": ["store-2", "store-3"]}
-    assert not supervisor._leases().is_cut_off("store-1")
+    assert not supervisor._fault_leases().is_cut_off("store-1")
     for wrong in (("store-2",), ("store-1",), ("node-1",), ("nobody",), ("store-2", "pause")):
         with pytest.raises(ClusterError, match=r"already|two members"):
             cut(*wrong)
-    supervisor._handle({"op": "heal", "ids": [first]})
+    supervisor._handle_request({"op": "heal", "ids": [first]})
     assert told() == {"cut_peers": ["store-3"]}
-    assert supervisor._leases().of("store-1") == ["partition from store-3"]
+    assert supervisor._fault_leases().of("store-1") == ["partition from store-3"]
 
 
 def test_what_was_killed_stays_away_until_it_is_healed(supervisor: Supervisor) -> None:
@@ -91,7 +91,7 @@ def test_what_was_killed_stays_away_until_it_is_healed(supervisor: Supervisor) -
     inject(supervisor, "kill")
     supervisor._died(child, 9)
     assert child.due == max(supervisor.leases.due())
-    supervisor._handle({"op": "heal"})
+    supervisor._handle_request({"op": "heal"})
     assert (child.state, child.due) == (State.RESTARTING, 0)
 
 
@@ -116,7 +116,10 @@ def test_a_process_may_leave_the_cluster_with_its_fault(supervisor: Supervisor) 
 def test_a_bad_request_breaks_nothing(supervisor: Supervisor, wrong: dict[str, Any]) -> None:
     with pytest.raises(ClusterError):
         inject(supervisor, "pause", **wrong)
-    assert (supervisor.children["store-1"].state, supervisor._leases().of("store-1")) == (State.RUNNING, [])
+    assert (supervisor.children["store-1"].state, supervisor._fault_leases().of("store-1")) == (
+        State.RUNNING,
+        [],
+    )
 
 
 def test_a_link_cannot_be_cut_without_network_namespaces(supervisor: Supervisor) -> None:

@@ -24,7 +24,7 @@ FAULTS_PAGE = (Path(__file__).parents[3] / "docs/faults.md").read_text()
 
 
 def settings(line: str) -> plan.Settings:
-    return chaos._settings(parser._parse(["chaos", *shlex.split(line)]))
+    return chaos._read_plan_settings(parser._parse(["chaos", *shlex.split(line)]))
 
 
 def rounds(line: str) -> list[list[Strike]]:

@@ -157,10 +157,10 @@ def test_without_namespaces_sockets_are_those_of_this_machine(monkeypatch):
 
 def test_sockets_are_passed_out():
     ours, theirs = socket.socketpair()
-    thread = threading.Thread(target=sockets._serve, args=(theirs,))
+    thread = threading.Thread(target=sockets._hand_out_sockets, args=(theirs,))
     thread.start()
     with theirs:
-        with ours, sockets._receive(ours, socket.AF_INET) as made:
+        with ours, sockets._request_socket(ours, socket.AF_INET) as made:
             assert (made.family, made.type) == (socket.AF_INET, socket.SOCK_STREAM)
         thread.join()
 

@@ -61,7 +61,7 @@ def test_what_is_well_and_what_is_not() -> None:
 def test_without_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:
     reasons = ("not root", "user namespaces cannot be used: no")
     monkeypatch.setattr(doctor.fabric, "capabilities", lambda: Capabilities(Mode.NONE, reasons))
-    found = doctor._network()
+    found = doctor._check_network()
     assert found.but[:2] == reasons
     assert "POD_IP" in found.but[2]
 
@@ -69,7 +69,7 @@ def test_without_namespaces(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_without_overlays(monkeypatch: pytest.MonkeyPatch) -> None:
     answer = {"isolated": True, "user_namespace": True, "without_overlays": "Operation not permitted"}
     monkeypatch.setattr(doctor, "probe", lambda _: answer)
-    consequence, remedy = doctor._isolation().but
+    consequence, remedy = doctor._check_isolation().but
     assert consequence.startswith("images cannot run")
     assert "Linux 5.11" in remedy
 
@@ -104,8 +104,8 @@ def test_a_user_outside_the_docker_group(sockets: list[Path], monkeypatch: pytes
 def test_without_egress(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor.fabric, "capabilities", lambda: Capabilities(Mode.ROOT))
     monkeypatch.setattr(doctor.fabric, "why_no_egress", lambda _: "no nf_tables")
-    assert doctor._network().but[0] == "pods reach nothing outside the cluster: no nf_tables"
-    assert "sudo modprobe" in doctor._network().but[1]
+    assert doctor._check_network().but[0] == "pods reach nothing outside the cluster: no nf_tables"
+    assert "sudo modprobe" in doctor._check_network().but[1]
 
 
 def test_without_low_ports(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

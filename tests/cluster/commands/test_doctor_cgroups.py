@@ -52,7 +52,7 @@ def examine(tmp_path, monkeypatch):
             "cgroups.create": lambda _: fail(unusable),
             "cgroups.enter": lambda *_: None,
             "os.geteuid": lambda: uid,
-            "_output": lambda program, *_: printed.get(program, ""),
+            "_command_output": lambda program, *_: printed.get(program, ""),
             "limits.CGROUP_ROOT": tmp_path,
             "scope.SYSTEMD_BOOTED": tmp_path,
         }

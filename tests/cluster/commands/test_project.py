@@ -198,7 +198,7 @@ def test_charts_and_kustomizations_go_through_the_users_programs(sim, shop, monk
     monkeypatch.setattr(tools, "subprocess", SimpleNamespace(run=run, DEVNULL=None))
     monkeypatch.setattr(tools, "shutil", SimpleNamespace(which=lambda name: name))
     monkeypatch.setattr(tools, "digest", lambda _: "DIGEST")
-    monkeypatch.setattr(helm, "_version", lambda: (4, 2))
+    monkeypatch.setattr(helm, "_helm_version", lambda: (4, 2))
     for name in ("dev/kustomization.yaml", "db/Chart.yaml", "v.yaml"):
         write(sim, "", name)
     write(
@@ -381,7 +381,7 @@ def test_an_image_is_built_and_only_a_changed_one_restarts_its_workloads(sim, sh
     commands, image_id = [], "sha256:" + "a" * 64
     monkeypatch.setattr(tools, "run", run)
     monkeypatch.setattr(builds, "builder", lambda: "podman")
-    monkeypatch.setattr(wanted, "_load", load)
+    monkeypatch.setattr(wanted, "_load_archive_quietly", load)
     monkeypatch.setattr(wanted.pod_rights, "call", lambda work: work())
     template = {"spec": {"containers": [{"name": "web", "image": "shop:dev"}]}}
     write(sim, json.dumps(DEPLOYMENT | {"spec": {"template": template}}), "app/a.yaml")

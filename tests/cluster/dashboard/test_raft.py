@@ -35,9 +35,9 @@ def supervisor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Supe
             for name, kind in kinds.items()
         }
         made = Supervisor(Home(tmp_path), children, {}, {})
-        monkeypatch.setattr(control, "call", lambda _, request: {"code": "", **made._handle(request)})
+        monkeypatch.setattr(control, "call", lambda _, request: {"code": "", **made._handle_request(request)})
         yield made
-        made._leases().expire(everything=True)
+        made._fault_leases().expire(everything=True)
         made.selector.close()
         process.kill()
 
@@ -66,10 +66,13 @@ async def test_healing_all_ends_no_other_fault(supervisor: Supervisor) -> None:
         ("node-1", {"kind": "partition"}),
         (B, {"kind": "partition", "direction": "in"}),
     ):
-        supervisor._handle({"op": "inject", "fault": fault, "processes": [name], "for_s": 60})
+        supervisor._handle_request({"op": "inject", "fault": fault, "processes": [name], "for_s": 60})
     assert await cut_links(raft) == [(A, B), (B, C)]
     await raft.heal([])
-    assert [each["processes"] for each in supervisor._handle({"op": "faults"})["faults"]] == [[A], ["node-1"]]
+    assert [each["processes"] for each in supervisor._handle_request({"op": "faults"})["faults"]] == [
+        [A],
+        ["node-1"],
+    ]
 
 
 @pytest.mark.parametrize("names", [[], [A, A], [A, B, C], ["node-1"], [A, "nobody"]], ids=str)

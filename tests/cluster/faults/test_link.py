@@ -87,7 +87,7 @@ async def site(networks, tmp_path):
     tasks = []
 
     async def hold():
-        tasks.append(asyncio.create_task(link_filter._hold(api.client(), home, 1, CUT, 600)))
+        tasks.append(asyncio.create_task(link_filter._keep_filters_current(api.client(), home, 1, CUT, 600)))
         await eventually(link.report_path(home, 1).exists, "it reports")
         link.wait_until_in_force(home, 1)
 

@@ -32,7 +32,7 @@ def sudo(tmp_path, monkeypatch):
     (tmp_path / "sudo").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr("cluster.host.changes.os", type("Os", (), {"geteuid": lambda: 1000}))
-    monkeypatch.setattr(fix, "_record", lambda: tmp_path / "data" / "host-changes.json")
+    monkeypatch.setattr(fix, "_changes_file", lambda: tmp_path / "data" / "host-changes.json")
     monkeypatch.setattr(fix, "_left", lambda: "")
 
     def taken():
@@ -122,15 +122,15 @@ def test_nothing_is_called_where_nothing_is_missing_or_nothing_helps(sim, sudo):
 
 
 def test_a_record_of_format_1_is_undone(sim, sudo):
-    fix._record().parent.mkdir()
-    shutil.copy(Path(__file__).with_name("host-changes-1.json"), fix._record())
+    fix._changes_file().parent.mkdir()
+    shutil.copy(Path(__file__).with_name("host-changes-1.json"), fix._changes_file())
     sim.balsa("doctor --undo --yes")
     assert sudo() == ["sed -i /^ann:100000:65536$/d /etc/subuid /etc/subgid"]
 
 
 @pytest.mark.parametrize(("text", "expected"), [('{"format": 2}', "has format 2"), ("[", "cannot be read")])
 def test_a_record_that_cannot_be_read_changes_nothing(ubuntu, sudo, text, expected):
-    fix._record().parent.mkdir()
-    fix._record().write_text(text)
+    fix._changes_file().parent.mkdir()
+    fix._changes_file().write_text(text)
     assert expected in ubuntu.balsa("doctor --fix --yes")
-    assert (sudo(), fix._record().read_text()) == ([], text)
+    assert (sudo(), fix._changes_file().read_text()) == ([], text)

@@ -259,9 +259,11 @@ class Site:
         patch.setattr(keys, "fetch", fetch)
         patch.setattr(probe, "source_towards", lambda _: self.typing.address)
         patch.setattr(join, "_admission", admission)
-        patch.setattr(join, "_capabilities", lambda: SimpleNamespace(mode=None))
+        patch.setattr(join, "_require_netns", lambda: SimpleNamespace(mode=None))
         patch.setattr(
-            join, "_probe", lambda _: SimpleNamespace(address=self.typing.address, close=lambda: None)
+            join,
+            "_open_vxlan_probe",
+            lambda _: SimpleNamespace(address=self.typing.address, close=lambda: None),
         )
         for owner, name in (
             *((join, each) for each in ("_probe_path", "_check_flags")),

@@ -310,7 +310,7 @@ def test_the_unit_of_an_ordinary_user(sim, first, monkeypatch, fails):
 @pytest.mark.parametrize("ending", ["up --no-autostart", "down --delete"])
 def test_a_cluster_starts_at_boot_from_when_it_is_asked_to_until_it_is_not(sim, monkeypatch, ending):
     monkeypatch.setattr(scope, "SYSTEMD_BOOTED", sim.directory)
-    monkeypatch.setattr(autostart, "_path", lambda _: sim.directory / "units/balsa.service")
+    monkeypatch.setattr(autostart, "_unit_file_path", lambda _: sim.directory / "units/balsa.service")
     monkeypatch.setattr(autostart, "_systemctl", lambda *_: None)
     assert "exclude each other" in sim.balsa("up --autostart --delete-after 1")
     assert "balsa.service starts the cluster" in sim.balsa("up --store-only --stores 1 --autostart")

@@ -216,8 +216,8 @@ async def test_only_a_control_plane_machine_needs_its_files(tmp_path, monkeypatc
     flags = ["--kubeconfig=k", "--address=a", "--port=1", "--mtu=1", "--network-directory=n", "--image-dir=i"]
     monkeypatch.setattr(agent.of_nodes, "serve", serve := AsyncMock())
     with pytest.raises(FatalError, match="is missing"):
-        await agent._main(agent.parser().parse([f"--state-directory={tmp_path}", *flags]), None)
-    await agent._main(agent.parser().parse(flags), None)
+        await agent._serve_machine(agent.parser().parse([f"--state-directory={tmp_path}", *flags]), None)
+    await agent._serve_machine(agent.parser().parse(flags), None)
     assert [each.args[2].own for each in serve.await_args_list] == [""]
 
 
@@ -302,7 +302,7 @@ async def tell(registration: Registration, response: WatchResponse) -> None:
         is_read.set()
 
     is_read = asyncio.Event()
-    async with running(registration._watch(SimpleNamespace(watch=watch))):
+    async with running(registration._watch_node_deletions(SimpleNamespace(watch=watch))):
         await is_read.wait()
 
 

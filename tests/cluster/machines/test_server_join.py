@@ -169,7 +169,10 @@ def test_a_start_waits_for_the_node_and_a_while_for_the_voters(
     monkeypatch.setattr(member, "start", lambda *_: why)
     monkeypatch.setattr(servers, "_is_settled", lambda _: settled.pop(0))
     monkeypatch.setattr(servers, "_POLL_S", servers.VOTE_TIMEOUT_S / 4.5)
-    assert (outcome(ClusterError, servers._start, having(tmp_path, files), QUIET), len(settled)) == (
+    assert (
+        outcome(ClusterError, servers._start_and_await_voters, having(tmp_path, files), QUIET),
+        len(settled),
+    ) == (
         error,
         left,
     )
@@ -251,7 +254,7 @@ def test_the_specification_with_which_a_machine_joins(
 def test_the_plan_of_a_join_knows_whether_the_machine_has_a_node(
     tmp_path, monkeypatch, files, spec, last, has_node
 ):
-    monkeypatch.setattr(servers._Joining, "_prepare", lambda *_: [Step(last)])
+    monkeypatch.setattr(servers._Joining, "_plan_and_begin_join", lambda *_: [Step(last)])
     monkeypatch.setattr(KubeConfig, "load", lambda _: KubeConfig("", b""))
     monkeypatch.setattr(servers, "ApiClient", Mock())
     monkeypatch.setattr(steps.Command, "run", run := Mock())
@@ -276,11 +279,11 @@ def knowing(monkeypatch):
 
         taken = []
         monkeypatch.setattr(steps.facts, "gather", lambda *_: found)
-        monkeypatch.setattr(steps.Command, "_take", take)
+        monkeypatch.setattr(steps.Command, "_carry_out_step", take)
         return taken
 
     monkeypatch.setattr(pki, "ensure", Mock())
-    monkeypatch.setattr(steps.Command, "_take_turn", Mock())
+    monkeypatch.setattr(steps.Command, "_take_restart_lock", Mock())
     return know
 
 

@@ -264,7 +264,9 @@ async def test_a_quiet_stream_of_authors_shows_that_its_machine_lives(first, mon
 
     note, written = notes.Note(7, 0, "alice", "create"), []
     async with RawTestServer(short) as server, aiohttp.ClientSession() as session:
-        await authors._receive(session, str(server.make_url("/")), SimpleNamespace(write=written.append))
+        await authors._copy_notes_from_stream(
+            session, str(server.make_url("/")), SimpleNamespace(write=written.append)
+        )
     assert written == [note]
 
 

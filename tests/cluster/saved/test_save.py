@@ -31,21 +31,24 @@ from tests.node.images.test_packed import load
 def test_a_full_disk_names_the_file_and_keeps_the_earlier_one(tmp_path):
     path = tmp_path / "shop.balsa"
     path.write_bytes(file.HEAD)
-    with pytest.raises(ClusterError, match=r"shop\.balsa: No space .*nothing was saved"), save._draft(path):
+    with (
+        pytest.raises(ClusterError, match=r"shop\.balsa: No space .*nothing was saved"),
+        save._write_through_draft(path),
+    ):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     assert (list(tmp_path.iterdir()), path.read_bytes()) == ([path], file.HEAD)
 
 
 def test_a_dash_does_not_become_a_file_with_secrets(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(ClusterError, match="standard output"), save._draft(Path("-")):
+    with pytest.raises(ClusterError, match="standard output"), save._write_through_draft(Path("-")):
         pass
     assert list(tmp_path.iterdir()) == []
 
 
 def test_nothing_is_there_until_the_file_is_whole(tmp_path):
     path = tmp_path / "shop.balsa"
-    with save._draft(path) as out:
+    with save._write_through_draft(path) as out:
         out.write(b"whole")
         assert list(tmp_path.iterdir()) == []
     assert (list(tmp_path.iterdir()), path.read_bytes()) == ([path], b"whole")
@@ -74,9 +77,12 @@ def test_a_named_draft_is_new_and_private(tmp_path: Path, monkeypatch: pytest.Mo
 
 def test_another_file_is_not_replaced_and_another_error_is_not_hidden(tmp_path: Path) -> None:
     (tmp_path / "notes").write_text("mine")
-    with pytest.raises(ClusterError, match="is not a saved cluster"), save._draft(tmp_path / "notes"):
+    with (
+        pytest.raises(ClusterError, match="is not a saved cluster"),
+        save._write_through_draft(tmp_path / "notes"),
+    ):
         pass
-    with pytest.raises(PermissionError), save._draft(tmp_path / "new"):
+    with pytest.raises(PermissionError), save._write_through_draft(tmp_path / "new"):
         raise PermissionError(errno.EACCES, "a volume is closed")
     assert [each.read_text() for each in tmp_path.iterdir()] == ["mine"]
 
@@ -103,7 +109,7 @@ def test_a_file_names_the_data_that_other_machines_have(number: int, nodes: int,
     values = stored("minions", "node-1") | stored("minions", "m2", {machines.JOINED: "true"})
     values |= volume_on("node-1") | volume_on("m2")
     state = State(1, values | stored("persistentvolumes", "disk", csi={"driver": "disk.balsa.dev"}))
-    lines = list(save._of_other_machines(spec, state))
+    lines = list(save._omissions_on_other_machines(spec, state))
     assert [part for part, line in zip(missing, lines, strict=True) if part not in line] == []
     counts = save._of_one_machine(spec, state).counts
     assert (counts["stores"], counts["nodes"]) == (3, nodes)
@@ -112,7 +118,7 @@ def test_a_file_names_the_data_that_other_machines_have(number: int, nodes: int,
 def test_a_joined_machine_that_is_left_alone_saves_a_cluster_with_nodes() -> None:
     spec = replace(spec_file.create(nodes=0), machine=Identity("m2", 1, "b"))
     assert save._of_one_machine(spec, State(1, {})).counts["nodes"] == spec_file.create().counts["nodes"]
-    assert list(save._of_other_machines(spec, State(1, {}))) == []
+    assert list(save._omissions_on_other_machines(spec, State(1, {}))) == []
 
 
 @pytest.mark.parametrize("missing", ["", "its configuration", "its layer"])

@@ -31,7 +31,7 @@ def apply(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(owner, name, remembered)
 
     once(CertificateAuthority, "create", lambda name: name)
-    once(pki, "_issue", lambda authority, leaf: (authority.cert_pem, leaf))
+    once(pki, "_issue_leaf", lambda authority, leaf: (authority.cert_pem, leaf))
     once(yaml_text, "dump", lambda *given: repr(given))
     once(parser, "_parsers", lambda words: tuple(words[:1]))
     once(KubeConfig, "ssl_context", lambda it: (it.ca_data, it.cert_data, it.key_data, it.insecure))

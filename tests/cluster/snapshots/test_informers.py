@@ -22,14 +22,14 @@ from tests.ports import free_port
 class OfThisProcess(Informers):
     asked = 0
 
-    async def _metrics(self, port: int, name: str) -> str:
+    async def _fetch_metric(self, port: int, name: str) -> str:
         self.asked += 1
         return generate_latest().decode()
 
 
 async def test_it_waits_for_earlier_reconciles_and_not_for_later_ones() -> None:
     informers, earlier = OfThisProcess(cast(Any, None), cast(Any, None)), reconciles.begin()
-    waiting = asyncio.create_task(informers._wait("controller-manager-1", 0, News()))
+    waiting = asyncio.create_task(informers._wait_until_caught_up("controller-manager-1", 0, News()))
     while informers.asked < 4:
         assert not waiting.done()
         await asyncio.sleep(0)
@@ -49,7 +49,7 @@ class Scripted(Informers):
         )
         self.versions = list(versions)
 
-    async def _metrics(self, port: int, name: str) -> str:
+    async def _fetch_metric(self, port: int, name: str) -> str:
         line = NAME + '{{resource="pods",field_selector="{}",label_selector="{}",namespace=""}} {}\n'
         others = (
             line.format("spec.nodeName=other", "", 1)

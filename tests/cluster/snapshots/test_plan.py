@@ -158,7 +158,7 @@ def test_the_accounts_of_built_in_controllers_stay() -> None:
 
 
 def test_what_lets_machines_in_is_neither_removed_nor_brought_back() -> None:
-    for_tokens = invitation._for_all_tokens(KubeConfig("https://192.0.2.10:6443", b""))
+    for_tokens = invitation._objects_shared_by_tokens(KubeConfig("https://192.0.2.10:6443", b""))
     secrets = [
         {"kind": "Secret", "metadata": {"name": each, "namespace": machines.NAMESPACE}}
         for each in (machines.secret_name("m4"), "bootstrap-token-abcdef")

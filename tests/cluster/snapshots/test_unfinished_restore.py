@@ -38,7 +38,7 @@ class InMemory(States):
     async def _read_changes(self, since: int) -> tuple[set[bytes], dict[bytes, bytes], int]:
         return set(self.values), dict(self.values) if since < 2 else {}, 2
 
-    async def _write(self, plan: Plan) -> News:
+    async def _write_plan(self, plan: Plan) -> News:
         if self.is_killed and plan.size:
             raise Killed
         self.values |= plan.put

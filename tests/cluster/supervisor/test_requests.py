@@ -19,7 +19,7 @@ def answer_to(supervisor: Supervisor, line: bytes) -> dict:
     with control.listen(supervisor.home) as supervisor.listener, socket.socket(socket.AF_UNIX) as client:
         client.connect(str(supervisor.home.control))
         client.sendall(line + b"\n")
-        supervisor._serve()
+        supervisor._serve_one_request()
         return json.loads(client.recv(65536))
 
 

@@ -111,7 +111,7 @@ def test_a_standby_takes_over_without_a_new_descriptor(cluster, monkeypatch):
 
 
 def test_a_shutdown_that_fails_still_ends_every_process(cluster, monkeypatch):
-    monkeypatch.setattr(type(cluster.supervisor), "_stop", failing_with(errno.EINVAL))
+    monkeypatch.setattr(type(cluster.supervisor), "_stop_children", failing_with(errno.EINVAL))
     assert "stopped the cluster" in cluster.balsa("down")
     assert (cluster.exit_status, cluster.log().endswith("INFO stopped\n")) == (0, True)
 

@@ -61,6 +61,6 @@ def test_no_cgroup_is_made_before_systemd_has_moved_the_process(
     unit, delegated = f"balsa-{os.getpid()}.scope", []
     earlier = iter([Path("terminal.scope")] * 3)
     monkeypatch.setattr(limits, "own_group", lambda: next(earlier, Path(unit)))
-    monkeypatch.setattr(scope, "_delegate", delegated.append)
+    monkeypatch.setattr(scope, "_delegate_controllers", delegated.append)
     assert (scope.enter("a cluster"), delegated) == (unit, [Path(unit)])
     assert f"PIDs au 1 {os.getpid()} Delegate b true" in busctl.with_suffix(".calls").read_text()

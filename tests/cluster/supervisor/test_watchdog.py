@@ -83,7 +83,7 @@ def test_a_heartbeat_saves_it(stopped):
 )
 def test_it_is_left_alone_when_somebody_wants_it_so(stopped, request_):
     supervisor, child, _ = stopped
-    supervisor._handle(request_)
+    supervisor._handle_request(request_)
     for _ in range(LOOKS):
         supervisor._check(0.0)
     assert not child.is_hung

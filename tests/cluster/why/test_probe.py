@@ -123,7 +123,7 @@ def test_only_a_name_that_a_browser_finds_gets_a_url(tmp_path, monkeypatch, host
     (tmp_path / "hosts").write_text("127.0.0.1 known.example # other.example\n10.0.0.1 other.example")
     monkeypatch.setattr(urls, "_HOSTS", tmp_path / "hosts")
     outcome = probe.Outcome(Endpoint("127.0.0.1", 8080, host), 302, elsewhere="https at a.example")
-    assert answers._sentence(Key("", "Ingress", "", "shop"), outcome).startswith(expected)
+    assert answers._describe_probe_outcome(Key("", "Ingress", "", "shop"), outcome).startswith(expected)
 
 
 def test_a_silent_server_has_a_bound(monkeypatch):

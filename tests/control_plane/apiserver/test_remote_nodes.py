@@ -258,7 +258,7 @@ async def test_a_certificate_does_not_speak_for_the_machine_that_joins_under_its
 
 
 def test_tokens_and_machines_are_bound_to_these_roles_alone():
-    objects = list(invitation._for_all_tokens(KubeConfig("https://192.0.2.10:6443", b"")))
+    objects = list(invitation._objects_shared_by_tokens(KubeConfig("https://192.0.2.10:6443", b"")))
     bound = {(each["subjects"][0]["name"], each["roleRef"]["name"]) for each in objects if "roleRef" in each}
     assert bound == {
         ("system:unauthenticated", "kubeadm:bootstrap-signer-clusterinfo"),

@@ -136,14 +136,14 @@ class Modelled(World):
         spec = SimpleNamespace(server=str, is_store_only=False, counts={"ingress_controllers": 0})
         clock = SimpleNamespace(monotonic=lambda: self._now_s, sleep=self._sleep)
         patch.setattr(spec_file, "load", lambda _: spec)
-        patch.setattr(start, "_stored", lambda _: None)
+        patch.setattr(start, "_try_load_spec", lambda _: None)
         patch.setattr(application, "check_ports", lambda *_: None)
         patch.setattr(application, "time", clock)
         patch.setattr(ClusterClient, "api_context", None)
         patch.setattr(Progress, "during", lambda *_: nullcontext())
         patch.setattr(durability, "sync", lambda _: None)
         patch.setattr(overload, "slowdown", lambda: 1.0)
-        patch.setattr(helm, "_version", lambda: (4, 2))
+        patch.setattr(helm, "_helm_version", lambda: (4, 2))
         patch.setattr(tools, "run", Programs(self._model, self._helm_writing).run)
         patch.setattr(
             client,
