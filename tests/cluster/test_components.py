@@ -31,13 +31,6 @@ SMALL = (
 
 
 @pytest.fixture
-def home(tmp_path: Path) -> Home:
-    made = Home(tmp_path / "home")
-    made.create()
-    return made
-
-
-@pytest.fixture
 def with_clock() -> Iterator[None]:
     components.register(clock.COMPONENT)
     yield

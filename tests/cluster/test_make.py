@@ -159,17 +159,6 @@ Supervisor(home, {}, {}, {}).run()
 """
 
 
-STARTING = """
-import sys, time
-from pathlib import Path
-from cluster.home import Home
-home = Home(Path(sys.argv[1]))
-home.note_pid(home.take_lock())
-print(flush=True)
-time.sleep(60)
-"""
-
-
 def test_a_supervisor_that_does_not_listen_yet_is_ended_too(tmp_path: Path) -> None:
     home = Home(tmp_path)
     home.create()

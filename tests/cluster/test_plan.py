@@ -36,13 +36,6 @@ from cluster.home import Home
 from cluster.state import pki, ports, spec_file
 
 
-@pytest.fixture
-def home(tmp_path: Path) -> Home:
-    made = Home(tmp_path / "home")
-    made.create()
-    return made
-
-
 def test_a_specification_is_read_as_it_was_written(home: Home) -> None:
     assert spec_file.load(home) is None
     spec = spec_file.create(nodes=2)

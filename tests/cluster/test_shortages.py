@@ -31,12 +31,6 @@ sys.stdin.read()
 """
 
 
-@pytest.fixture
-def home(tmp_path):
-    (made := Home(tmp_path / "home")).create()
-    return made
-
-
 @contextmanager
 def holding_the_lock(home, name="supervisor"):
     command, pipe = [sys.executable, "-c", HOLDER, home.root, name], subprocess.PIPE

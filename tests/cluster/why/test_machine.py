@@ -60,7 +60,6 @@ def test_a_simulated_node_is_played_by_another_process() -> None:
     check(why("node/hollow-0001", world), "process/hollow-nodes is paused", "balsa resume hollow-nodes")
 
 
-RUNNING = {"state": {"running": {}}, "ready": True}
 CRASHED = {
     "restartCount": 2,
     "state": {"waiting": {"reason": "CrashLoopBackOff"}},
