@@ -243,7 +243,7 @@ def received(self: Any, data: bytes, client: tuple[str, int]) -> None:
 
 
 def answer(self: Any, data: bytes, client: tuple[str, int]) -> None:
-    self._answer(client, data)
+    self._send_to_client(client, data)
 
 
 # The runtime `process`

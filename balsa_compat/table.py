@@ -221,6 +221,7 @@ NAMES = {
         "Storage": "balsa_compat.unused_control_plane",
     },
     "control_plane.apiserver.admission.versions": {"SCALE_GVK": "balsa_compat.constants"},
+    "control_plane.apiserver.admission.webhooks.mutating": {"Object": "control_plane.api.meta"},
     "control_plane.apiserver.authn.oidc_discovery": {
         "CACHE_CONTROL": "balsa_compat.constants",
         "DISCOVERY_CONTENT_TYPE": "balsa_compat.constants",
