@@ -26,7 +26,7 @@ def collides(objects: Objects, live: Object, wanted: Object) -> bool:
         return True
     # Workloads that have shared a claim so far can go on doing so.
     shared = _written_claims(live) & _written_claims(wanted)
-    return any(_is_for_one(objects, each) for each in shared) and objects.find(wanted) is None
+    return any(_is_single_node_claim(objects, each) for each in shared) and objects.find(wanted) is None
 
 
 def without_node_ports(live: Object, rivals: Iterable[Object]) -> Object | None:
@@ -84,7 +84,7 @@ def _written_claims(obj: Object) -> set[tuple[str, str]]:
     return {(Key.of(obj).namespace, str(each.get("claimName"))) for each in written}
 
 
-def _is_for_one(objects: Objects, claim: tuple[str, str]) -> bool:
+def _is_single_node_claim(objects: Objects, claim: tuple[str, str]) -> bool:
     metadata = dict(zip(("namespace", "name"), claim, strict=True))
     live = objects.find({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata})
     return "ReadWriteMany" not in meta.nested(live, "spec", "accessModes", default=())

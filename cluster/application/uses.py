@@ -68,7 +68,7 @@ class Uses:
         """Return something that needs an object, apart from the objects with the UIDs `going` and all they own."""
         key = Key.of(live)
         if key[:2] in (*_BINDINGS, *_ROLES):
-            return next((user for each, user in self._kept if _is_right_of(live, each)), None)
+            return next((user for each, user in self._kept if _grants_to(live, each)), None)
         if key[:2] not in KINDS:
             return None
         users = self._referring_objects_in(meta.namespace_of(live))
@@ -98,8 +98,8 @@ def pod_spec(obj: Object) -> Object:
     return found if isinstance(found, dict) else {}
 
 
-def _is_right_of(right: Object, kept: Object) -> bool:
-    """Tell whether a binding names a ServiceAccount, or a role is named by a binding."""
+def _grants_to(right: Object, kept: Object) -> bool:
+    """Tell whether `right` is a binding that names the account `kept`, or a role that the binding `kept` names."""
     key, own = Key.of(kept), meta.namespace_of(right)
     if key[:2] in _BINDINGS:
         named = kept["roleRef"]["kind"], kept["roleRef"]["name"]

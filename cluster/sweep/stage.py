@@ -136,6 +136,7 @@ class Stage:
         node = await self._own_node() if name else ""
 
         def pointed(objects: Sequence[Manifest]) -> list[Manifest]:
+            """Point the operator's Deployment among `objects` at the proxy that injects faults."""
             return [
                 replace(each, content=own(each.content)) if is_named(each, name) else each for each in objects
             ]

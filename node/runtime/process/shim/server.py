@@ -162,7 +162,7 @@ class Shim:
             container.status["message"] = one_user.WHY
             processes.kill_everything(container)
 
-    def _forget_change_of_user(self, container: Container) -> None:
+    def _close_setuid_listener(self, container: Container) -> None:
         if container.change_of_user >= 0:
             if container.change_of_user in self.selector.get_map():
                 self.selector.unregister(container.change_of_user)
@@ -310,7 +310,7 @@ class Shim:
         if not container.has_own_pids:
             processes.kill_survivors(container)
         self.output.stop(container)
-        self._forget_change_of_user(container)
+        self._close_setuid_listener(container)
         container.exited(status, cgroups.oom_killed(container.spec["cgroups"]))
         cgroups.remove(container.spec["cgroups"])
         self.memory.limit(container.id, ())
