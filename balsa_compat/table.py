@@ -102,7 +102,7 @@ MODULES = {
     "component_base.flags": "component_base.program.flags",
     "component_base.format_number": "component_base.encodings.format_number",
     "component_base.frames": "component_base.transport.frames",
-    "component_base.free_pages": "component_base.program.free_pages",
+    "component_base.free_pages": "balsa_compat.free_pages",
     "component_base.health": "component_base.program.health",
     "component_base.histogram": "component_base.program.histogram",
     "component_base.http2_frames": "component_base.transport.http2_frames",
@@ -216,6 +216,7 @@ NAMES = {
         "MAX_ATTRIBUTES": "control_plane.api.validation.device_slices",
         "MAX_DEVICES": "control_plane.api.validation.device_slices",
     },
+    "component_base.program.trimming": {"Heap": "balsa_compat.free_pages"},
     "control_plane.apiserver.admission.priority_classes": {
         "ensure_system_priority_classes": "balsa_compat.unused_control_plane",
         "Storage": "balsa_compat.unused_control_plane",

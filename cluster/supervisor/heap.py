@@ -13,12 +13,14 @@ import ctypes
 import gc
 import sys
 
-from component_base.program.free_pages import POOL_BYTES, POOL_HEADER_BYTES, SMALL_SIZES_BYTES, allocate_block
-
+# The layout of pymalloc only says when to stop allocating, so with another layout the children merely share less.
+SMALL_SIZES_BYTES = range(16, 513, 16)
+POOL_BYTES, POOL_HEADER_BYTES = 16 * 1024, 48  # each pool holds blocks of one size
 PLUGS_BYTES = (2024, 488, 232, 104, 56, 24)  # down to glibc's smallest chunk
 MAX_PLUGS = 50_000  # for each size
 
 _libc = ctypes.PyDLL(None)
+allocate_block = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)(("PyObject_Malloc", ctypes.pythonapi))
 
 
 class _Usage(ctypes.Structure):

@@ -4,5 +4,5 @@ the process      process, flags, logs, redaction, output (`-o`), exits, shortage
 its files        user_directories, durability (syncing to disk), manual (its paths in messages)
 health, metrics  health, series, histogram
 the event loop   blocking, eager, deadlines, timeouts, overload, ticks, time_slices
-memory           collector, trimming, free_pages, scratch (files), memory (a cache)
+memory           collector, trimming, scratch (files), memory (a cache)
 """

@@ -27,7 +27,7 @@ class PastEntry(Entry):
         self._selectable = None
 
     @property
-    def raw(self) -> bytes:  # type: ignore[override]
+    def raw(self) -> bytes:
         if not self._shown:
             self._shown = read(self._state, self._key, self.revision)
         return self._shown

@@ -26,6 +26,7 @@ _ARENA_BYTES = 1024 * 1024
 _STEP_BYTES = 3 * POOL_BYTES
 _STEP_BLOCKS = 2048  # this many are freed in about a millisecond
 _GROWTH_BLOCKS = 16_384  # 8 MiB of empty pools: more than is allocated between two collections
+_LEAST_BYTES, _LEAST_BLOCKS, _LEAST_SHARE = 4 * 1024 * 1024, 20_000, 0.05
 _STATM = Path("/proc/self/statm")
 
 _size = ctypes.c_size_t
@@ -47,6 +48,19 @@ def usage() -> Usage:
         return Usage(*(int(pages) * mmap.PAGESIZE for pages in _STATM.read_bytes().split()[:2]))
     except OSError:
         return Usage(0, 0)
+
+
+class Heap(NamedTuple):
+    resident_bytes: int
+    blocks: int  # the blocks of Python's allocator that are in use
+
+    def may_have_free_pages(self, released: Heap) -> bool:
+        """Return whether resident memory has grown much, or many allocator blocks were freed, since the measurement
+        `released`, taken when free pages were last returned to the kernel.
+        """
+        touched_bytes, freed = self.resident_bytes - released.resident_bytes, released.blocks - self.blocks
+        has_grown = touched_bytes > max(_LEAST_BYTES, released.resident_bytes * _LEAST_SHARE)
+        return has_grown or freed > max(_LEAST_BLOCKS, released.blocks * _LEAST_SHARE)
 
 
 class FreePages:
