@@ -15,10 +15,12 @@ import posixpath
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Any
 from urllib.parse import parse_qsl, unquote
+
+import msgspec
 
 from node.ingress.basic_auth import BasicAuth
 from node.ingress.cors import Cors
@@ -144,8 +146,7 @@ class Route:
         return not self.method, -len(self.headers), -len(self.query), self.age
 
 
-@dataclass(slots=True)
-class Asked:
+class Asked(msgspec.Struct):
     """The parts of a request that routes match on. `header` returns a header's value, or None if it is missing."""
 
     host: str
@@ -153,7 +154,7 @@ class Asked:
     method: str
     header: Callable[[str], str | None]
     query: str
-    _parameters: dict[str, str] | None = field(default=None, init=False)
+    _parameters: dict[str, str] | None = None
 
     def parameter(self, name: str) -> str | None:
         """Return the first value of a query parameter, or None."""
@@ -167,9 +168,10 @@ class Table:
     def __init__(self, routes: Mapping[str, Sequence[Route]] | None = None) -> None:
         """Build the table from the routes of each host."""
         self._hosts = {host.lower(): _Host(each) for host, each in (routes or {}).items()}
+        self._fitting_by_name = {name: tuple(self._fitting(name)) for name in self._hosts}
 
     def find(self, asked: Asked) -> Route | None:
-        for host in self._fitting(asked.host):
+        for host in self._fitting_by_name.get(asked.host) or self._fitting(asked.host):
             if (route := host.find(asked)) is not None:
                 return route
         return None
@@ -214,28 +216,33 @@ class _Host:
                 self._prefix[path_of(route.path).rstrip("/")].append(route)
         self._patterns.sort(key=lambda route: -len(route.path))
         self._texts.sort(key=lambda route: -len(route.path))
+        self._longest_prefix = max(map(len, self._prefix), default=0)
 
     def find(self, asked: Asked) -> Route | None:
-        for route in self._candidates(asked.path):
-            if _holds(route, asked):
-                return route
-        return None
-
-    def _candidates(self, path: str) -> Iterator[Route]:
-        yield from self._exact.get(path, ())
+        path = asked.path
+        if path in self._exact and (found := _first(self._exact[path], asked)):
+            return found
         for route in self._patterns:
-            if route.path_fits is not None and route.path_fits(path):
-                yield route
+            if route.path_fits is not None and route.path_fits(path) and _holds(route, asked):
+                return route
         prefix = path.rstrip("/")
-        texts = [each for each in self._texts if path.startswith(each.path)]
+        texts = [each for each in self._texts if path.startswith(each.path)] if self._texts else []
         while True:
             while texts and len(texts[0].path) > len(prefix):
-                yield texts.pop(0)
-            yield from self._prefix.get(prefix, ())
+                if _holds(route := texts.pop(0), asked):
+                    return route
+            if prefix in self._prefix and (found := _first(self._prefix[prefix], asked)):
+                return found
             if not prefix:
-                break
-            prefix = prefix.rpartition("/")[0]
-        yield from self._last
+                return _first(self._last, asked)
+            prefix = prefix[: self._longest_prefix + 1].rpartition("/")[0]
+
+
+def _first(routes: list[Route], asked: Asked) -> Route | None:
+    for route in routes:
+        if _holds(route, asked):
+            return route
+    return None
 
 
 def _holds(route: Route, asked: Asked) -> bool:

@@ -1,5 +1,5 @@
 """The optional C extension, which walks the fields of an object for protobuf, the schema and managedFields, to
-copy it, and to share the equal parts of pods.
+copy it, and to share the equal parts of pods. It also reads the usual HTTP heads for the ingress.
 
 Python is the reference. A function of the extension handles what is usual, and returns NotImplemented for all else,
 errors included; its caller then runs the Python code, which alone words an error. `hatch_build.py` compiles the
@@ -57,6 +57,12 @@ class Extension(Protocol):
     def share(self, value: _T, /) -> _T: ...
 
     def forget_unused(self) -> None: ...
+
+    def request_fields(self, head: bytes, /) -> Any: ...
+
+    def response_fields(self, head: bytes, /) -> Any: ...
+
+    def whole_response(self, data: bytes, max_head_bytes: int, /) -> Any: ...
 
 
 def sources_crc() -> int:

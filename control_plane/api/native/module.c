@@ -17,6 +17,9 @@ static PyMethodDef functions[] = {
     {"has_every_key", has_every_key, METH_VARARGS, "Tell whether a value certainly has as many keys as its JSON."},
     {"share", share, METH_O, "Replace the parts of a value by equal ones that were seen before."},
     {"forget_unused", forget_unused, METH_NOARGS, "Free the parts that `share` alone still holds."},
+    {"request_fields", request_fields, METH_O, "Return the fields of what message.read_request returns."},
+    {"response_fields", response_fields, METH_O, "Return the fields of what message.read_response returns for a GET."},
+    {"whole_response", whole_response, METH_VARARGS, "Return what an Exchange forwards of one complete response."},
     {NULL, NULL, 0, NULL},
 };
 

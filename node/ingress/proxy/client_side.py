@@ -62,7 +62,8 @@ class Proxy:
 
     def accept(self, entrance: Entrance) -> Callable[[], ClientConnection]:
         """Return the protocol factory of a listening socket."""
-        return lambda: ClientConnection(self, entrance)
+        kind = _TlsClientConnection if entrance.scheme == "https" else ClientConnection
+        return lambda: kind(self, entrance)
 
     async def run(self) -> None:
         """Enforce timeouts and close idle connections periodically, until cancelled."""
@@ -123,7 +124,7 @@ class Proxy:
         self._changed.set()
 
 
-class ClientConnection(DataProtocol):
+class ClientConnection(asyncio.BaseProtocol):
     def __init__(self, proxy: Proxy, entrance: Entrance) -> None:
         self.address = ""
         self.exchange: Exchange | None = None
@@ -353,6 +354,11 @@ class ClientConnection(DataProtocol):
         elif not exchange.is_answered and silent_s > exchange.timeout_s:
             exchange.cancel()
             self.refuse(504, f"no answer within {exchange.timeout_s:.0f} s")
+
+
+class _TlsClientConnection(ClientConnection, DataProtocol):
+    """Receives into the shared buffer. uvloop has one of its own for plain sockets, but allocates one for each read
+    of TLS."""
 
 
 def _message(answer: Answer, is_head: bool, keep_alive: bool, minor: int) -> bytes:

@@ -23,6 +23,7 @@ from component_base.transport.http_syntax import (
     read_body,
     split_response,
 )
+from control_plane.api import native
 from node.ingress.proxy.message import MAX_HEAD_BYTES, Request, Response, read_response
 from node.ingress.proxy.server_side import Pool, ServerConnection
 from node.proxy.balancer import Balancer
@@ -31,6 +32,10 @@ from node.proxy.rules import Backend
 MAX_ATTEMPTS = 4  # how many servers are tried for one request
 MAX_WAITING_BYTES = 64 * 1024  # how much of a body is buffered until there is a server
 REPEATABLE = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE"))
+_NO_BACKENDS: frozenset[Backend] = frozenset()
+_FORWARDED = Response(
+    b"", 200, [], 0, None, keep_alive=True
+)  # stands for a response that was forwarded whole
 
 
 @dataclass(slots=True)
@@ -93,7 +98,7 @@ class Exchange:
         self._server: ServerConnection | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._waiting: list[bytes] = []
-        self._failed: frozenset[Backend] = frozenset()
+        self._failed = _NO_BACKENDS
         self._attempts = 0
         self._why = ""
         self._early = b""
@@ -255,6 +260,8 @@ class Exchange:
             self._client.write(data)
             return
         try:
+            if self._answer is None and self._pass_whole(data):
+                return
             head = b""
             while self._answer is None:
                 if self._early:
@@ -273,6 +280,23 @@ class Exchange:
             self._pass_body(head, data)
         except BadMessage as error:
             self._fail(f"{self._plan.about} sent no valid answer: {error}")
+
+    def _pass_whole(self, data: bytes) -> bool:
+        """Forward `data` if it is exactly one usual response on connections that stay open, and return whether it
+        was. This is a fast path: the C extension writes the bytes that `_pass_head` and `_pass_body` would.
+        """
+        request = self._request
+        if native.extension is None or self._early or self._plan.answer_lines is not None:
+            return False
+        if not request.keep_alive or not request.minor or request.method == b"HEAD" or not self._body.done:
+            return False
+        whole = native.extension.whole_response(data, MAX_HEAD_BYTES)
+        if whole is NotImplemented:
+            return False
+        self._answer = _FORWARDED
+        self._client.write(whole)
+        self._done(reusable=True)
+        return True
 
     def _pass_head(self, answer: Response) -> bytes:
         """Process the head of a backend's response, or of an interim one such as 100 Continue, and return the bytes

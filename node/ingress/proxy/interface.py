@@ -35,10 +35,10 @@ class Entrance:
     ports: Mapping[int, int] = field(default_factory=dict)
     authorities: bytes = b""
     site: str = ""
+    key: ListenerKey = field(init=False)
 
-    @property
-    def key(self) -> ListenerKey:
-        return (self.site, self.listener) if self.site else self.listener
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "key", (self.site, self.listener) if self.site else self.listener)
 
     def at(self, listener: int) -> int:
         return self.ports.get(listener, listener)

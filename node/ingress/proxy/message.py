@@ -1,7 +1,7 @@
 """Parses the heads of HTTP/1.1 messages for the proxy; bodies pass unchanged. Pure.
 
 `component_base/transport/http_syntax.py` parses them. Heads are rewritten, so a lax response goes on in strict
-form.
+form. The C extension reads the usual heads; the code here is its reference, and reads all others.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from component_base.transport.http_syntax import (
     response_length,
 )
 from component_base.transport.proxying import CONNECTION_HEADERS
+from control_plane.api import native
 
 MAX_HEAD_BYTES = MAX_REQUEST_HEAD_BYTES  # of a response too
 MAX_KNOWN_HEADS = 128  # the size of the caches of parsed request and response heads
@@ -71,6 +72,11 @@ class Response:
 
 def read_request(head: bytes) -> Request:
     """Parse an HTTP/1.1 request line and headers, given without the final empty line. Raises BadMessage."""
+    if (
+        native.extension is not None
+        and (fields := native.extension.request_fields(head)) is not NotImplemented
+    ):
+        return Request(*fields)
     start = head.partition(b"\r\n")[0]
     rest = head[len(start) :]
     method, authority, target, is_http_10 = parse_request_line(start)
@@ -96,6 +102,9 @@ def read_request(head: bytes) -> Request:
 
 def read_response(head: bytes, method: bytes) -> Response:
     """Parse the head of the response to a request with this method. Raises BadMessage."""
+    extension = None if method == b"HEAD" else native.extension
+    if extension is not None and (fields := extension.response_fields(head)) is not NotImplemented:
+        return Response(*fields)
     parsed, start, length, (lines, taken, _, keep_alive) = _response_fields(head)
     if method == b"HEAD":
         length = 0

@@ -35,7 +35,7 @@ class Taker(Protocol):
     def server_is_slow(self, slow: bool) -> None: ...
 
 
-class ServerConnection(DataProtocol):
+class ServerConnection(asyncio.BaseProtocol):
     def __init__(self, pool: Pool, backend: Backend) -> None:
         self.backend = backend
         self.taker: Taker | None = None
@@ -55,6 +55,9 @@ class ServerConnection(DataProtocol):
             self.abort()
         else:
             self.taker.from_server(data)
+
+    def eof_received(self) -> bool:
+        return False
 
     def pause_writing(self) -> None:
         if self.taker is not None:
@@ -79,6 +82,10 @@ class ServerConnection(DataProtocol):
     def abort(self) -> None:
         self.taker = None
         self.transport.abort()
+
+
+class _TlsServerConnection(ServerConnection, DataProtocol):
+    """Receives into the shared buffer, as a client's TLS connection does."""
 
 
 class Pool:
@@ -111,9 +118,10 @@ class Pool:
     async def connect(self, backend: Backend) -> ServerConnection:
         """Open a connection to a backend. Raises OSError, TimeoutError."""
         made = await self.dial(backend.address, backend.port, CONNECT_TIMEOUT_S)
+        kind = _TlsServerConnection if self._tls else ServerConnection
         try:
             _, connection = await self._loop.create_connection(
-                lambda: ServerConnection(self, backend),
+                lambda: kind(self, backend),
                 sock=made,
                 ssl=self._tls,
                 server_hostname="" if self._tls else None,

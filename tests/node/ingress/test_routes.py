@@ -128,3 +128,12 @@ def test_conditions_and_age() -> None:
 )
 def test_paths_are_compared_as_servers_read_them(target: str, path: str) -> None:
     assert path_of(target) == path
+
+
+@pytest.mark.parametrize(
+    ("path", "name"),
+    [("/ab/c/d/e", "long"), ("/ab/cd/e", "short"), ("/ab/c/text/e", "text"), ("/abc/d/e", "")],
+)
+def test_a_path_that_is_longer_than_every_prefix(path: str, name: str) -> None:
+    routes = [route("short", "/ab"), route("long", "/ab/c"), route("text", "/ab/c/te", Kind.TEXT)]
+    assert ask(Table({"": routes}), f"a{path}") == name
