@@ -1,5 +1,6 @@
 """What the ingress controller's proxy costs, beside nginx as a reverse proxy: requests for each second of processor
 time, so that other load on the machine changes little. Both lead to the same nginx, which answers with 1 KiB.
+One load repeats a request. In the other, the path, a header and two headers of the answer differ each time.
 Debian's packages nginx-light and wrk have to be installed.
 """
 
@@ -32,7 +33,7 @@ from node.proxy.balancer import Balancer
 from node.proxy.rules import Backend, Rule
 
 SECONDS, CLIENTS, ROUNDS = 2, 32, 3
-BAR = 0.25
+BAR = 0.5
 TICKS = os.sysconf("SC_CLK_TCK")
 CONFIG = """
 daemon off; worker_processes 1; error_log stderr crit; pid {home}/nginx.pid;
@@ -43,7 +44,19 @@ http {{
   {server}
 }}
 """
-BACKEND = 'server {{ listen 127.0.0.1:{port}; location / {{ return 200 "{body}"; }} }}'
+BACKEND = """
+  server {{ listen 127.0.0.1:{port};
+    location / {{ return 200 "{body}"; }}
+    location /items/ {{ add_header X-Request-Id $request_id; add_header ETag '"$uri"'; return 200 "{body}"; }} }}
+"""
+VARIED_REQUESTS = """
+local count, head = 0, nil
+function init() head = wrk.format("GET", "/"):gsub("^GET / ", ""):sub(1, -3) end
+function request()
+  count = count + 1
+  return "GET /items/" .. count .. "?page=" .. count % 97 .. " " .. head .. "X-Trace: " .. count .. "\\r\\n\\r\\n"
+end
+"""
 PROXY = """
   upstream web {{ server 127.0.0.1:{backend}; keepalive 64; keepalive_requests 1000000; }}
   server {{ listen 127.0.0.1:{port}; server_name shop.localhost;
@@ -104,8 +117,8 @@ def cpu_s(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / TICKS
 
 
-def load(port: int, pid: int) -> float:
-    """Requests for each second of the process's processor time."""
+def load(port: int, pid: int, script: str = "") -> float:
+    """Return the requests for each second of the process's processor time. `script` is a Lua file for wrk."""
     before = cpu_s(pid)
     headers = [
         "-H",
@@ -115,7 +128,15 @@ def load(port: int, pid: int) -> float:
     ]
     headers += ["-H", "Accept: text/html,*/*;q=0.8", "-H", "Accept-Encoding: gzip", "-H", "Cookie: a=b"]
     url = f"http://127.0.0.1:{port}/"
-    words = ["wrk", "-t1", f"-c{CLIENTS}", f"-d{SECONDS}s", *headers, url]
+    words = [
+        "wrk",
+        "-t1",
+        f"-c{CLIENTS}",
+        f"-d{SECONDS}s",
+        *headers,
+        *(["-s", script] if script else []),
+        url,
+    ]
     text = subprocess.run(words, capture_output=True, text=True, check=True).stdout
     if "Non-2xx" in text:
         raise SystemExit(text)
@@ -126,17 +147,21 @@ def load(port: int, pid: int) -> float:
 
 def run() -> dict[str, float]:
     backend, theirs_port, ours_port = free_ports(3)
-    found: dict[str, list[float]] = {"nginx": [], "balsa": []}
     with (
         nginx(BACKEND.format(port=backend, body="x" * 1024)),
         nginx(PROXY.format(port=theirs_port, backend=backend)) as theirs,
         ours(ours_port, backend) as own,
+        tempfile.NamedTemporaryFile("w", suffix=".lua") as script,
     ):
-        for _ in range(ROUNDS):
-            found["nginx"].append(load(theirs_port, theirs))
-            found["balsa"].append(load(ours_port, own))
-    rates = {name: round(statistics.median(values)) for name, values in found.items()}
-    return {f"{name}_requests_per_cpu_s": rate for name, rate in rates.items()} | {
-        "ratio": round(rates["balsa"] / rates["nginx"], 2),
-        "bar": BAR,
-    }
+        print(VARIED_REQUESTS, file=script, flush=True)
+        proxies = {"nginx": (theirs_port, theirs), "balsa": (ours_port, own)}
+        identical, varied = _compare(proxies, ""), _compare(proxies, script.name)
+    return identical | {f"varied_{name}": value for name, value in varied.items()} | {"bar": BAR}
+
+
+def _compare(proxies: dict[str, tuple[int, int]], script: str) -> dict[str, float]:
+    """Load the proxies in turns, and return their median rates and the ratio. Each is given as port and PID."""
+    rounds = [{name: load(*each, script) for name, each in proxies.items()} for _ in range(ROUNDS)]
+    rates = {name: round(statistics.median(each[name] for each in rounds)) for name in proxies}
+    ratio = round(rates["balsa"] / rates["nginx"], 2)
+    return {f"{name}_requests_per_cpu_s": rate for name, rate in rates.items()} | {"ratio": ratio}

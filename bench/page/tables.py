@@ -283,6 +283,11 @@ def _traffic(figures: Figures) -> str:
 def _ingress(figures: Figures) -> Iterator[Cells]:
     rate = f"{figures['balsa_requests_per_cpu_s']:,} per s, {_gain(figures['ratio'])} × nginx"
     yield "Identical requests through the ingress controller, on one core", rate
+    if "varied_ratio" in figures:
+        rate = (
+            f"{figures['varied_balsa_requests_per_cpu_s']:,} per s, {_gain(figures['varied_ratio'])} × nginx"
+        )
+        yield "The same, where each request and each response differs", rate
 
 
 # ---- text
