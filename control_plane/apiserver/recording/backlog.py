@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
 
 from control_plane.apiserver.recording.follower import LEASES, Encrypt, Heartbeats, recorded
 from control_plane.journal.doubts import FLEETING
@@ -13,8 +14,25 @@ from control_plane.journal.notes import Note
 from store.client.types import Event
 
 BATCH = 256  # the changes packed before other tasks get a turn, which takes some milliseconds
+_BATCH_BYTES = 512 * 1024  # a batch of large objects ends with this many bytes
 
 Seen = tuple[bytes, int, int, Kind, bytes]  # key, revision, time_ms (0: it was missed), kind, value
+
+
+T = TypeVar("T")
+
+
+def batches(items: Iterable[T], size_bytes: Callable[[T], int]) -> Iterator[list[T]]:
+    """Split items into batches that are small enough to pack without holding up requests."""
+    batch, total_bytes = [], 0
+    for each in items:
+        batch.append(each)
+        total_bytes += size_bytes(each)
+        if len(batch) == BATCH or total_bytes >= _BATCH_BYTES:
+            yield batch
+            batch, total_bytes = [], 0
+    if batch:
+        yield batch
 
 
 class Backlog:
@@ -77,7 +95,7 @@ class Backlog:
 
         Those of one transaction stay together.
         """
-        last = min(revision, self._waiting[:BATCH][-1][1])
+        last = min(revision, next(batches(self._waiting, lambda each: len(each[4])))[-1][1])
         size = bisect_right(self._waiting, last, key=lambda each: each[1])
         taken = []
         for key, each, time_ms, kind, value in self._waiting[:size]:

@@ -21,7 +21,7 @@ from pathlib import Path
 from component_base.program import logs
 from component_base.program.ticks import tick
 from control_plane.apiserver.recording import history
-from control_plane.apiserver.recording.backlog import BATCH, Backlog
+from control_plane.apiserver.recording.backlog import Backlog, batches
 from control_plane.apiserver.recording.follower import Encrypt, recorded
 from control_plane.apiserver.watch_cache.entry import Entry
 from control_plane.apiserver.watch_cache.feed import Feed
@@ -169,8 +169,8 @@ class Recorder:
         time_ms = self._backlog.last_ms = max(self._backlog.last_ms, time_ms)
         there = history.at(self._feed.caches, revision)
         with closing(writer.begin(revision, time_ms)) as new:
-            for start in range(0, len(there), BATCH):
-                new.keep(self._record_existing(there[start : start + BATCH], time_ms))
+            for batch in batches(self._record_existing(there, time_ms), lambda each: len(each.value)):
+                new.keep(batch)
                 await asyncio.sleep(0)
             await asyncio.to_thread(new.sync)
             writer.take(new, self._now_ms())

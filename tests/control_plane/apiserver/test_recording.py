@@ -76,3 +76,10 @@ def test_renewals_of_a_lease_are_kept_once_a_minute() -> None:
         value = f'{{"holderIdentity":"{holder}","renewTime":"{second}"}}'.encode()
         backlog.add(b"/registry/leases/default/x", second, second * 1000, Kind.MODIFIED, value)
     assert [each.revision for each in backlog.take(101)] == [1, 40, 101]
+
+
+def test_large_objects_are_taken_in_small_batches():
+    backlog = Backlog(None)
+    for revision in range(1, 11):
+        backlog.add(b"/registry/secrets/a/s%d" % revision, revision, 1, Kind.ADDED, b"x" * 200_000)
+    assert [len(backlog.take(10)) for _ in range(4)] == [3, 3, 3, 1]
