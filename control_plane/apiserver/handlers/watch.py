@@ -39,7 +39,7 @@ from control_plane.apiserver.selection import Selection
 from control_plane.apiserver.storage import codec
 from control_plane.apiserver.watch_cache.cache import Lagged, TooOld
 from control_plane.apiserver.watch_cache.entry import ADDED, DELETED, MODIFIED, Change, Entry
-from control_plane.apiserver.watch_cache.topics import NODE_NAME
+from control_plane.apiserver.watch_cache.topics import NODE_NAME, of_name
 
 BATCH_CHANGES = 256
 BATCH_SIZE_BYTES = 256 * 1024
@@ -277,9 +277,13 @@ def _on_a_tick(now: float, after_s: float) -> float:
 
 def _topic(ctx: Context, chosen: Selection) -> Hashable:
     """Return the narrowest topic under which the watch cache can notify a watch: one object, a
-    node, labels or a key prefix."""
-    if chosen.item or ctx.resource.custom:  # a conversion may change labels
-        return chosen.item or chosen.prefix
+    name, a node, labels or a key prefix."""
+    if chosen.item:
+        return chosen.item
+    if name := chosen.fields.required_value("metadata.name"):
+        return of_name(name)
+    if ctx.resource.custom:  # a conversion may change labels
+        return chosen.prefix
     if node := chosen.fields.required_value(NODE_NAME):
         return ctx.cache.node_topic(node, chosen.fields_of)
     return ctx.cache.topics.of_labels(chosen.prefix, chosen.labels, chosen.fields_of)

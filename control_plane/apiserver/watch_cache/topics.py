@@ -1,6 +1,6 @@
 """Indexes that find the watchers that a change concerns, and the objects on a node, without a scan. Pure.
 
-A topic is an item, a prefix, everything, a node, or the values of some labels. It may be wider than a selection.
+A topic is an item, a name, a prefix, everything, a node, or some labels' values. It may be wider than a selection.
 """
 
 from __future__ import annotations
@@ -22,6 +22,11 @@ class LabelTopic(NamedTuple):
     prefix: str
     keys: tuple[str, ...]
     values: tuple[str, ...]
+
+
+def of_name(name: str) -> str:
+    """Return the topic of the objects with this name in all namespaces. No item or prefix begins with a slash."""
+    return f"/{name}"
 
 
 class Topics:
@@ -54,7 +59,7 @@ class Topics:
 
     def of_change(self, change: Change) -> Iterator[Hashable]:
         prefix = change.item[: change.item.find("/") + 1]
-        yield from (EVERYTHING, change.item, prefix)
+        yield from (EVERYTHING, change.item, prefix, of_name(change.item[len(prefix) :]))
         scopes = [each for each in {EVERYTHING, prefix} if each in self._label_keys]
         if scopes or self._has_node_topics:
             for labels, fields in map(self._selectable, filter(None, (change.entry, change.previous))):

@@ -10,6 +10,7 @@ import pytest
 from control_plane.api.selectors import parse_labels
 from control_plane.apiserver.watch_cache.cache import ResourceCache
 from control_plane.apiserver.watch_cache.entry import Entry
+from control_plane.apiserver.watch_cache.topics import of_name
 from tests.control_plane.virtual_clock import settle
 
 read = []
@@ -102,3 +103,15 @@ def test_the_objects_of_a_node_follow_all_changes() -> None:
     assert (on("n"), on("m"), on("k")) == (["a/1", "a/2", "a/4"], [], ["b/1"])
     cache.reset({"c/1": entry("m")}, 3)
     assert (on("n"), on("m")) == ([], ["c/1"])
+
+
+@pytest.mark.parametrize(("item", "is_woken"), [("a/ca", True), ("b/ca", True), ("ca/other", False)])
+async def test_who_selects_a_name_in_all_namespaces_is_woken_only_for_that(item: str, is_woken: bool) -> None:
+    cache = ResourceCache()
+    wait = asyncio.create_task(cache.wait(60, of_name("ca")))
+    await settle()
+    cache.apply(item, entry(), 1)
+    cache.notify()
+    await settle()
+    assert wait.done() is is_woken
+    wait.cancel()
